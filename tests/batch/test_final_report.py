@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from awa.batch import service
+from awa.batch.continuing.rest import submit_rest
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing.preview import preview
 from awa.batch.records import remaining
@@ -39,6 +40,13 @@ async def token(conn, kind, spec, where=WORK):
 async def ended(conn, runner, operation):
     await run_to_end(runner)
     return await check_sums(conn, operation["id"])
+
+
+async def continued(conn, runner, operation):
+    """Continue an operation, and return the ids of the jobs that this changes."""
+    rest = await ended(conn, runner, await submit_rest(conn, operation["id"]))
+    items, _ = await service.items_page(conn, rest["id"], outcome="processed")
+    return [item["job_id"] for item in items]
 
 
 async def scanned(conn, runner, operation):
@@ -79,14 +87,14 @@ async def test_offered_command_changes_the_remaining_jobs(raced, conn, runner, a
     assert "3 jobs still" in shown
     await output(*shlex.split(shown.rpartition(": awa ")[2]), "--yes")
     await run_to_end(runner)
-    assert await jobs_by(conn, "state") == {"cancelled": 11, "completed": 1}
+    assert await jobs_by(conn, "state") == {"cancelled": 9, "completed": 1, "available": 2}
 
 
 async def test_page_links_to_a_preview_of_the_remaining_jobs(raced, console):
     page = await console.get(f"/operations/{raced['id']}")
     assert ("order" in page.text, "hunter22" in page.text) == (True, False)
     (link,) = (a for a in page.all("a") if a.text.startswith("Cancel the rest"))
-    assert "Cancel 5 jobs" in (await console.follow(link.attributes["href"])).text
+    assert "Cancel 3 jobs" in (await console.follow(link.attributes["href"])).text
 
 
 @pytest.mark.parametrize("looked_up_max", [0, 100])
@@ -97,7 +105,7 @@ async def test_offer_leaves_out_changed_jobs_that_still_match(
     ids = await add_scheduled(conn, 5)
     done = await operate(conn, runner, "reschedule", {"shift_seconds": 60}, WORK, max_jobs=3)
     assert done["remaining"] == {"scheduled": 2}
-    assert remaining.follow_up(done)[1] == {"ids": ids[3:]}
+    assert await continued(conn, runner, done) == ids[3:]
 
 
 async def test_search_for_retryable_jobs_counts_those_between_two_failures(conn, runner):
@@ -112,7 +120,7 @@ async def test_search_for_retryable_jobs_counts_those_between_two_failures(conn,
     await world.claim(limit=1)
     done = await operate(conn, runner, "cancel", {}, {"state": "retryable"})
     assert done["remaining"] == {"running": 1, "available": 1}
-    assert remaining.follow_up(done)[1:] == ({"ids": ids[:2]}, {"running": True})
+    assert await continued(conn, runner, done) == ids[:2]
 
 
 async def test_stopped_operation_counts_the_jobs_that_it_has_not_reached(conn, runner):

@@ -38,13 +38,14 @@ async def test_jobs_that_an_undo_skips_can_be_moved_back(conn, runner, world, co
     moved = (await operate(conn, runner, "move_queue", SLOW, WORK))["id"]
     await add_jobs(conn, 1, queue="slow")
     await world.finish(await world.claim(4, "slow"), "retried", delay_s=600.0)
-    offer = f"bulk move-back {moved}"
+    offer = f"bulk undo {moved} --also-ran"
     assert offer in warnings(await preview_undo(conn, moved))
     undone = await undo(conn, moved)
     await run_to_end(runner)
     assert offer in (await command(f"bulk show {undone['id']}")).out
-    await command(f"{offer} --yes")
+    await command(f"bulk move-back {moved} --yes")
     await run_to_end(runner)
+    assert (await command(f"bulk move-back {moved} --yes")).code == 0
     assert await jobs_by(conn, "queue") == {"a": 2, "b": 1, "slow": 1}
 
 
@@ -116,7 +117,7 @@ async def test_undo_warns_about_ordering_keys_only_if_a_job_has_one(conn, client
     ("kind", "spec", "offer"),
     [
         ("set_priority", {"priority": 1}, "To change the rest"),
-        ("cancel", {"reason": "outage"}, "cancel kind:work --reason outage"),
+        ("cancel", {"reason": "outage"}, "To cancel the rest: awa bulk rest"),
     ],
 )
 async def test_report_has_one_offer_and_no_json(conn, runner, command, *, kind, spec, offer):

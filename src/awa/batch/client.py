@@ -31,6 +31,7 @@ from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.batch import fleet, service
+    from awa.batch.continuing import rest
     from awa.batch.previewing import preview
     from awa.batch.submitting import submit
     from awa.batch.undoing import undo
@@ -41,6 +42,7 @@ else:
     fleet = lazy.module("awa.batch.fleet")
     outages = lazy.module("awa.batch.watching.outages")
     preview = lazy.module("awa.batch.previewing.preview")
+    rest = lazy.module("awa.batch.continuing.rest")
     service = lazy.module("awa.batch.service")
     submit = lazy.module("awa.batch.submitting.submit")
     undo = lazy.module("awa.batch.undoing.undo")
@@ -282,28 +284,58 @@ class BatchMethods(ClientBase):
         changes = operation_changes(max_rows_per_second, priority)
         return await service.change(self._databases, operation_id, changes, reason=reason)
 
-    async def preview_undo_batch_operation(self, operation_id: UUID | str) -> Preview:
+    async def preview_continue_batch_operation(self, operation_id: UUID | str) -> Preview:
+        """Return what `continue_batch_operation` would change now. As `preview_batch_operation`."""
+        limits = self.settings.plan_limits
+        return await rest.preview_rest(self._databases, operation_id, plan_limits=limits)
+
+    async def continue_batch_operation(
+        self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
+    ) -> Operation:
+        """Submit an operation that changes the jobs that an ended one has left, and return it.
+
+        It keeps the filter, spec, reason, rate, priority, trial and `hold_jobs`, unless an option
+        replaces them. Raises NotFound, and Conflict if the operation or its rest is still active.
+        """
+        given: Any = {name: value for name, value in options.items() if value is not None}
+        return await rest.submit_rest(
+            self._databases, operation_id, plan_limits=self.settings.plan_limits, **given
+        )
+
+    async def preview_undo_batch_operation(
+        self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
+    ) -> Preview:
         """Return how many jobs an undo would restore, and why it can't restore others. As
         `preview_batch_operation`.
 
         Changes and locks nothing. Raises NotFound, Conflict as `undo_batch_operation` does, and
         TooSlow.
         """
+        limits = self.settings.plan_limits
         return await undo.preview_undo(
-            self._databases, operation_id, plan_limits=self.settings.plan_limits
+            self._databases, operation_id, filter, also_ran=also_ran, plan_limits=limits
         )
 
     async def undo_batch_operation(
-        self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
+        self,
+        operation_id: UUID | str,
+        filter: Filter = None,
+        *,
+        also_ran: bool = False,
+        **options: Unpack[SubmitOptions],
     ) -> Operation:
         """Submit an operation that restores what another one changed, and return it.
 
-        Jobs that have been changed since are skipped. An undo can be undone. Raises NotFound, and
-        Conflict with the present state if the operation is active, changed nothing, or was undone.
+        A filter selects some of its jobs by their current values. Jobs that have been changed since
+        are skipped, but `also_ran` returns those of a move that have run and wait again. An undo
+        can be undone. Raises NotFound, and Conflict with the present state if the operation is
+        active, changed nothing, or was undone.
         """
-        return await undo.undo(
-            self._databases, operation_id, plan_limits=self.settings.plan_limits, **options
+        limits = self.settings.plan_limits
+        row = await undo.undo(
+            self._databases, operation_id, filter, also_ran=also_ran, plan_limits=limits, **options
         )
+        return remarks.logged(row)
 
     async def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
         """Hold all operations after their current chunks, until they are released.

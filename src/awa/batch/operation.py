@@ -157,6 +157,8 @@ class BatchOperation:
     started_at: datetime | None
     updated_at: datetime
     undo_of: UUID | None = None
+    continues: UUID | None = None
+    first_operation: UUID | None = None
     hold_jobs: bool = False
     confirmed: int | None = None
     trial: Trial = field(default_factory=lambda: cast("Trial", {}))
@@ -176,7 +178,7 @@ def operation_from_row(row: Mapping[str, Any]) -> BatchOperation:
         "state": OperationState(row["state"]),
         "paused_from": row["paused_from"] and OperationState(row["paused_from"]),
         "hold_jobs": bool(row.get("hold_jobs")),
-        "confirmed": row.get("confirmed"),
+        **{name: row.get(name) for name in ("confirmed", "continues", "first_operation")},
     }
     values = {**row, **converted}
     return BatchOperation(**{column.name: values[column.name] for column in fields(BatchOperation)})

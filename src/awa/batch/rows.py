@@ -123,6 +123,7 @@ class OperationSummary(Result):
     retention_until: datetime | None
     updated_at: datetime
     undo_of: Annotated[UUID | None, "the operation that this one undoes"]
+    continues: Annotated[UUID | None, "the operation whose remaining jobs this one changes"]
     throttle: Annotated[
         dict[str, str] | None,
         "set while the dispatch guard acts: `action` (slowed or held), `signal`, `reason` and "
@@ -158,6 +159,7 @@ class Operation(OperationSummary):
     paced_until: datetime | None
     spread_from: datetime | None
     purge_began_at: datetime | None
+    first_operation: UUID | None  # of a continuation: where the continuations began
     keeps_places: bool
     to_erase: bool
     previewed_at: datetime | None
@@ -336,5 +338,6 @@ class Preview(PreviewSummary):
     costs: list[FilterCost]
     requires_allow_all: bool
     undo_of: NotRequired[UUID]
+    continues: NotRequired[UUID]
     databases: NotRequired[_Object]
     unreachable: NotRequired[dict[str, str]]

@@ -5,12 +5,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict, replace
 from datetime import datetime
 from functools import partial
-from itertools import chain
 from typing import Annotated, Any, Concatenate, Final, ParamSpec, Unpack, cast
 from uuid import UUID
 
 from pydantic import Field
 
+from awa.batch.continuing.rest import Rest
 from awa.batch.controlling import answers, control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.previewing import lists
@@ -33,7 +33,7 @@ from awa.batch.selecting import plan
 from awa.batch.selecting.plan import Count, Plan, PlanSubject
 from awa.batch.submitting.submission import Options, submission_of
 from awa.batch.submitting.submit import Rounds
-from awa.batch.undoing.undo import preview_restored, undo_submission
+from awa.batch.undoing.undo import preview_restored, search_of, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -45,8 +45,7 @@ from awa.core.query.advising import near_matches
 from awa.core.query.hiding.stored_filters import mask_filters
 from awa.core.units import formatting
 from awa.toolkit import merge
-from awa.toolkit.fleet import Target, each, takes_target
-from awa.toolkit.merge import Listed
+from awa.toolkit.fleet import Target, each
 
 P = ParamSpec("P")
 
@@ -314,11 +313,13 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     if not missing:
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
     _refuse_stopped(operation)
-    if operation["undo_of"] is not None:
-        seen = await preview_restored(missing, operation["undo_of"], **limits)
-        return with_limit(seen, parts.jobs_left(operation))
     stored = await _stored_request(databases, operation)
-    seen = await preview_jobs(missing, **stored, is_subset=True, **limits)
+    if operation["undo_of"] is not None:
+        seen = await preview_restored(missing, operation["undo_of"], **_which(stored), **limits)
+    elif operation["continues"] is not None:
+        seen = await (await Rest.of(target, operation["continues"])).preview(missing, **limits)
+    else:
+        seen = await preview_jobs(missing, **stored, is_subset=True, **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     seen["filter"] = operation["filter"]
     for part in seen["databases"].values():
@@ -342,16 +343,24 @@ async def submit_missing(
     options |= given | {"allow_all": True}
     if trial := operation["trial"]:
         options["trial"] = {"min_success": trial["min_success"]}
-    if operation["undo_of"] is None:
-        subject = await _stored_request(databases, operation)
-        prepare = partial(submission_of, **subject, options=options)
+    stored = await _stored_request(databases, operation)
+    if (undone := operation["undo_of"]) is not None:
+        prepare = partial(undo_submission, operation_id=undone, options=options, **_which(stored))
+    elif operation["continues"] is not None:
+        rest = await Rest.of(target, operation["continues"])
+        prepare = partial(rest.submission, options=options)
     else:
-        prepare = partial(undo_submission, operation_id=operation["undo_of"], options=options)
+        prepare = partial(submission_of, **stored, options=options)
     rounds = Rounds(databases, operation["id"], prepare)
     checked = await rounds.check(only(databases, operation["missing"]), given.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):
         checked.check_all()
     return await rounds.complete(operation, checked)
+
+
+def _which(undo: Row) -> Row:
+    """Return the arguments that select the jobs of a stored undo."""
+    return {"filter": search_of(undo["filter"]), "also_ran": "also_ran" in undo["spec"]}
 
 
 def _fleet(target: Target) -> Databases:
@@ -379,11 +388,3 @@ async def _stored_request(databases: Databases, operation: Operation) -> Row:
         (stored,) = await run.rows(conn, "records/parts", {"ids": [operation["id"]]})
         stored["filter"] = await lists.with_values(conn, stored["filter"])
     return {name: stored[name] for name in ("op_kind", "filter", "spec")}
-
-
-@takes_target(lambda outcome: Listed(chain(*outcome.results.values()), outcome.unreachable))
-async def further_changes(
-    conn: Connection, operation_id: UUID, find: Callable[[Connection, UUID], Awaitable[list[Row]]]
-) -> list[Row]:
-    """Return the changes that `find` proposes for the jobs that an operation has left."""
-    return await find(conn, operation_id)

@@ -170,14 +170,31 @@ def pace(operation: Operation) -> str:
     return f"{rate}, operation priority {operation['priority']}"
 
 
+def continuation(operation_id: object, options: Mapping[str, Any]) -> str:
+    """Return the sentence that names the options of a continuation."""
+    rate, trial = options.get("max_rows_per_second"), options.get("trial")
+    kept = [
+        f"at most {rate:,} jobs per second" if rate else "no rate limit",
+        trial and f"a trial of {number_of_jobs(int(trial['jobs']))}",
+        options.get("hold_jobs") and "a hold on its jobs",
+        options.get("reason") and f"the reason “{options['reason']}”",
+    ]
+    *first, last = filter(None, kept)
+    listed = f"{', '.join(first)} and {last}" if first else last
+    return f"This continues operation {str(operation_id)[:8]}, with {listed}."
+
+
 def selection(operation: Operation) -> str:
     """Return the filter of an operation in words."""
-    if operation.get("undo_of") is not None:
-        return f"jobs changed by operation {str(operation['undo_of'])[:8]}"
     try:
-        return search_text.sentence(operation["filter"])
+        words = search_text.sentence(operation["filter"])
     except ValidationError:
-        return json_text(operation["filter"])
+        words = json_text(operation["filter"])
+    if (undone := operation.get("undo_of")) is not None:
+        changed = f"changed by operation {str(undone)[:8]}"
+        return f"{words}, {changed}" if operation["filter"] else f"jobs {changed}"
+    continued = operation.get("continues")
+    return f"the rest of operation {str(continued)[:8]}: {words}" if continued else words
 
 
 def outcome_in_words(outcome: str) -> str:

@@ -115,19 +115,25 @@ def list_letters(
 @in_session
 async def depth(session: Session, queue: Queue = None) -> None:
     """Show the number of dead letters by queue and cause."""
+    causes = []
     for out, summary in await session.parts(service.summary, queue):
-        _show_depth(out, summary)
-
-
-def _show_depth(out: Output, summary: service.Summary) -> None:
-    queues, causes = summary["queues"], summary["causes"]
-    if out.as_json:
-        out.json(summary)
+        causes = summary["causes"]
+        if out.as_json:
+            out.json(summary)
+            continue
+        nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
+        shown = [{**r, "kept": "" if r["enabled"] else "switched off"} for r in summary["queues"]]
+        out.listing(shown, _DEPTHS, empty=nothing)
+        out.warn(summary.get("warnings", ()))
+    if session.out.as_json:
         return
-    nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
-    shown = [{**row, "kept": "" if row["enabled"] else "switched off"} for row in queues]
-    out.listing(shown, _DEPTHS, empty=nothing)
-    out.warn(summary.get("warnings", ()))
+    if session.is_fleet:
+        parts = await session.parts(service.sampled_groups, queue)
+        causes = service.merged(row for _, rows in parts for row in rows)
+    _show_causes(session.out, causes)
+
+
+def _show_causes(out: Output, causes: list[service.Group]) -> None:
     if causes:
         out.say("")
         lines: list[dict[str, object]] = []

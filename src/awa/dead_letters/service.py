@@ -6,10 +6,11 @@ simultaneous requests succeeds. Changes of many dead letters are batch operation
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from functools import partial
+from operator import itemgetter
 from typing import Any, Final, TypedDict, cast
 
 from awa import batch
@@ -23,7 +24,7 @@ from awa.core.checks import (
 )
 from awa.core.db import run
 from awa.core.db.reading import PYTHON_FACTOR, clock, omitting_large
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.engine.change import Retried, check_job_id, check_retried, get_job, record_change
 from awa.core.errors import Conflict, NotConfirmed, invalid_field
 from awa.core.fleet.gather import gather
@@ -154,13 +155,36 @@ async def depth(conn: Connection) -> list[Depth]:
 
 async def groups(conn: Connection, *, queue: str | None = None) -> list[Group]:
     """Return up to 200 groups by kind and cause, the largest first."""
-    params = {"queue": queue, "max_rows": MAX_GROUPS}
-    rows = await run.rows(conn, "dead_letters/groups", params)
+    return merged(await sampled_groups(conn, queue))
+
+
+@takes_target()
+async def sampled_groups(conn: Connection, queue: str | None) -> list[Row]:
+    """Return the rows for `merged`, each with a sample of its `messages`."""
+    return await run.rows(conn, "dead_letters/groups", {"queue": queue, "max_rows": MAX_GROUPS})
+
+
+def merged(rows: Iterable[Row]) -> list[Group]:
+    """Return the groups of one database or of several, with one for each kind and cause."""
+    alike: dict[tuple[str, str], list[Row]] = {}
     for row in rows:
-        sample = row.pop("messages")
-        jobs = Count(row["depth"], "exact" if len(sample) == row["depth"] else "about")
-        row["variants"] = variants(((message, 1) for message in sample), jobs)
-    return cast("list[Group]", rows)
+        alike.setdefault((row["kind"], row["fingerprint"]), []).append(row)
+    return sorted(map(_group, alike.values()), key=lambda group: -group["depth"])
+
+
+def _group(rows: list[Row]) -> Group:
+    depth = sum(row["depth"] for row in rows)
+    sample = [
+        (text, row["depth"] / len(row["messages"])) for row in rows for text in row["messages"]
+    ]
+    group = max(rows, key=itemgetter("newest_at")) | {
+        "depth": depth,
+        "oldest_at": min(row["oldest_at"] for row in rows),
+        "variants": variants(sample, Count(depth, "exact" if len(sample) == depth else "about")),
+        **{name: sorted({v for row in rows for v in row[name]}) for name in ("queues", "reasons")},
+    }
+    del group["messages"]
+    return cast("Group", group)
 
 
 @takes_target()

@@ -170,8 +170,8 @@ async def jobs_for_reader(
 async def failure_causes(
     conn: Connection, *, queue: str | None, kind: str | None
 ) -> tuple[list[Row], list[str]]:
-    """Return the causes of failed and retryable jobs, and remarks if there are none."""
-    rows = await causes.causes(conn, queue=queue, kind=kind)
+    """Return the groups for `causes.merged`, and remarks if there are none."""
+    rows = await causes.groups(conn, queue=queue, kind=kind)
     terms = {name: value for name, value in (("queue", queue), ("kind", kind)) if value is not None}
     return rows, [] if rows else await remarks.about(conn, terms)
 

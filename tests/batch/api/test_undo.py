@@ -86,7 +86,7 @@ async def test_undo_with_fewer_jobs_than_planned_is_accepted(
 
 
 @pytest.mark.parametrize(
-    "body", [{"priority": 5}, {"max_jobs": 0}, {"filter": {}}, {"plan_token": "x"}]
+    "body", [{"priority": 5}, {"max_jobs": 0}, {"filter": {"kin": "a"}}, {"plan_token": "x"}]
 )
 async def test_invalid_options_are_rejected(
     api: httpx.AsyncClient, moved: str, body: dict[str, Any]

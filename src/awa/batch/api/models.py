@@ -88,6 +88,7 @@ _OPERATION: dict[str, Any] = {
     "updated_at": "2026-06-01T09:30:09Z",
     "reason": "mail provider is down",
     "undo_of": None,
+    "continues": None,
     "undos": [],
 }
 _UNDO: dict[str, Any] = {
@@ -162,8 +163,8 @@ class Trial(BaseModel):
     min_success: float = Field(default=MIN_SUCCESS_DEFAULT, ge=0, le=1)
 
 
-class SubmitRequest(PreviewRequest, Options):
-    """The operation to submit."""
+class GatedOptions(Options):
+    """How an operation with a filter runs."""
 
     hold_jobs: StrictBool = Field(
         default=False,
@@ -175,10 +176,32 @@ class SubmitRequest(PreviewRequest, Options):
     )
 
 
-class UndoRequest(Options):
-    """Undo an operation. All fields are optional."""
+class SubmitRequest(PreviewRequest, GatedOptions):
+    """The operation to submit."""
 
-    model_config = shown({"reason": "wrong queue"})
+
+class ContinueRequest(GatedOptions):
+    """Continue an operation. A field replaces the option that the continuation would keep."""
+
+    model_config = shown({"max_rows_per_second": 500})
+
+    def options(self) -> SubmitOptions:
+        return cast("SubmitOptions", self.model_dump(include=self.model_fields_set))
+
+
+class UndoRequest(Options):
+    """Undo an operation. All fields are optional. A preview reads `filter` and `also_ran`."""
+
+    model_config = shown({"reason": "wrong queue"}, {"filter": {"kind": "remind"}})
+
+    filter: dict[str, Any] = Field(
+        default_factory=dict,
+        max_length=FIELDS_MAX_COUNT,
+        description="selects among the changed jobs, by their current values",
+    )
+    also_ran: StrictBool = Field(
+        default=False, description="after a move: also return jobs that have run and wait again"
+    )
 
 
 class MissingRequest(BaseModel):
@@ -236,6 +259,7 @@ _Preview = fields_of(
 _Operation = fields_of(
     rows.OperationSummary,
     optional=[
+        "continues",
         "throttle",
         "waits_for",
         "trial",

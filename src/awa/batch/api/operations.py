@@ -7,6 +7,7 @@ from fastapi import Body, Query, Request, Response
 
 from awa.batch import kinds, rows, service
 from awa.batch.api.models import (
+    ContinueRequest,
     Hold,
     MissingRequest,
     MomentOrUnixTime,
@@ -19,6 +20,7 @@ from awa.batch.api.models import (
     SubmitRequest,
     UndoRequest,
 )
+from awa.batch.continuing.rest import preview_rest, submit_rest
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
@@ -234,6 +236,44 @@ async def purge_operations(
     return {"operations": operations, "items": items, "more": done.more}
 
 
+_AS_BEFORE = ContinueRequest()
+
+
+@router.post(
+    "/{id}/continue/preview",
+    summary="Preview the rest",
+    response_model=Preview,
+    responses=problems(404, 409, 413),
+)
+@needs(Right.PREVIEW)
+async def preview_of_rest(request: Request, id: OperationId) -> rows.Preview:
+    """Count and sample the jobs that a continuation would change. Changes nothing."""
+    async with target_of(request, Use.SEARCH) as target:
+        return await preview_rest(target, id, plan_limits=served(request).settings.plan_limits)
+
+
+@router.post(
+    "/{id}/continue",
+    summary="Continue",
+    status_code=201,
+    response_model=Operation,
+    responses=problems(404, 409),
+)
+@needs(Right.CHANGE)
+async def continue_operation(
+    request: Request, id: OperationId, body: Annotated[ContinueRequest, Body()] = _AS_BEFORE
+) -> rows.Operation:
+    """Submit an operation for the jobs that an ended one has left. `continues` is its id.
+
+    It keeps the filter, spec, reason, rate, priority and gates. Returns 409 if the operation or its
+    rest is still active.
+    """
+    async with target_of(request, Use.CHANGE) as target:
+        await check_may_continue(request, target, id)
+        operation = await submit_rest(target, id, **options_of(request, **body.options()))
+    return await confirmed(request, operation)
+
+
 _DEFAULT_UNDO = UndoRequest()
 
 
@@ -244,14 +284,18 @@ _DEFAULT_UNDO = UndoRequest()
     responses=problems(404, 409, 413),
 )
 @needs(Right.PREVIEW)
-async def preview_of_undo(request: Request, id: OperationId) -> rows.Preview:
+async def preview_of_undo(
+    request: Request, id: OperationId, body: Annotated[UndoRequest, Body()] = _DEFAULT_UNDO
+) -> rows.Preview:
     """Count and sample the jobs that an undo would restore. `ineligible` counts the others by
     reason.
 
     Changes nothing. Returns 409 if the operation can't be undone.
     """
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    limits = served(request).settings.plan_limits
     async with target_of(request, Use.SEARCH) as target:
-        return await preview_undo(target, id, plan_limits=served(request).settings.plan_limits)
+        return await preview_undo(target, id, wanted, also_ran=body.also_ran, plan_limits=limits)
 
 
 @router.post(
@@ -270,10 +314,12 @@ async def undo_operation(
     Jobs that were changed since are skipped. Returns 409 if the operation is active, changed
     nothing, or was undone, and with a `plan_token` also if the number of jobs has changed.
     """
+    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    options = options_of(request, **body.options(), also_ran=body.also_ran)
     async with target_of(request, Use.CHANGE) as target:
         async with located(target, id):  # its error explains the id of a rule
             await check_may_continue(request, target, id)
-        return await undo(target, id, **options_of(request, **body.options()))
+        return await undo(target, id, wanted, **options)
 
 
 _UNPLANNED = MissingRequest()

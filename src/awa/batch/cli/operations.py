@@ -12,42 +12,15 @@ from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
 from awa.batch.cli.lists import unmatched
-from awa.batch.cli.submit import bound, confirm_and_submit, refuse_unattended, show_preview
+from awa.batch.cli.submit import bound, confirm_and_submit
 from awa.batch.operation import ItemState, OperationState
-from awa.batch.undoing import undo as undos
-from awa.batch.undoing.undo import preview_undo
 from awa.batch.watching import misses
 from awa.core.units.formatting import brief, quantity
-from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes, with_flags
+from awa.toolkit.cli.flags import Limit, Yes
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import confirm
-from awa.toolkit.cli.session import Session, in_session, run, run_in_turn
+from awa.toolkit.cli.session import Session, in_session, run_in_turn
 from awa.toolkit.cli.values import past_time
-
-
-@with_flags
-def undo(
-    context: typer.Context,
-    operation_id: OperationId,
-    *,
-    only_preview: OnlyPreview = False,
-    flags: Flags,
-) -> None:
-    """Undo an operation: show which jobs it would restore, ask, and submit."""
-    options = flags.options()
-    if not flags.yes and not only_preview:
-        refuse_unattended(context, f"awa bulk undo {operation_id} --preview")
-
-    async def work(session: Session) -> None:
-        preview = bound(session, preview_undo, operation_id)
-        if not only_preview:
-            submit = bound(session, undos.undo, operation_id, **options)
-            await confirm_and_submit(session, preview, submit, flags)
-        else:
-            show_preview(session.out, await preview(), ["bulk", "undo", operation_id])
-
-    run(context, work)
-
 
 Cursor = Annotated[str | None, typer.Option(metavar="CURSOR", help="The cursor of the next page.")]
 
@@ -86,7 +59,7 @@ async def show(session: Session, operation_id: OperationId) -> None:
     else:
         missed = await session.call(misses.sentences, row)
         session.out.show(render.operation_page(row, events, fates, missed))
-        render.show_remaining(session.out, row)
+        await render.show_remaining(session, row)
 
 
 @in_session
@@ -183,8 +156,8 @@ PANELS: Final[dict[str, dict[str, Callable[..., None]]]] = {
         "change": control.change,
         "stop": control.stop,
         "rest": leftovers.rest,
-        "undo": undo,
-        "move-back": leftovers.move_back,
+        "undo": leftovers.undo,
+        "move-back": leftovers.undo,
         "approve": approvals.approve,
         "reject": approvals.reject,
         "submit-missing": submit_missing,

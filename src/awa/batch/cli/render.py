@@ -1,7 +1,6 @@
 """Show operations on the command line, and follow their progress."""
 
 import asyncio
-import shlex
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -13,7 +12,6 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import service, wording
-from awa.batch.cli.spelling import bulk_words
 from awa.batch.gates import approval, trial
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
@@ -22,7 +20,7 @@ from awa.batch.operation import (
     throttle_in_words,
     wait_in_words,
 )
-from awa.batch.records import remaining
+from awa.batch.records import remaining, story
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
 from awa.batch.records.since import Since
@@ -36,7 +34,6 @@ from awa.core.units.formatting import quantity, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import (
     Column,
-    Output,
     cell,
     fields_table,
     rows_table,
@@ -101,9 +98,11 @@ def operation_line(row: Operation) -> dict[str, Any]:
 
 
 def _search(row: Operation) -> str:
-    if undone := row.get("undo_of"):
-        return f"operation {short(undone)}"
     text = _filter(row)
+    if undone := row.get("undo_of"):
+        text = f"operation {short(undone)}" + (f": {text}" if row["filter"] else "")
+    elif continued := row.get("continues"):
+        text = f"rest of {short(continued)}: {text}"
     return text if len(text) <= SEARCH_MAX_CHARS else text[: SEARCH_MAX_CHARS - 1] + "…"
 
 
@@ -151,7 +150,8 @@ def operation_page(
         "kind": f"{row['op_kind']} {'' if row.get('undo_of') else _spec(row)}",
         # An undo has an empty filter, which must not look like all jobs.
         "undoes": row.get("undo_of") and f"what {row['undo_of']} changed",
-        "filter": None if row.get("undo_of") else _filter(row),
+        "continues": (continued := row.get("continues")) and str(continued),
+        "filter": None if row.get("undo_of") and not row["filter"] else _filter(row),
         "state": _known_state(row),
         "undone by": _undos(row),
         "paused": _paused(row),
@@ -183,16 +183,14 @@ def operation_page(
     )
 
 
-def show_remaining(out: Output, row: Operation) -> None:
-    """Show which jobs an ended operation has missed, and the command for them."""
-    out.warn(remaining.sentences(row))
-    if offer := remaining.follow_up(row):
-        title, selection, spec = offer
-        words = ["bulk", "rest", str(row["id"])]
-        if selection is not None and "ids" not in selection:
-            words = bulk_words(row["op_kind"], selection, spec, reason := spec.get("reason"))
-            words += (["--reason", reason] if reason else []) + ([] if selection else ["--all"])
-        out.literally(f"To {title.lower()}: {shlex.join(['awa', *words])}")
+async def show_remaining(session: Session, row: Operation) -> None:
+    """Show the other steps of an operation's story, what is left, and the commands for it."""
+    out, whole = session.out, await session.call(story.of, row)
+    if not row["undo_of"] and (summary := whole.summary()):
+        out.say(summary)
+    out.warn(remaining.sentences(row) + whole.left_by(row))
+    if title := whole.offer(row):
+        out.literally(f"To {title.lower()}: awa bulk rest {row['id']}")
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:
@@ -358,7 +356,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         fates = await read_fates(session, row) if row["trial"] else None
         missed = await session.call(misses.sentences, row)
         session.out.show(operation_page(row, fates=fates, missed=missed))
-        show_remaining(session.out, row)
+        await show_remaining(session, row)
     if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(

@@ -31,13 +31,14 @@ def bulk_words(
     A plan token needs exactly the same filter and spec, so JSON is used for what a search or the
     options can't express. `reason` is the `--reason` that the caller adds.
     """
-    words = ["bulk", command_name(_FOR_OTHERS.get(op_kind, op_kind)), *_selecting(selection)]
+    words = ["bulk", command_name(_FOR_OTHERS.get(op_kind, op_kind)), *search_words(selection)]
     if op_kind in _FOR_OTHERS:
         words += ["--dead-letters", "only"]
     return words + _changing(KINDS[op_kind], spec, reason)
 
 
-def _selecting(selection: Mapping[str, Any] | str) -> list[str]:
+def search_words(selection: Mapping[str, Any] | str) -> list[str]:
+    """Return the search for a filter, or `--filter` if no search can express it."""
     if isinstance(selection, str):
         return ["--filter", selection]
     with suppress(ValidationError):

@@ -12,6 +12,18 @@ SELECT ARRAY[{counts}] AS jobs, ARRAY[{examples}] AS details
         OFFSET 0) cases
 
 
+-- name: not_skipped
+-- Returns the ids of the matching jobs to which none of some cases applies, as a multirange.
+-- index: that of {jobs}
+-- bound: the matching jobs
+-- params: those of the filter and of the kind
+SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS ids
+  FROM (SELECT j.id, {is_skipped} AS is_skipped
+          FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
+         CROSS JOIN LATERAL (SELECT {after}) n) k
+ WHERE k.is_skipped IS NOT TRUE
+
+
 -- name: hints
 -- Counts the matching jobs by their hints, as previewing/groups does.
 -- index: that of {jobs}

@@ -106,7 +106,8 @@ _KEY_AFTER: Final = (
     "awa.wanted_key(j.id, j.state, j.queue, j.kind, j.args, n.state, n.queue, n.kind, n.args)"
 )
 _CONFLICT: Final = Case(
-    "This skips {jobs} whose unique key another job holds, or will take first.",
+    "This can't change {jobs} whose unique key another job holds, or will take first. The report "
+    "counts each as an error.",
     f"({_KEY_AFTER} IS NOT NULL"
     f" AND (row_number() OVER (PARTITION BY {_KEY_AFTER} ORDER BY j.id) > 1"
     f" OR (SELECT u.job_id FROM awa.unique_keys u WHERE u.key = {_KEY_AFTER}) <> j.id))",

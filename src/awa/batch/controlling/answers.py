@@ -94,4 +94,4 @@ async def _jobs(conn: Connection, operation: BatchOperation) -> tuple[PlanSubjec
         return parsed.subject, candidates(parsed.spec, parsed.filter)
     undos = await undos_of(conn, operation.undo_of)
     target = UndoTarget(await read.get(conn, operation.undo_of), undos)
-    return target.subject, target.candidates
+    return target.subject, await target.candidates(conn)

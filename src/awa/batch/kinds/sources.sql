@@ -69,7 +69,7 @@ SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
 -- `why` predicts the outcome of awa.undo_changes for those that can't be restored.
 -- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; that of
 --        {current}
--- params: undo_of, undos (the earlier ones)
+-- params: undo_of, undos (the earlier ones), also_ran
 SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
        coalesce(j.args, d.args, f.args) AS args, i.before,
        coalesce(j.attempt, d.attempt, f.attempt) AS attempt,
@@ -83,8 +83,10 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
                 WHEN f.job_id IS NOT NULL AND awa.is_as_ended(i.item, f.finalized_at) THEN NULL
                 WHEN j.id IS NULL AND d.job_id IS NULL THEN 'not_waiting'
                 WHEN back.is_wanted THEN NULL
+                WHEN %(also_ran)s THEN nullif(c.why, 'changed_since')
                 ELSE c.why END,
-           CASE WHEN f.job_id IS NULL AND back.is_wanted IS NOT TRUE AND awa.is_set_since(
+           CASE WHEN f.job_id IS NULL AND back.is_wanted IS NOT TRUE AND NOT %(also_ran)s
+                     AND awa.is_set_since(
                          i.before, i.processed_at, coalesce(d.run_at, e.run_at, e.created_at),
                          coalesce(j.max_attempts, d.max_attempts),
                          coalesce(d.replaced_at, e.replaced_at)) THEN 'changed_since'

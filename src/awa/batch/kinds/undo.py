@@ -52,6 +52,8 @@ class Undo(Kind):
     operation_id: str
     op_kind: Annotated[str, checked_by(check_undoable)]
     """The kind of the first operation, even if this undoes an undo."""
+    also_ran: bool | None = None
+    """True if jobs that have run since a move return too."""
 
     @field_validator("operation_id")
     @classmethod
@@ -86,16 +88,17 @@ class Undo(Kind):
         return ["Restored jobs that are available go to the end of their queue."]
 
     def params(self) -> dict[str, Any]:
-        return {"undo_of": UUID(self.operation_id)}
+        return {"undo_of": UUID(self.operation_id), "also_ran": bool(self.also_ran)}
 
     def target(self) -> str:
         return get(self.op_kind).undo_target
 
 
-def undo_spec(operation: Mapping[str, Any]) -> dict[str, Any]:
+def undo_spec(operation: Mapping[str, Any], *, also_ran: bool = False) -> dict[str, Any]:
     """Return the spec of the undo of an operation, given as its row."""
     kind, spec = operation["op_kind"], operation["spec"]
     changed = spec.get("op_kind") if kind == UNDO and isinstance(spec, dict) else kind
     if kind == UNDO and isinstance(changed, str) and changed in KINDS:
         changed = KINDS[changed].undo_acts_as or changed
-    return {"operation_id": str(operation["id"]), "op_kind": changed}
+    more = {"also_ran": True} if also_ran else {}
+    return {"operation_id": str(operation["id"]), "op_kind": changed, **more}

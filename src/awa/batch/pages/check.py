@@ -14,9 +14,9 @@ from fastapi import Request, Response
 
 from awa.batch import fleet, service, wording
 from awa.batch.api.operations import confirmed, options_of
-from awa.batch.cli.spelling import bulk_words
+from awa.batch.cli.spelling import bulk_words, search_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
-from awa.batch.kinds.base import UNDO, Kind
+from awa.batch.kinds.base import Kind
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
@@ -119,10 +119,13 @@ async def submit_checked(
     subject: PlanSubject,
     submit: Callable[..., Awaitable[Operation]],
     next_url: str | None = None,
+    *,
+    confirms_all: bool = False,
 ) -> Response | Refusal:
     """Submit what was checked, and open the page of the operation, or `next_url`.
 
-    `submit` receives a connection and the options as keyword arguments.
+    `submit` receives a connection and the options as keyword arguments. With `confirms_all`, an
+    empty filter needs no confirmation, because an earlier operation limits the jobs.
     """
     async with target_of(request) as target:
         try:
@@ -141,6 +144,8 @@ async def submit_checked(
     try:
         plan.check_fresh(now)
         options, problems = _options(form, subject, plan)
+        if subject.filter.is_empty() and not (confirms_all or ALL_FIELD in form):
+            problems[ALL_FIELD] = "Confirm that you want to change every job."
         if problems:
             return Refusal(422, plan=plan, problems=problems)
         options |= options_of(request, idempotency_key=key, plan_token=form.get(PLAN_FIELD))
@@ -201,8 +206,6 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
         options["trial"] = trial_option(form, subject.op_kind)
     except ValidationError as error:
         problems |= {problem.field: problem.message for problem in error.fields}
-    if subject.op_kind != UNDO and subject.filter.is_empty() and ALL_FIELD not in form:
-        problems[ALL_FIELD] = "Confirm that you want to change every job."
     if not console.is_confirmed(form, plan.count.changing):
         problems[console.TYPED_FIELD] = "The number doesn't match. Nothing was submitted."
     return options, problems
@@ -236,11 +239,23 @@ def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Comm
     return _commands(request, _cli(subject, options), "", subject | options, python)
 
 
-def undo_commands(request: Request, operation_id: UUID) -> list[Command]:
+def undo_commands(
+    request: Request, operation_id: UUID | str, filter: Row, also_ran: bool
+) -> list[Command]:
     """Return the commands that undo an operation."""
     wanted = str(operation_id)
-    python = f"undo = await {_client(request)}.undo_batch_operation({wanted!r})"
-    return _commands(request, f"bulk undo {wanted}", f"/{wanted}/undo", {}, python)
+    body = {name: value for name, value in (("filter", filter), ("also_ran", also_ran)) if value}
+    arguments = "".join(f", {name}={value!r}" for name, value in body.items())
+    python = f"undo = await {_client(request)}.undo_batch_operation({wanted!r}{arguments})"
+    words = ["bulk", "undo", wanted, *["--also-ran"] * also_ran, *search_words(filter)]
+    return _commands(request, shlex.join(words), f"/{wanted}/undo", body, python)
+
+
+def rest_commands(request: Request, operation_id: UUID | str) -> list[Command]:
+    """Return the commands that continue an operation."""
+    wanted = str(operation_id)
+    python = f"rest = await {_client(request)}.continue_batch_operation({wanted!r})"
+    return _commands(request, f"bulk rest {wanted}", f"/{wanted}/continue", {}, python)
 
 
 def _commands(request: Request, words: str, path: str, body: Row, python: str) -> list[Command]:

@@ -19,9 +19,9 @@ from awa.batch.api.operations import (
 from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
-from awa.batch.pages.check import Command, submit_commands, undo_commands
-from awa.batch.pages.form import PRIVATE_FIELDS, read_pace
-from awa.batch.records import remaining
+from awa.batch.pages.check import Command, rest_commands, submit_commands, undo_commands
+from awa.batch.pages.form import read_pace
+from awa.batch.records import remaining, story
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
@@ -30,7 +30,6 @@ from awa.batch.watching.progress import OperationStatus, fleet_status, operation
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.fleet.gather import is_fleet
-from awa.core.json import to_text
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
@@ -191,6 +190,7 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     led = await service.leaders(target)
     held = await service.present_hold(target)
     events = await service.events(target, operation)
+    whole = await story.of(target, operation)
     return {
         "operation": operation,
         "hold": held,
@@ -200,34 +200,15 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
         "missed": await misses.sentences(target, operation),
-        "remaining": remaining.sentences(operation),
-        "follow_up": _follow_up(operation),
+        "remaining": remaining.sentences(operation) + whole.left_by(operation),
+        "follow_up": whole.offer(operation),
+        "story": whole,
         "missed_title": misses.TITLE,
         "trial_words": trial.of_operation(operation),
         "definition": KINDS.get(operation["op_kind"], Kind),
         "why_not_undoable": why_not_undoable(operation, operation["undos"]),
         "redone": {undo["id"]: await _redone(target, undo["id"]) for undo in operation["undos"]},
     }
-
-
-def _follow_up(operation: Operation) -> tuple[str, dict[str, str]] | None:
-    """Return the label and the query of the link to a preview of the remaining jobs."""
-    if (offer := remaining.follow_up(operation)) is None:
-        return None
-    (title, selection, spec), op_kind = offer, operation["op_kind"]
-    if selection is None:  # too many ids for a link
-        return title, {}
-    if "payload" in spec:  # without it, the link would send another signal
-        return title, {}
-    query = {f"{op_kind}.{name}": _form_text(value) for name, value in spec.items()}
-    query = {name: text for name, text in query.items() if name not in PRIVATE_FIELDS}
-    return title, {"q": search_text.write(selection), "op_kind": op_kind, "check": "1", **query}
-
-
-def _form_text(value: Any) -> str:
-    if isinstance(value, list):
-        return ", ".join(value)
-    return to_text(value) if isinstance(value, dict) else str(value)
 
 
 async def _redone(target: Target, undo_id: UUID | str) -> int:
@@ -244,9 +225,12 @@ async def _since(target: Target, operation: Operation) -> dict[str, Any]:
 
 def _commands(request: Request, operation: Operation) -> list[Command]:
     """Return the equivalent commands."""
-    if operation["undo_of"] is None:
-        return submit_commands(request, operation | {"filter": with_named_ids(operation["filter"])})
-    return undo_commands(request, operation["undo_of"])
+    shown = with_named_ids(operation["filter"])
+    if operation["undo_of"] is not None:
+        return undo_commands(request, operation["undo_of"], shown, "also_ran" in operation["spec"])
+    if operation["continues"] is not None:
+        return rest_commands(request, operation["continues"])
+    return submit_commands(request, operation | {"filter": shown})
 
 
 async def _description(request: Request, operation: Operation, items: list[Item]) -> dict[str, Any]:

@@ -1,27 +1,31 @@
-"""The page that undoes an operation: which jobs are still as it left them, and a form that
-submits.
-"""
+"""The pages that undo and continue an operation: a preview, and a form that submits it."""
 
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
 from fastapi import APIRouter, Request, Response
 
-from awa.batch import service, wording
-from awa.batch.api.operations import check_may_submit
-from awa.batch.kinds.base import KINDS, UNDO
-from awa.batch.kinds.undo import Undo, undo_spec
+from awa.batch import kinds, service, wording
+from awa.batch.api.operations import check_may_continue
+from awa.batch.continuing.rest import Rest, preview_rest, submit_rest
+from awa.batch.kinds.base import UNDO
+from awa.batch.kinds.undo import undo_spec
 from awa.batch.pages import check as pages
-from awa.batch.pages.check import Refusal, form_context, submit_checked, undo_commands
+from awa.batch.pages.check import Refusal, form_context, submit_checked
+from awa.batch.previewing.outline import with_fixed_search
+from awa.batch.records import story
 from awa.batch.records.parts import as_known
-from awa.batch.rows import Operation
+from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
+from awa.core.query.searching import search, search_text
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
-from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of
@@ -35,9 +39,11 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 @router.get("/operations/{operation_id}/undo")
 @needs(Right.PREVIEW)
-async def check_undo(request: Request, operation_id: str) -> Response:
+async def check_undo(
+    request: Request, operation_id: str, q: str = "", also_ran: str = ""
+) -> Response:
     """Show what would be restored."""
-    return await _page(request, operation_id)
+    return await _undo_page(request, operation_id, q, also_ran=bool(also_ran))
 
 
 @router.post("/operations/{operation_id}/undo")
@@ -45,38 +51,115 @@ async def check_undo(request: Request, operation_id: str) -> Response:
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
+    wanted, also_ran = _search(form.get("q")), "also_ran" in form
     async with target_of(request) as target:
-        spec = undo_spec(await service.get(target, operation_id))
-    if spec["op_kind"] in KINDS:
-        check_may_submit(request, spec["op_kind"])
-
-    async def submit_with(target: Target, **options: Any) -> Operation:
-        return await undo(target, operation_id, **options)
-
-    try:
-        subject = PlanSubject(UNDO, JobFilter(), spec)
-        outcome = await submit_checked(request, form, subject, submit_with)
-    except Conflict:  # another user has undone it, and the page shows who
-        outcome = Refusal(409)
+        await check_may_continue(request, target, operation_id)
+        spec = undo_spec(await service.get(target, operation_id), also_ran=also_ran)
+    submit = partial(undo, given=operation_id, filter=wanted, also_ran=also_ran)
+    outcome = await _submit(request, form, PlanSubject(UNDO, wanted, spec), submit)
     if isinstance(outcome, Response):
         return outcome
-    return await _page(request, operation_id, form=form, refusal=outcome)
+    return await _undo_page(
+        request, operation_id, form.get("q"), also_ran=also_ran, form=form, refusal=outcome
+    )
+
+
+def _search(text: str) -> JobFilter:
+    return search.parse(text, now=datetime.now(UTC)).filter
+
+
+async def _undo_page(
+    request: Request, operation_id: str, q: str, *, also_ran: bool, **posted: Any
+) -> Response:
+    hidden = {"also_ran": "1"} if also_ran else {}
+    context = {"q": q, "also_ran": also_ran, "hidden": hidden}
+    try:
+        wanted = _search(q)
+    except ValidationError as error:
+        return await _page(request, operation_id, "undo", None, context | {"problem": error})
+    if wanted.given():  # with absolute times, which mean the same at the submission
+        hidden["q"] = search_text.write(wanted)
+    preview = partial(preview_undo, filter=wanted, also_ran=also_ran)
+    context["commands"] = pages.undo_commands(request, operation_id, wanted.to_json(), also_ran)
+    return await _page(request, operation_id, "undo", preview, context, **posted)
+
+
+@router.get("/operations/{operation_id}/continue")
+@needs(Right.PREVIEW)
+async def check_rest(request: Request, operation_id: str) -> Response:
+    """Show what a continuation would change, with the options that it keeps."""
+    return await _rest_page(request, operation_id)
+
+
+@router.post("/operations/{operation_id}/continue")
+@needs(Right.CHANGE)
+async def continue_operation(request: Request, operation_id: str) -> Response:
+    """Submit what was checked, or show what has changed since and ask again."""
+    form = await read_form(request)
+    async with target_of(request) as target:
+        await check_may_continue(request, target, operation_id)
+        subject = await (await Rest.of(target, operation_id)).subject(target)
+    outcome = await _submit(request, form, subject, partial(submit_rest, given=operation_id))
+    if isinstance(outcome, Response):
+        return outcome
+    return await _rest_page(request, operation_id, form=form, refusal=outcome)
+
+
+async def _rest_page(
+    request: Request, operation_id: str, form: Form | None = None, **posted: Any
+) -> Response:
+    async with target_of(request) as target:
+        kept = Rest(await service.get(target, operation_id)).kept
+    context: dict[str, Any] = {
+        "hidden": {},
+        "can_hold": kept["hold_jobs"],
+        "hold_jobs": form is None or "hold_jobs" in form,
+        "commands": pages.rest_commands(request, operation_id),
+    }
+    if form is None:
+        trial = kept.get("trial") or {}
+        pace = {**kept, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
+        texts = {name: str(value or "") for name, value in pace.items()}
+        context |= {"reason": texts["reason"], "pace": texts}
+    return await _page(
+        request, operation_id, "continue", preview_rest, context, form=form, **posted
+    )
+
+
+async def _submit(
+    request: Request, form: Form, subject: PlanSubject, submit: Callable[..., Any]
+) -> Response | Refusal:
+    try:
+        return await submit_checked(request, form, subject, submit, confirms_all=True)
+    except Conflict:  # another user was first, and the page says so
+        return Refusal(409)
 
 
 async def _page(
     request: Request,
     operation_id: str,
+    step: str,
+    preview: Callable[..., Awaitable[Preview]] | None,
+    context: dict[str, Any],
     *,
     form: Form | None = None,
     refusal: Refusal = _NOT_SUBMITTED,
 ) -> Response:
     check, refused = None, None
-    limits, max_ms = served(request).settings.plan_limits, pages.CHECK_MAX_MS
+    limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
-        preview = partial(preview_undo, target, operation_id, plan_limits=limits, max_ms=max_ms)
+        steps = (await story.of(target, operation)).still_changed()
         try:
-            check = await pages.check(target, Undo.parse(undo_spec(operation)), preview)
+            if preview is not None:
+                spec = (
+                    kinds.parse(UNDO, undo_spec(operation))
+                    if step == "undo"
+                    else kinds.parse(operation["op_kind"], operation["spec"])
+                )
+                seen = partial(preview, target, operation_id, **limits)
+                check = await pages.check(target, spec, seen)
+                check = replace(check, preview=with_fixed_search(check.preview))
         except (Conflict, ValidationError) as error:
             refused = error.message
         except TooSlow:
@@ -84,10 +167,12 @@ async def _page(
     return render(
         request,
         "batch/undo_operation.html",
-        status=refusal.status,
+        status=refusal.status if preview else 422,
+        step=step,
         operation=operation,
         title=wording.headline(as_known(operation)),
         refused=refused,
-        **form_context(request, form, refusal, check),
-        commands=undo_commands(request, operation["id"]),
+        is_move=undo_spec(operation)["op_kind"] == "move_queue",
+        others=[] if operation["undo_of"] else [s for s in steps if s["id"] != operation["id"]],
+        **form_context(request, form, refusal, check) | context,
     )

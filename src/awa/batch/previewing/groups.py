@@ -1,12 +1,14 @@
 """Count the jobs of a change in groups of similar jobs, so that one pass yields all totals."""
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from psycopg import sql
 
 from awa.batch.consequences.change import Change
+from awa.batch.previewing.consequence_counts import Counted
 from awa.batch.selecting.candidates import Candidates, Counts, values_after
 from awa.batch.selecting.plan import Bound, Count
 from awa.core.db.run import Connection, Row
@@ -66,3 +68,16 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: boo
         if row["why_not"]:
             ineligible[row["why_not"]] += row["jobs"]
     return Groups([row for row in rows if not row["why_not"]], dict(ineligible.most_common()))
+
+
+async def without_skipped(
+    conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted]
+) -> Candidates:
+    """Return the jobs without those that the kind's own SQL will skip, which no group shows."""
+    skips = [c.applied for c in counted if c.jobs and c.applied.case.is_checked_by_kind]
+    if not skips or jobs.before_comparison:
+        return jobs
+    cases = (f"CASE WHEN {a.hint or 'true'} THEN {a.condition} END" for a in skips)
+    holes = {"is_skipped": sql.SQL(" OR ".join(cases)), "after": values_after(change)}
+    (row,) = await jobs.read(conn, "consequences/not_skipped", holes)
+    return jobs.only(row["ids"])

@@ -122,7 +122,8 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
         yield "Jobs that match but can't be changed. Counting them would take too long."
     elif preview.get("op_kind") == UNDO:
         for reason, jobs in sorted(ineligible.items()):
-            yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}."
+            ends = " The report counts each as an error." if reason == "unique_conflict" else ""
+            yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
         counts = (f"{jobs:,} {_STATES.get(why, why)}" for why, jobs in sorted(ineligible.items()))
         yield f"Because of their state: {', '.join(counts)}."

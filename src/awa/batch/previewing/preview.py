@@ -16,6 +16,7 @@ from awa.batch.consequences.change import Change
 from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
+from awa.batch.kinds.effects import Effect
 from awa.batch.previewing import consequence_counts as cases
 from awa.batch.previewing import consequence_words as words
 from awa.batch.previewing import (
@@ -139,7 +140,7 @@ async def preview_jobs(
         # Counting leaves a short time limit in the caller's transaction, so the names come first.
         # A fleet checks them afterwards, so that it waits only once for a database that is down.
         warnings = await about_names() if not is_fleet(databases) else []
-        seen = added_up(await gather(databases, partial(_preview_part, operation, **limits)))
+        seen = added_up(await gather(databases, partial(preview_part, operation, **limits)))
         if is_fleet(databases):
             warnings += [] if is_subset else await _unlisted_warnings(databases, seen)
             warnings += await about_names(without=seen["unreachable"])
@@ -150,7 +151,7 @@ async def preview_jobs(
     return seen | {"warnings": warnings + seen["warnings"]}
 
 
-async def _preview_part(
+async def preview_part(
     operation: ParsedOperation,
     database: str,
     conn: Connection,
@@ -158,16 +159,18 @@ async def _preview_part(
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
     rule: Kind | None = None,
+    among: str | None = None,
 ) -> Part:
+    """Preview an operation in one database. A continuation selects only `among` some ids."""
     predicate = compile_filter(operation.filter)
     warnings = await causes.merged_errors(conn, operation.filter)
     given, report = operation.filter, None
-    jobs = matching(operation.spec, given)
+    jobs = matching(operation.spec, given).only(among)
     skipped = 0
     if operation.filter.compares_args:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             skipped = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
-    if operation.filter.has_list:
+    if operation.filter.has_list and among is None:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
         jobs = matching(operation.spec, given)
@@ -175,8 +178,8 @@ async def _preview_part(
         conn,
         operation.subject,
         Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
-        candidates(operation.spec, given),
-        partial(_ineligible, conn, operation, predicate),
+        candidates(operation.spec, given).only(among),
+        partial(_ineligible, conn, operation, predicate, among),
         plan_limits=plan_limits,
         max_ms=max_ms,
         findings=partial(operation.spec.findings, partial(jobs.read, conn)),
@@ -188,6 +191,7 @@ async def _preview_part(
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "previewing/relatives"))
     family = await relatives.warnings(conn, operation.spec.relatives, count)
     findings = [text for text in part.findings if text not in warnings]
+    findings += await _several_ticks(conn, operation.spec, jobs, max_ms)
     findings += [] if rule else await _between_states(conn, operation.spec, given)
     findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
     part = replace(part, findings=findings + family)
@@ -309,19 +313,25 @@ async def preview_candidates(
     `ineligible` receives the reasons that the count has found already, and returns all of them.
     """
     async with jobs.reading(conn, max_ms, "nothing was changed"):
+        counted_at = await run.value(conn, "db/now")
         grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
         count = grouped.count
         counted = await cases.count(conn, change, jobs, grouped.by("hints"), count.jobs)
         count = replace(count, skipped=cases.skipped(counted, count))
-        bound = Bound() if change.filter is None else grouped.bound  # an undo gains no jobs
+        bound = replace(grouped.bound, counted_at=counted_at)
+        bound = Bound() if change.filter is None else bound  # an undo gains no jobs
         token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
         why = None
         if descendants is not None and not change.is_rule:
             why = await indirect_stops.reason(conn, subject, jobs, descendants)
-        moved = await moves.read(conn, change, grouped.changing)
-        first_jobs = await sample.read(conn, change, jobs, has_skips=count.skipped > 0)
+        # So many jobs were sampled that looking up each would take too long.
+        is_sampled = any(c.is_estimate and c.jobs and c.applied.case.skips for c in counted)
+        rest = jobs if is_sampled else await groups.without_skipped(conn, change, jobs, counted)
+        after = grouped if rest is jobs else await groups.read(conn, change, rest, hints=False)
+        moved = await moves.read(conn, change, after.changing)
+        first_jobs = await sample.read(conn, change, rest, has_skips=count.skipped > 0)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         reasons = await ineligible(grouped.ineligible)
@@ -343,7 +353,7 @@ async def preview_candidates(
             for dimension in groups.DIMENSIONS
         },
         "moves": moved,
-        "times": times.of_groups(grouped.changing),
+        "times": times.of_groups([] if is_sampled else after.changing),
         "ineligible": reasons,
         "estimate": takes,
         "cost": "index",
@@ -386,6 +396,22 @@ async def _between_states(conn: Connection, spec: Kind, given: JobFilter) -> lis
     return [] if count == 0 else [text]
 
 
+async def _several_ticks(conn: Connection, spec: Kind, jobs: Candidates, max_ms: int) -> list[str]:
+    """Warn if the jobs that run again include several ticks of one schedule."""
+    if not spec.effects & Effect.RERUNS:
+        return []
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        (ticks,) = await jobs.read(conn, "previewing/several_ticks")
+    if not ticks["schedules"]:
+        return []
+    text = (
+        f"This selects several ticks of the same schedule: {quantity(ticks['jobs'])} of "
+        f"{quantity(ticks['schedules'], 'schedule')}, up to {ticks['most']:,} of one. Each of them "
+        "runs. If only the latest tick is needed, narrow the search with age:, such as age:<1d."
+    )
+    return [text]
+
+
 async def rows_if_quick(
     conn: Connection, read: Callable[[], Awaitable[list[Row]]]
 ) -> list[Row] | None:
@@ -401,7 +427,7 @@ async def rows_if_quick(
 
 
 async def _ineligible(
-    conn: Connection, operation: ParsedOperation, predicate: Predicate, _: Counts
+    conn: Connection, operation: ParsedOperation, predicate: Predicate, among: str | None, _: Counts
 ) -> Counts | None:
     """Count matching jobs in other states, and dead letters if the kind skips them."""
     given = operation.filter
@@ -411,6 +437,7 @@ async def _ineligible(
     params = predicate.params | {
         "eligible": sorted(operation.spec.states),
         "letters": operation.spec.jobs.letters,
+        "among": among,
     }
     rows = await rows_if_quick(conn, lambda: run.rows_of(conn, statement, params))
     return None if rows is None else {row["state"]: row["jobs"] for row in rows}

@@ -2,15 +2,26 @@
 -- Counts the matching jobs that aren't eligible, by state.
 -- index: that of awa.jobs
 -- bound: all jobs stored; the caller sets a short statement timeout
--- params: eligible (states), letters (whether the kind changes dead letters), and those of the
---         filter
+-- params: eligible (states), letters (whether the kind changes dead letters), among (ids; null:
+--         any), and those of the filter
 SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN 'dead_letter'
             ELSE j.state END AS state, count(*) AS jobs
   FROM awa.jobs j
  WHERE {filter} AND (j.state <> ALL (%(eligible)s::text[]) OR j.state = 'failed'
            AND %(letters)s <> EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id))
+   AND (%(among)s::int8multirange IS NULL OR j.id <@ %(among)s::int8multirange)
  GROUP BY j.state
  ORDER BY j.state
+
+
+-- name: several_ticks
+-- Counts the schedules that have several matching jobs, and these jobs.
+-- index: that of {jobs}
+-- bound: the matching jobs
+-- params: those of the filter
+SELECT count(*) AS schedules, sum(s.jobs)::bigint AS jobs, max(s.jobs) AS most
+  FROM (SELECT count(*) AS jobs FROM {jobs} j WHERE j.metadata ? '_awa_cron' AND {filter}
+         GROUP BY j.metadata -> '_awa_cron' ->> 'name' HAVING count(*) > 1) s
 
 
 -- name: policy_for_cancel

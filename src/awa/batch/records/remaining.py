@@ -2,8 +2,8 @@
 
 Workers keep running during an operation. So a job can be running when the scan or a chunk looks
 for it, and wait again a moment later. The operation's `remaining` counts such jobs by state.
-`remaining_detail` has their first `ids`, and `finds_changed` if the search also selects jobs that
-would be changed twice. If the count has failed, it has only the code of the `error`.
+`remaining_detail` has their first `ids`. If the count has failed, it has only the code of the
+`error`. A continuation counts what is left of its first operation.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,20 +17,20 @@ from psycopg.types.json import Jsonb
 from awa.batch.consequences.change import Change
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.kinds.effects import Effect
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import Candidates, candidates, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
-from awa.core.checks import FILTER_IDS_MAX_COUNT
+from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection, Row
-from awa.core.errors import AwaError, Conflict, ValidationError
+from awa.core.errors import AwaError, Conflict
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import quantity
 
 COUNT_MAX_MS: Final = 5_000
+REST_MAX_MS: Final = 60_000
 IDS_MAX_COUNT: Final = 200
 # For more jobs, reading all items once is faster than looking up each.
 LOOKED_UP_MAX_JOBS: Final = 20_000
@@ -47,7 +47,7 @@ async def store(conn: Connection, operation: BatchOperation) -> None:
     by_state, detail = None, None
     if is_counted(operation):
         try:
-            detail = await _count(conn, operation.id, IDS_MAX_COUNT)
+            detail = await _count(conn, operation.id)
             by_state = Jsonb(detail.pop("by_state"))
         except AwaError as error:
             if is_lost_connection(error):
@@ -57,48 +57,48 @@ async def store(conn: Connection, operation: BatchOperation) -> None:
     await run.count(conn, "records/store_remaining", params)
 
 
-async def rest(conn: Connection, operation_id: UUID) -> list[Row]:
-    """Return the `op_kind`, `spec` and `ids` for the jobs that remain now. Raises Conflict."""
-    row = await run.row(conn, "records/hold", {"id": operation_id})
-    if row is None:  # this database of a fleet has no part
-        return []
-    repeats = await run.rows(conn, "records/repeats", {"id": operation_id})
-    if active := [one["id"] for one in (row, *repeats) if one["finalized_at"] is None]:
-        raise Conflict(
-            f"operation {active[0]} makes this change, and hasn't ended",
-            hint=f"wait for it: awa bulk watch {active[0]}",
-        )
-    if row["purge_began_at"] or not is_counted(operation_from_row(row)):
-        raise Conflict(
-            f"operation {operation_id} has no record of remaining jobs",
-            hint="submit a new operation",
-        )
-    found = await _count(conn, operation_id, FILTER_IDS_MAX_COUNT + 1, [r["id"] for r in repeats])
-    spec = _spec_for(row, found["by_state"])
-    return [{"op_kind": row["op_kind"], "spec": spec, "ids": found["ids"]}] if found["ids"] else []
+async def rest(conn: Connection, operation: BatchOperation) -> str:
+    """Return the ids of the jobs that remain now, as a multirange. Raises Conflict, TooSlow."""
+    ids: str = (await _read(conn, operation, REST_MAX_MS, whole=True))["all_ids"]
+    return ids
 
 
-async def _count(
-    conn: Connection, operation_id: UUID, ids_max: int, repeats: Sequence[UUID] = ()
-) -> Row:
+async def _count(conn: Connection, operation_id: UUID) -> Row:
     (row,) = await run.rows(conn, "records/hold", {"id": operation_id})  # with the whole filter
     operation = operation_from_row(row)
-    parsed = ParsedOperation.of(operation)
-    if _has_changed_all(operation, parsed):
+    if _has_changed_all(operation, ParsedOperation.of(operation)):
         return {"by_state": {}, "ids": [], "finds_changed": True}
+    counted = await _read(conn, operation, COUNT_MAX_MS, whole=False)
+    # Older releases offer the search again unless it `finds_changed` jobs.
+    return {"by_state": counted["by_state"], "ids": counted["ids"], "finds_changed": True}
+
+
+async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, whole: bool) -> Row:
+    """Find the jobs that the first operation meant, and that no continuation has settled."""
+    first_id = operation.first_operation or operation.id
+    first = await run.row(conn, "records/parts", {"ids": [first_id]})
+    if first is None or first["purge_began_at"]:
+        raise Conflict(
+            f"the record of operation {first_id} was purged, so its remaining jobs are unknown",
+            hint="submit a new operation",
+        )
+    is_later_step = whole or operation.continues
+    repeats = await run.rows(conn, "records/repeats", {"id": first_id}) if is_later_step else []
+    parsed = ParsedOperation.parse(operation.op_kind, first["filter"], operation.spec)
     jobs = _meant(parsed)
-    async with jobs.reading(conn, COUNT_MAX_MS, "they weren't counted"):
+    async with jobs.reading(conn, max_ms, "they weren't counted"):
         # With outdated statistics, the planner would read all queues to count the jobs of one.
         if not (parsed.filter.queue or parsed.filter.queues):
             await run.row(conn, "running/by_any_plan")
         (counted,) = await jobs.read(
             conn,
             "records/remaining",
-            id=operation_id,
-            bound=row["scan_bound"],
-            selected_at=row["previewed_at"] or row["started_at"],
-            ids_max=ids_max,
-            repeats=list(repeats),
+            id=operation.id,
+            operations=[first_id, *(repeat["id"] for repeat in repeats)],
+            bound=first["scan_bound"] or JOB_ID_MAX,
+            selected_at=first["previewed_at"] or first["started_at"] or first["submitted_at"],
+            ids_max=IDS_MAX_COUNT,
+            whole=whole,
             looked_up_max=LOOKED_UP_MAX_JOBS,
         )
     return counted
@@ -118,7 +118,7 @@ def _meant(parsed: ParsedOperation) -> Candidates:
     jobs = candidates(spec, given)
     if jobs.before_comparison:
         return jobs
-    if JobState.AVAILABLE in spec.states and not spec.effects & Effect.RERUNS:
+    if parsed.follows_attempts:
         named = set(given.states or JobState) & ({given.state} if given.state else set(JobState))
         wide = candidates(spec, given.model_copy(update={"state": None, "states": None}))
         running = run.statement("kinds/unended_or_running").format(jobs=wide.jobs)
@@ -137,7 +137,6 @@ def merged(details: Sequence[Row]) -> Row | None:
     whole = {name: value for detail in details for name, value in detail.items()}
     if "ids" in whole:
         whole["ids"] = [job for detail in details for job in detail.get("ids", ())][:IDS_MAX_COUNT]
-        whole["finds_changed"] = any(detail.get("finds_changed") for detail in details)
     return whole or None
 
 
@@ -158,51 +157,31 @@ def sentences(operation: Operation) -> list[str]:
             "the preview to see them."
         )
     if operation.get("undo_of"):
-        facts += not_moved_back(operation["spec"], operation.get("totals", {}).get("skipped"))
+        skipped = operation.get("totals", {}).get("skipped")
+        facts += not_moved_back(operation["spec"], operation["filter"], skipped)
     return facts
 
 
-def not_moved_back(spec: Mapping[str, Any], skipped: Mapping[str, int] | None) -> list[str]:
-    """Describe the jobs that the undo with this spec leaves where a move has put them."""
+def not_moved_back(
+    spec: Mapping[str, Any], filter: Mapping[str, Any], skipped: Mapping[str, int] | None
+) -> list[str]:
+    """Describe the jobs that an undo leaves where a move has put them."""
     if not (jobs := (skipped or {}).get("changed_since")) or spec["op_kind"] != "move_queue":
         return []
     text = (
         f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a change "
-        f"since the move. To return such jobs too: awa bulk move-back {spec['operation_id']}"
+        "since the move. To return such jobs too"
     )
-    return [text]
+    if filter:
+        return [f"{text}, repeat it with --also-ran."]
+    return [f"{text}: awa bulk undo {spec['operation_id']} --also-ran"]
 
 
-def follow_up(
-    operation: Operation,
-) -> tuple[str, Mapping[str, Any] | None, Mapping[str, Any]] | None:
-    """Return the title, the filter and the spec of an operation for the remaining jobs.
-
-    The filter is None if only `rest` can select them all.
-    """
-    by_state, detail = operation.get("remaining"), operation.get("remaining_detail")
-    if not (by_state and detail and operation["op_kind"] in KINDS) or operation.get("undos"):
+def offer(operation: Operation) -> str | None:
+    """Return the title of a continuation, such as "Retry the rest", if it has jobs to change."""
+    kind = KINDS.get(operation["op_kind"])
+    never_began = operation.get("continues") and operation["started_at"] is None
+    has_rest = operation.get("remaining") or (never_began and operation["finalized_at"])
+    if kind is None or not has_rest or operation.get("undos"):
         return None
-    kind, jobs, ids = KINDS[operation["op_kind"]], sum(by_state.values()), detail["ids"]
-    spec = _spec_for(operation, by_state)
-    title = f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the rest"
-    if not detail["finds_changed"] and _is_search_better(operation, has_all_ids=len(ids) == jobs):
-        return title, operation["filter"], spec
-    return title, {"ids": ids} if len(ids) == jobs else None, spec
-
-
-def _spec_for(operation: Mapping[str, Any], by_state: Mapping[str, int]) -> dict[str, Any]:
-    may_run = by_state.keys() & {JobState.RUNNING, JobState.RETRYABLE}
-    more = {"running": True} if may_run and operation["op_kind"] == Cancel.name else {}
-    return {**operation["spec"], **more}
-
-
-def _is_search_better(operation: Operation, *, has_all_ids: bool) -> bool:
-    try:
-        given = ParsedOperation.parse(
-            operation["op_kind"], operation["filter"], operation["spec"]
-        ).filter
-    except ValidationError:  # it has hidden or erased values
-        return False
-    # A search for a state misses the jobs that are in another one at that moment.
-    return not (has_all_ids and (given.has_list or given.state or given.states))
+    return f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the rest"

@@ -3,8 +3,8 @@
 -- index: that of {jobs}; batch_operation_items and announced_skips primary keys
 -- bound: the backlog and the items; the caller sets a statement timeout
 -- params: id (operation), bound (greatest job id), selected_at (later jobs weren't meant), ids_max,
---         looked_up_max, repeats (operations whose changes count too), and those of the filter and
---         of the kind
+--         whole (whether to return all ids), looked_up_max, operations (those whose changes
+--         count), and those of the filter and of the kind
 WITH found AS MATERIALIZED (
     SELECT j.id, j.state,
            (greatest(j.created_at, {since}) > %(selected_at)s) IS TRUE AS is_later
@@ -12,7 +12,7 @@ WITH found AS MATERIALIZED (
      WHERE {filter} AND j.id <= %(bound)s AND ({unchanged}) IS NOT TRUE
 ), settled AS NOT MATERIALIZED (  -- changed, or skipped on purpose
     SELECT i.job_id FROM awa.batch_operation_items i
-     WHERE i.operation_id = ANY (%(id)s::uuid || %(repeats)s::uuid[])
+     WHERE i.operation_id = ANY (%(operations)s::uuid[])
        AND (i.state = 'processed' OR i.state = 'skipped' AND i.reason NOT IN (
                 'claimed', 'finished', 'cancelled', 'waiting_external', 'filter_drift'))
     UNION ALL
@@ -26,19 +26,21 @@ WITH found AS MATERIALIZED (
 )
 SELECT coalesce(jsonb_object_agg(k.state, k.jobs), jsonb_build_object()) AS by_state,
        ARRAY(SELECT id FROM unsettled WHERE NOT is_later ORDER BY id LIMIT %(ids_max)s) AS ids,
-       (SELECT count(*) FROM found) > (SELECT count(*) FROM unsettled) AS finds_changed
+       (SELECT coalesce(range_agg(int8range(id, id + 1)), int8multirange())::text
+          FROM unsettled WHERE NOT is_later AND %(whole)s) AS all_ids
   FROM (SELECT state, count(*) AS jobs FROM unsettled WHERE NOT is_later GROUP BY state) k
 
 
 -- name: in_or_between_states
 -- Selects the matching jobs `j` in the named states, those between two failures if retryable is
 -- named, and those that the operation had listed before they started.
--- params: id (operation), named, and those of the filter
+-- params: operations, named, and those of the filter
 {filter} AND (j.state = ANY (%(named)s::text[])
     OR 'retryable' = ANY (%(named)s::text[]) AND j.state IN ('available', 'running')
        AND j.errors <> '[]'
     OR j.state = 'running' AND EXISTS (SELECT FROM awa.batch_operation_items i
-                                        WHERE i.operation_id = %(id)s AND i.job_id = j.id OFFSET 0))
+                                        WHERE i.operation_id = ANY (%(operations)s::uuid[])
+                                          AND i.job_id = j.id OFFSET 0))
 
 
 -- name: store_remaining
@@ -52,13 +54,15 @@ UPDATE awa.batch_operations o SET remaining = %(remaining)s, remaining_detail = 
 
 
 -- name: repeats
--- Returns the later operations that make the same change, unless they were undone.
+-- Returns the continuations of an operation, and other later ones that make the same change, unless
+-- they were undone.
 -- bound: the operations
 -- params: id
 SELECT r.id, r.finalized_at
   FROM awa.batch_operations o
   JOIN awa.batch_operations r
-    ON r.op_kind = o.op_kind AND r.spec::text = o.spec::text AND r.submitted_at > o.submitted_at
+    ON r.first_operation = o.id
+       OR r.op_kind = o.op_kind AND r.spec::text = o.spec::text AND r.submitted_at > o.submitted_at
  WHERE o.id = %(id)s
-   AND NOT EXISTS (SELECT FROM awa.batch_operations u
-                    WHERE u.undo_of = r.id AND u.processed >= r.processed)
+   AND (r.processed <= (SELECT sum(u.processed) FROM awa.batch_operations u
+                         WHERE u.undo_of = r.id)) IS NOT TRUE

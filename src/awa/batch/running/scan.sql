@@ -233,7 +233,8 @@ SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) A
 -- params: id (the undo), undo_of (what it takes back), after (job id), rows, left (items that may
 --         still be listed; null: any number)
 -- The operation has ended, so its items don't change, and the statement running/expire keeps them
--- while the undo is active. Of a rerun, the copies are added.
+-- while the undo is active. Of a rerun, the copies are added. The submission has confirmed the jobs
+-- of a search.
 WITH page AS MATERIALIZED (
     SELECT i.job_id, i.id, i.lane_id, i.lane_seq, i.slot,
            i.state = 'processed' AND NOT EXISTS (
@@ -248,9 +249,12 @@ WITH page AS MATERIALIZED (
               FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
              ORDER BY x.job_id LIMIT %(rows)s) i
+), found AS NOT MATERIALIZED (
+    SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM page p WHERE p.matches AND {unlisted}
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM found p
+     WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )

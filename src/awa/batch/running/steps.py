@@ -182,7 +182,8 @@ async def scan(
         if time.perf_counter() - began >= pace.target_s / 2:
             break
     if operation.confirmed is not None:
-        later = operation.cursor.get("later", 0) + walk.later
+        # The other jobs that a continuation finds are mostly those that were changed before it.
+        later = 0 if operation.continues else operation.cursor.get("later", 0) + walk.later
         if cursor is None:
             counts = {"id": operation.id, "later": later, "listed": listed}
             await run.count(conn, "running/confirmed_scanned", counts)

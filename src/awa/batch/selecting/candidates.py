@@ -50,6 +50,15 @@ class Candidates:
     """The reason for which `where` rejects a job, if a preview counts those jobs too."""
     before_comparison: "Candidates | None" = None
     """The matching jobs, if these are chosen among them by a comparison."""
+    among: str | None = None
+    """The only ids that a continuation or an undo with a search may change, as a multirange."""
+
+    def only(self, ids: str | None) -> "Candidates":
+        """Return those of the jobs whose ids are in a multirange. None keeps all."""
+        if ids is None:
+            return self
+        jobs = run.statement("selecting/among").format(jobs=self.jobs)
+        return replace(self, jobs=jobs, params={**self.params, "among": ids}, among=ids)
 
     async def read(
         self,

@@ -20,6 +20,7 @@ from uuid import UUID
 
 from awa.batch.kinds import base
 from awa.batch.kinds.base import Kind
+from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.undo import Undo
 from awa.batch.operation import BatchOperation
 from awa.core.db import run
@@ -29,6 +30,7 @@ from awa.core.fleet.gather import Databases, as_only, is_fleet
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.marks import refuse_marks
 from awa.core.settings import PlanLimits
+from awa.core.states import WAITING_STATES, JobState
 
 PREFIX: Final = "awa1"
 TOKEN_MAX_CHARS: Final = 16_000
@@ -74,6 +76,8 @@ class Bound:
 
     last_id: int | None = None
     last_at: datetime | None = None
+    counted_at: datetime | None = None
+    """When the preview read the jobs. It didn't count those that were in an attempt."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +95,8 @@ class ParsedOperation:
 
     spec: Kind
     filter: JobFilter
+    stored_filter: JobFilter | None = None
+    """The filter that a continuation keeps, if `filter` is wider."""
 
     @classmethod
     def parse(cls, op_kind: object, filter: Any, spec: object) -> Self:
@@ -98,7 +104,7 @@ class ParsedOperation:
         kind = base.get(op_kind)
         given = JobFilter.parse(filter)
         checked = kind.parse(spec)
-        _refuse_copied(filter=given.to_json(), spec=checked.to_json())
+        refuse_copied(filter=given.to_json(), spec=checked.to_json())
         kind.check_filter(given, checked.states)
         return cls(checked, given)
 
@@ -109,7 +115,8 @@ class ParsedOperation:
         Raises `ValidationError`.
         """
         if operation.undo_of is None:
-            return cls.parse(operation.op_kind, operation.filter, operation.spec)
+            parsed = cls.parse(operation.op_kind, operation.filter, operation.spec)
+            return parsed if operation.continues is None else parsed.continued()
         undo = Undo.parse(operation.spec)
         if UUID(undo.operation_id) != operation.undo_of:
             raise invalid_field(
@@ -118,12 +125,30 @@ class ParsedOperation:
         return cls(undo, JobFilter.parse(operation.filter))
 
     @property
+    def follows_attempts(self) -> bool:
+        """True if a job that it means can leave its search for an attempt, and return."""
+        return JobState.AVAILABLE in self.spec.states and not self.spec.effects & Effect.RERUNS
+
+    def continued(self) -> Self:
+        """Return the operation as a continuation runs it, whose jobs are always confirmed.
+
+        Its search for a waiting state also finds those that have passed into another since.
+        """
+        given = self.filter
+        named = {given.state} if given.state else set(given.states or ())
+        if not (self.follows_attempts and named & WAITING_STATES):
+            return self
+        states = sorted(named | WAITING_STATES | {JobState.RUNNING})
+        wider = given.model_copy(update={"state": None, "states": states})
+        return replace(self, filter=wider, stored_filter=given)
+
+    @property
     def subject(self) -> PlanSubject:
         """Return what a plan token of this operation is bound to."""
-        return PlanSubject(self.spec.name, self.filter, self.spec.to_json())
+        return PlanSubject(self.spec.name, self.stored_filter or self.filter, self.spec.to_json())
 
 
-def _refuse_copied(**parts: Any) -> None:
+def refuse_copied(**parts: Any) -> None:
     """Refuse what was copied from an operation whose values are hidden or erased."""
     for name, part in parts.items():
         refuse_marks(part)
@@ -200,6 +225,7 @@ def seal(plan: Plan, secret: bytes) -> str:
         "to": plan.expires_at.timestamp(),
         "id": plan.nonce,
         "b": [plan.bound.last_id, plan.bound.last_at and plan.bound.last_at.isoformat()],
+        "c": plan.bound.counted_at and plan.bound.counted_at.timestamp(),
     }
     payload = _encoded(json.dumps(content, ensure_ascii=False, separators=(",", ":")).encode())
     return f"{PREFIX}.{payload}.{_signature(payload, secret)}"
@@ -218,6 +244,7 @@ def unseal(token: object, secret: bytes) -> Plan:
         raise _invalid_token("was not issued by this database, or was modified")
     content = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
     last_id, last_at = content.get("b", (None, None))  # older releases set no bound
+    counted_at = content.get("c") and datetime.fromtimestamp(content["c"], UTC)
     return Plan(
         op_kind=content["k"],
         filter=content["f"],
@@ -226,7 +253,7 @@ def unseal(token: object, secret: bytes) -> Plan:
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),
         nonce=content["id"],
-        bound=Bound(last_id, last_at and datetime.fromisoformat(last_at)),
+        bound=Bound(last_id, last_at and datetime.fromisoformat(last_at), counted_at),
     )
 
 

@@ -28,6 +28,12 @@ SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 TH
  ORDER BY dimension, jobs DESC, value
 
 
+-- name: among
+-- Returns those of {jobs} that have one of some ids.
+-- params: among (a multirange)
+(SELECT * FROM {jobs} a WHERE a.id <@ (SELECT %(among)s::int8multirange))
+
+
 -- name: since_failing
 -- The time at which job `j` began to fail. A later attempt doesn't take it out of a selection.
 coalesce((j.errors -> 0 ->> 'at')::timestamptz, j.finalized_at, j.ready_at)

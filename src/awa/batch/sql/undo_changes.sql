@@ -10,8 +10,11 @@
 --         outcome is moved_away, changed_since, waiting_external, finished, cancelled, was_running
 --         or forgotten.
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
+-- With p_also_ran, jobs that still wait where a move has put them return although they have changed.
+DROP FUNCTION IF EXISTS awa.undo_changes(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.undo_changes(
-    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
+    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
+    p_also_ran boolean DEFAULT false)
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -26,7 +29,7 @@ BEGIN
                array_agg(v.before) AS befores, array_agg(v.job_id) AS ids,
                array_agg(v.lane_id) AS lanes, array_agg(v.lane_seq) AS seqs,
                array_agg(v.slot) AS slots
-          FROM awa.values_to_restore(p_operation, p_ids, p_lanes, p_seqs, p_slots) v
+          FROM awa.values_to_restore(p_operation, p_ids, p_lanes, p_seqs, p_slots, p_also_ran) v
          GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
     LOOP
         IF k.has_state THEN
@@ -71,8 +74,10 @@ LANGUAGE sql IMMUTABLE
 -- bound: the given rows
 -- params: as awa.undo_changes
 -- An item without a lane belongs to a job that the operation has ended.
+DROP FUNCTION IF EXISTS awa.values_to_restore(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.values_to_restore(
-    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
+    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
+    p_also_ran boolean DEFAULT false)
 RETURNS TABLE (job_id bigint, lane_id int, lane_seq bigint, slot smallint, why text, before jsonb)
 LANGUAGE sql VOLATILE AS $$
     SELECT k.id, k.lane_id, k.lane_seq, k.slot, k.why, CASE WHEN k.why IS NULL THEN k.before END
@@ -92,6 +97,7 @@ LANGUAGE sql VOLATILE AS $$
                                                 coalesce(d.queue, n.queue),
                                                 coalesce(d.metadata, r.metadata),
                                                 coalesce(d.replaced_at, r.replaced_at)) THEN NULL
+                        WHEN p_also_ran THEN nullif(w.why, 'changed_since')
                         WHEN w.why IS NOT NULL THEN w.why
                         WHEN awa.is_set_since(i.before, i.processed_at,
                                               coalesce(d.run_at, r.run_at, r.created_at),
@@ -185,7 +191,7 @@ RETURNS TABLE (seq bigint, deferred_at timestamptz)
 LANGUAGE sql STABLE BEGIN ATOMIC
     WITH RECURSIVE undos AS MATERIALIZED (
         SELECT o.id, o.undo_of FROM awa.batch_operations o
-         WHERE o.undo_of <> p_operation
+         WHERE o.undo_of <> p_operation AND NOT o.spec ? 'also_ran'  -- it can't take back an attempt
            AND o.submitted_at > (SELECT x.submitted_at FROM awa.batch_operations x
                                   WHERE x.id = p_operation)
     ), places(seq, deferred_at, until) AS (

@@ -1,9 +1,9 @@
 -- name: by_idempotency_key
 -- Returns the operation with this idempotency key, and whether it is the same request.
 -- index: batch_operations (idempotency_key)
--- params: idempotency_key, op_kind, filter, spec
+-- params: idempotency_key, op_kind, filter, spec, continues
 SELECT id, op_kind = %(op_kind)s AND filter = awa.short_filter(%(filter)s::jsonb)
-           AND spec = %(spec)s::jsonb AS same
+           AND spec = %(spec)s::jsonb AND continues IS NOT DISTINCT FROM %(continues)s::uuid AS same
   FROM awa.batch_operations
  WHERE idempotency_key = %(idempotency_key)s
 
@@ -13,17 +13,20 @@ SELECT id, op_kind = %(op_kind)s AND filter = awa.short_filter(%(filter)s::jsonb
 -- index: batch_operations (idempotency_key)
 -- params: op_kind, filter, spec, actor (null: the database's session_user), reason, priority,
 --         max_rows_per_second, idempotency_key, not_before, max_jobs, undo_of, trial (null: none);
---         hold_jobs; new_id and submitted_at, which the parts of a fleet's operation share (or null)
+--         hold_jobs; continues and first_operation (null: it is no continuation); new_id and
+--         submitted_at, which the parts of a fleet's operation share (or null)
 -- Returns no row if the id or the idempotency key was used before.
 WITH submitted AS (
     INSERT INTO awa.batch_operations
            (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,
             idempotency_key,
-            not_before, max_jobs, undo_of, hold_jobs, trial, id, submitted_at)
+            not_before, max_jobs, undo_of, hold_jobs, trial, continues, first_operation, id,
+            submitted_at)
     VALUES (%(op_kind)s, %(filter)s, %(spec)s, coalesce(%(actor)s::text, session_user), %(reason)s,
             %(priority)s,
             %(max_rows_per_second)s, %(idempotency_key)s, %(not_before)s, %(max_jobs)s, %(undo_of)s,
-            %(hold_jobs)s, %(trial)s::jsonb, coalesce(%(new_id)s::uuid, gen_random_uuid()),
+            %(hold_jobs)s, %(trial)s::jsonb, %(continues)s, %(first_operation)s,
+            coalesce(%(new_id)s::uuid, gen_random_uuid()),
             coalesce(%(submitted_at)s::timestamptz, clock_timestamp()))
     ON CONFLICT DO NOTHING
     RETURNING id, submitted_by, reason
@@ -36,18 +39,22 @@ SELECT id FROM submitted
 
 -- name: confirm_jobs
 -- Stores the matching jobs within a preview's bound as the confirmed jobs of a pending operation.
--- Returns their counts as selecting/preview_counts does.
+-- Returns their counts as selecting/preview_counts does, and how many of them have run since.
 -- index: that of {jobs}
 -- bound: reads {jobs}, and writes a row for each block of ids
--- params: operation; last_id and last_at (null: no bound); those of the filter and of the kind
+-- params: operation; last_id, last_at and counted_at (null: no bound); needs_failure (whether only
+--         jobs that have failed can match); those of the filter and of the kind
 WITH parts AS MATERIALIZED (
-    SELECT (j.id > %(last_id)s::bigint OR {since} > %(last_at)s::timestamptz) IS TRUE AS is_later,
-           j.id >> 12 AS block, j.queue, j.kind, j.state, count(*) AS jobs,
+    SELECT (j.id > %(last_id)s::bigint AND r.has_run IS NOT TRUE
+            OR {since} > %(last_at)s::timestamptz
+            OR %(needs_failure)s AND (j.errors -> 0 ->> 'at')::timestamptz > %(counted_at)s)
+               IS TRUE AS is_later,
+           j.id >> 12 AS block, j.queue, j.kind, j.state, r.has_run, count(*) AS jobs,
            count(*) FILTER (WHERE {unchanged}) AS noop,
            range_agg(int8range(j.id, j.id + 1)) AS ids
-      FROM {jobs} j
+      FROM {jobs} j, LATERAL (SELECT {has_run}) r(has_run)
      WHERE {filter}
-     GROUP BY 1, 2, 3, 4, 5
+     GROUP BY 1, 2, 3, 4, 5, 6
 ), stored AS (
     INSERT INTO awa.confirmed_jobs (operation_id, block, ids)
     SELECT %(operation)s, p.block, range_agg(p.ids) FROM parts p WHERE NOT p.is_later GROUP BY 2
@@ -61,11 +68,31 @@ WITH parts AS MATERIALIZED (
 SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 THEN 'kind'
             WHEN grouping(p.state) = 0 THEN 'state' ELSE 'all' END AS dimension,
        coalesce(p.queue, p.kind, p.state, '') AS value, coalesce(sum(p.jobs), 0)::bigint AS jobs,
-       coalesce(sum(p.noop), 0)::bigint AS noop
+       coalesce(sum(p.noop), 0)::bigint AS noop,
+       coalesce(sum(p.jobs) FILTER (WHERE p.has_run), 0)::bigint AS jobs_run,
+       coalesce(sum(p.noop) FILTER (WHERE p.has_run), 0)::bigint AS noop_run
   FROM parts p
  WHERE NOT p.is_later
  GROUP BY GROUPING SETS ((), (p.queue), (p.kind), (p.state))
  ORDER BY dimension, jobs DESC, value
+
+
+-- name: has_run
+-- True for a job `j` that existed at a preview, and that a worker has handed back since: it has a
+-- new error or waits anew, and no operation has changed it.
+-- index: batch_operation_items primary key
+-- bound: the operations, and the items of those that have run since the preview
+-- params: counted_at
+CASE WHEN j.created_at <= %(counted_at)s::timestamptz
+          AND greatest((j.errors -> -1 ->> 'at')::timestamptz,
+                       CASE j.state WHEN 'available' THEN j.run_at ELSE j.ready_at END)
+              > %(counted_at)s
+     THEN (j.id <@ (SELECT range_agg(int8range(i.job_id, i.job_id + 1))
+                      FROM awa.batch_operation_items i
+                     WHERE i.operation_id = ANY (ARRAY(
+                               SELECT o.id FROM awa.batch_operations o
+                                WHERE o.updated_at > %(counted_at)s))
+                       AND i.state = 'processed' AND i.processed_at > %(counted_at)s)) IS NOT TRUE END
 
 
 -- name: note_parts

@@ -10,10 +10,12 @@ leaves out every other job, and counts it in `arrived_later`.
 """
 
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
+from functools import partial
 from typing import Any
 from uuid import UUID
 
+from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from awa.batch.gates import approval
@@ -76,6 +78,8 @@ class Submission:
     candidates: Candidates
     options: Options
     params: Row
+    why: str | None = None
+    """The reason for an approval that a continuation has inherited."""
 
     async def count(self, conn: Connection, recorded: "Recorded | None" = None) -> tuple[int, int]:
         """Return the number of jobs, and of the descendants that change with them.
@@ -113,6 +117,7 @@ class Submission:
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
         `is_checked` means that the plan was compared with the jobs a moment ago.
         """
+        why = why or self.why
         if why is None and await approval.policy(conn) is None:
             recorded = await self.insert(conn, plan_token, is_checked=is_checked)
         else:
@@ -138,8 +143,13 @@ class Submission:
     ) -> "Recorded | None":
         """As `record`, without counting the jobs for an approval."""
         if plan_token is None:
-            submitted = await run.value(conn, "submitting/submit", self.params)
-            return None if submitted is None else Recorded(submitted)
+            if (submitted := await run.value(conn, "submitting/submit", self.params)) is None:
+                return None
+            if self.candidates.among is None:
+                return Recorded(submitted)
+            async with self._reading(conn):
+                counts = await _confirm_jobs(conn, submitted, self.subject, self.candidates)
+            return Recorded(submitted, counts)
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
@@ -150,8 +160,10 @@ class Submission:
             counts, count = await self._bind(conn, submitted, planned)
             limits = self.options.get("plan_limits") or PlanLimits()
             tolerance = limits.tolerance(planned.count.jobs)
-            drift = drift_between(planned.count, count, tolerance)
-            if drift and not is_checked:
+            # With also_ran, every job of the undone operation is meant.
+            is_checked = is_checked or bool(self.subject.spec.get("also_ran"))
+            drift = None if is_checked else drift_between(planned.count, count, tolerance)
+            if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
                 raise PlanDrifted.of(drift)
         return Recorded(submitted, counts)
 
@@ -176,13 +188,40 @@ class Recorded:
 
 
 async def _confirm_jobs(
-    conn: Connection, operation_id: UUID, subject: PlanSubject, jobs: Candidates, bound: Bound
+    conn: Connection,
+    operation_id: UUID,
+    subject: PlanSubject,
+    jobs: Candidates,
+    bound: Bound | None = None,
 ) -> list[Row]:
     """Store the matching jobs within the bound, and return their counts."""
-    if subject.op_kind == UNDO:  # no job can join the items of an ended operation
-        return await jobs.read(conn, jobs.counts)
-    params = {"operation": operation_id, "last_id": bound.last_id, "last_at": bound.last_at}
-    return await jobs.read(conn, "submitting/confirm_jobs", **params)
+    params = {"operation": operation_id, "needs_failure": _needs_failure(subject)}
+    store = partial(Candidates.read, **params, **asdict(bound or Bound()))
+    if subject.op_kind != UNDO:
+        holes = {"has_run": run.statement("submitting/has_run")}
+        return await store(jobs, conn, "submitting/confirm_jobs", holes)
+    # No job can join the items of an ended operation, so only those of a search are stored. That
+    # includes the jobs that can't be restored, which the undo reports as skipped.
+    if jobs.among is not None:
+        every = replace(jobs, where=sql.SQL("true"))
+        await store(every, conn, "submitting/confirm_jobs", {"has_run": sql.SQL("false")})
+    return await jobs.read(conn, jobs.counts)
+
+
+def _needs_failure(subject: PlanSubject) -> bool:
+    """Return whether a job begins to match with its first failure, and so is a new arrival."""
+    given = subject.filter
+    by_error = given.error_contains or given.error_fingerprint or given.failed_at_gte
+    return bool(by_error or (given.attempt_gte and not subject.spec.get("running")))
+
+
+def _not_run(counts: list[Row], count: Count) -> Count:
+    """Return a count without the jobs that have run since, which the preview may have missed."""
+    rows = [
+        row | {name: row[name] - row.get(f"{name}_run", 0) for name in ("jobs", "noop")}
+        for row in counts
+    ]
+    return replace(count_of(rows)[0], skipped=count.skipped)
 
 
 async def apply_policy(
@@ -206,7 +245,7 @@ async def apply_policy(
     if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
         await approval.note_preview(conn, operation_id, counts, descendants)
         return False
-    counts = stored or await _confirm_jobs(conn, operation_id, subject, jobs, Bound())
+    counts = stored or await _confirm_jobs(conn, operation_id, subject, jobs)
     await approval.note_preview(conn, operation_id, counts, descendants, why)
     return True
 
@@ -231,6 +270,8 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
         "filter": Jsonb(subject.filter.to_json()),
         "spec": Jsonb(subject.spec),
         "undo_of": undo_of,
+        "continues": None,
+        "first_operation": None,
         "actor": None if actor is None else check_actor(actor),
         "reason": check_reason(options.get("reason")),
         "priority": check_priority(options.get("priority", PRIORITY_DEFAULT)),

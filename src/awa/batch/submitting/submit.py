@@ -85,6 +85,22 @@ async def submit(
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
+async def submit_to(
+    target: Target, databases: Databases, prepare: Prepare, options: Options
+) -> Operation:
+    """Submit an undo or a continuation to the `databases` that have the earlier operation."""
+    if is_fleet(databases):
+        rounds = Rounds(as_databases(target), new_id(options), prepare)
+        return await rounds.submit(databases, options)
+    async with sole(databases) as conn:
+        async with conn.transaction():  # `prepare` locks the earlier operation
+            submission = await prepare(conn)
+            submitted = await submission.record(conn, options.get("plan_token"))
+            operation_id = submitted or await existing(conn, submission.params)
+        row = await read.get(conn, operation_id)
+        return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
 async def jobs_for_policy(target: Target, operation: ParsedOperation) -> int:
     """Return how many jobs of an operation count towards a policy's threshold: 0 without one."""
     policies = await each(target, approval.policy)
@@ -252,7 +268,7 @@ class Rounds:
                     jobs, descendants = await submission.count(conn, recorded)
                     checked = replace(checked, jobs=jobs, descendants=descendants)
                 if has_policy:
-                    why = await indirect_stops.reason(
+                    why = submission.why or await indirect_stops.reason(
                         conn, submission.subject, submission.candidates, checked.descendants
                     )
                     checked = replace(checked, subject=submission.for_policy, why=why)

@@ -1,8 +1,9 @@
 """Undo an operation with a new one that restores what it changed.
 
-The undo covers the jobs that the first operation changed and that no earlier undo has restored. It
-skips jobs that have changed since. Everything else works as for any operation: preview,
-plan tokens, chunks, pause, rate, cancellation, and undoing the undo.
+The undo covers the jobs that the first operation changed and that no earlier undo has restored. A
+search narrows them by their current values, and the submission confirms the jobs that it finds. The
+undo skips jobs that have changed since. Everything else works as for any operation: preview, plan
+tokens, chunks, pause, rate, cancellation, and undoing the undo.
 
 Recording an undo locks the row of the first operation. So there is one undo at a time, and none of
 an operation whose items are being deleted, because retention takes the same lock.
@@ -11,7 +12,7 @@ an operation whose items are being deleted, because retention takes the same loc
 import re
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, Unpack, cast
 from uuid import UUID
@@ -20,10 +21,11 @@ from psycopg import sql
 
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import UNDO, get
+from awa.batch.kinds.sources import EVERYTHING
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
-from awa.batch.previewing import relatives
+from awa.batch.previewing import lists, relatives
 from awa.batch.previewing.preview import (
     PREVIEW_MAX_MS,
     Part,
@@ -32,19 +34,21 @@ from awa.batch.previewing.preview import (
     rows_if_quick,
     with_policy,
 )
-from awa.batch.records import parts, read, remaining
+from awa.batch.records import parts, read, remaining, story
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve
 from awa.batch.rows import Operation, Preview, UndoSummary
 from awa.batch.selecting.candidates import Candidates, Counts
-from awa.batch.selecting.plan import PlanSubject
-from awa.batch.submitting.submission import Options, Submission, existing, submit_params
-from awa.batch.submitting.submit import Rounds, new_id
+from awa.batch.selecting.plan import PlanSubject, refuse_copied
+from awa.batch.submitting.submission import Options, Submission, submit_params
+from awa.batch.submitting.submit import submit_to
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
-from awa.core.errors import Conflict, NotFound, ValidationError
-from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, only, sole
+from awa.core.db.run import Connection
+from awa.core.errors import Conflict, NotFound, ValidationError, invalid_field
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, only
+from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target
 
@@ -131,52 +135,79 @@ _NOT_WAITING: Final = "not_waiting"
 
 @dataclass(frozen=True, slots=True)
 class UndoTarget:
-    """The operation to undo, and its earlier undos."""
+    """The operation to undo, its earlier undos, and which of its jobs to restore."""
 
     operation: Operation
     undos: list[UndoSummary]
+    filter: JobFilter = field(default_factory=JobFilter)
+    also_ran: bool = False
 
     @property
     def subject(self) -> PlanSubject:
         """Return what a plan token of this undo is bound to."""
-        return PlanSubject(UNDO, JobFilter(), undo_spec(self.operation))
+        return PlanSubject(UNDO, self.filter, undo_spec(self.operation, also_ran=self.also_ran))
 
-    @property
-    def candidates(self) -> Candidates:
-        """The jobs that are still as the operation left them."""
+    async def candidates(self, conn: Connection, max_ms: int = PREVIEW_MAX_MS) -> Candidates:
+        """Return the matching jobs that are still as the operation left them."""
         many = self.operation["processed"] > BY_ID_MAX_JOBS
         kind = get(self.subject.spec["op_kind"])
-        return Candidates(
+        undos = [undo["id"] for undo in self.undos]
+        jobs = Candidates(
             jobs=kind.undo_source.by_walk if many else kind.undo_source.by_id,
             where=sql.SQL("j.why IS NULL"),
             why_not=sql.SQL("j.why"),
             ended_at=run.statement("undoing/ended_at"),
             unchanged=sql.SQL("false"),
-            params={"undo_of": self.operation["id"], "undos": [undo["id"] for undo in self.undos]},
+            params={"undo_of": self.operation["id"], "undos": undos, "also_ran": self.also_ran},
             counts="undoing/undo_counts",
             sample="undoing/undo_sample_edited" if kind.changes_args else "undoing/undo_sample",
             renames=self.operation["spec"].get("rename"),
             by_hash_join=many,
             if_slow="undo it without a plan; each job is checked before it is changed",
         )
+        if not self.filter.given():
+            return jobs
+        predicate = compile_filter(self.filter, whole_rows=True, reads_all=many)
+        among = run.statement("undoing/among_many" if many else "undoing/among_few")
+        stored = Candidates(
+            EVERYTHING.by_walk if many else EVERYTHING.by_id,
+            predicate.sql,
+            jobs.unchanged,
+            {**jobs.params, **predicate.params},
+        )
+        holes = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
+        async with stored.reading(conn, max_ms, "nothing was changed"):
+            (matching,) = await stored.read(conn, "undoing/matching", holes)
+        return jobs.only(matching["ids"])
 
 
-async def undo(target: Target, given: UUID | str, **options: Unpack[Options]) -> Operation:
+def search_of(filter: Any) -> JobFilter:
+    """Check the filter of an undo. Raises `ValidationError`."""
+    given = JobFilter.parse(filter)
+    refuse_copied(filter=given.to_json())
+    return given
+
+
+async def undo(
+    target: Target,
+    given: UUID | str,
+    filter: Any = None,
+    *,
+    also_ran: bool = False,
+    **options: Unpack[Options],
+) -> Operation:
     """Submit an undo to the databases in which the operation has changed jobs, and return it.
 
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
+    filter, warnings = await lists.to_submit(target, filter, options)
+    which: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
     async with located(target, given) as (operation_id, databases):
-        prepare = partial(undo_submission, operation_id=operation_id, options=options)
-        if is_fleet(databases):
-            rounds = Rounds(as_databases(target), new_id(options), prepare)
-            return await rounds.submit(databases, options)
-        async with sole(databases) as conn:
-            async with conn.transaction():
-                submission = await prepare(conn)
-                submitted = await submission.record(conn, options.get("plan_token"))
-                undo_id = submitted or await existing(conn, submission.params)
-            return await read.get(conn, undo_id)
+        parts.refuse_old_ids(databases, filter)
+        prepare = partial(undo_submission, operation_id=operation_id, options=options, **which)
+        row = await submit_to(target, databases, prepare, options)
+        others = (await story.of(target, row)).other_undos(operation_id)
+    return remarks.added(row, warnings + others)
 
 
 @asynccontextmanager
@@ -214,58 +245,72 @@ async def _refuse_active_rule(target: Target, given: UUID | str) -> None:
 
 
 async def undo_submission(
-    conn: Connection, operation_id: UUID | str, options: Options
+    conn: Connection, operation_id: UUID | str, options: Options, **which: Any
 ) -> Submission:
     """Check the request for an undo, and lock the operation until the transaction ends."""
     operation = await hold(conn, operation_id)
     key = options.get("idempotency_key")
     # A repeated request returns the existing undo instead of conflicting with it.
     repeated = key is not None and await read.submitted_with(conn, key)
-    target = await _target(conn, operation, check=not repeated)
+    target = await _target(conn, operation, check=not repeated, **which)
     params = submit_params(target.subject, options, undo_of=operation["id"])
-    return Submission(target.subject, target.candidates, options, params)
+    return Submission(target.subject, await target.candidates(conn), options, params)
 
 
-async def preview_undo(target: Target, given: UUID | str, **limits: Any) -> Preview:
+async def preview_undo(
+    target: Target, given: UUID | str, filter: Any = None, **limits: Any
+) -> Preview:
     """Count and sample the jobs that an undo would restore now, as `preview` does.
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
-    return await with_policy(target, await preview_restored(target, given, **limits))
+    filter, _ = await lists.to_submit(target, filter, {})
+    return await with_policy(target, await preview_restored(target, given, filter, **limits))
 
 
-async def preview_restored(target: Target, given: UUID | str, **limits: Any) -> Preview:
+async def preview_restored(
+    target: Target, given: UUID | str, filter: Any = None, **limits: Any
+) -> Preview:
     """As `preview_undo`, without the approval policy."""
+    search = search_of(filter)
     async with located(target, given) as (wanted, databases):
-        gathered = await gather(databases, lambda _, conn: _preview_part(conn, wanted, **limits))
-    return added_up(parts.undoable(gathered))
+        parts.refuse_old_ids(databases, search)
+        others = await story.of(target, await parts.get(databases, wanted))
+        about = await remarks.about(databases, search) if search.given() else []
+        gathered = await gather(
+            databases, lambda _, conn: _preview_part(conn, wanted, search, **limits)
+        )
+    seen = added_up(parts.undoable(gathered))
+    left = remaining.not_moved_back(seen["spec"], seen["filter"], seen["ineligible"])
+    return seen | {"warnings": about + others.other_undos(wanted) + seen["warnings"] + left}
 
 
 async def _preview_part(
     conn: Connection,
     operation_id: UUID,
+    filter: JobFilter,
     *,
+    also_ran: bool = False,
     plan_limits: PlanLimits | None = None,
     max_ms: int = PREVIEW_MAX_MS,
 ) -> Part:
     operation = cast("Operation | None", await run.row(conn, "records/get", {"id": operation_id}))
     if operation is None:
         raise no_such_operation(operation_id)
-    target = await _target(conn, operation)
-    spec = Undo.parse(undo_spec(operation))
+    target = await _target(conn, operation, filter=filter, also_ran=also_ran)
+    spec, jobs = Undo.parse(target.subject.spec), await target.candidates(conn, max_ms)
     part = await preview_candidates(
         conn,
         target.subject,
         Change(spec),
-        target.candidates,
-        partial(_ineligible, conn, target.candidates),
+        jobs,
+        partial(_ineligible, conn, jobs),
         plan_limits=plan_limits,
         max_ms=max_ms,
     )
     read = partial(run.rows, conn, "previewing/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
     family = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
-    family += remaining.not_moved_back(target.subject.spec, part.seen["ineligible"])
     warnings = spec.warnings() if part.seen["total_matched"] else []
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
@@ -273,27 +318,23 @@ async def _preview_part(
     return replace(part, findings=family).having(undo_of=operation["id"], warnings=warnings)
 
 
-async def moves_back(conn: Connection, operation_id: UUID) -> list[Row]:
-    """Return the `op_kind`, `spec` and `ids` for each old queue of a move. Raises `Conflict`."""
-    operation = cast("Operation | None", await run.row(conn, "records/get", {"id": operation_id}))
-    if operation is None or not operation["processed"]:
-        return []
-    if undo_spec(operation)["op_kind"] != "move_queue":
-        raise _refused(operation, f"operation {operation_id} isn't a move", "use awa bulk undo")
-    check_undoable(operation, [])
-    jobs = (await _target(conn, operation, check=False)).candidates
-    async with jobs.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
-        return await jobs.read(conn, "undoing/still_moved")
-
-
-async def _target(conn: Connection, operation: Operation, *, check: bool = True) -> UndoTarget:
+async def _target(
+    conn: Connection, operation: Operation, filter: JobFilter, *, also_ran: bool, check: bool = True
+) -> UndoTarget:
     """Read the undos in a statement of its own, so that it sees what was committed before the
     lock.
     """
+    if not isinstance(also_ran, bool):
+        raise invalid_field("also_ran", f"expected true or false, got {also_ran!r}")
+    if also_ran and undo_spec(operation)["op_kind"] != "move_queue":
+        raise Conflict(
+            f"operation {operation['id']} isn't a move, so jobs that have run can't be restored",
+            hint="undo it without also_ran (--also-ran)",
+        )
     undos = await undos_of(conn, operation["id"])
     if check:
         check_undoable(operation, undos)
-    return UndoTarget(operation, undos)
+    return UndoTarget(operation, undos, filter, also_ran)
 
 
 async def undos_of(conn: Connection, operation_id: UUID) -> list[UndoSummary]:

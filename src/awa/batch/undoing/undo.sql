@@ -80,17 +80,24 @@ SELECT r.id, a.changes_jobs
  LIMIT 1
 
 
--- name: still_moved
--- Returns the moves that take back the jobs that still wait where an operation has put them.
--- index: that of {jobs}
--- bound: the changed jobs, and the backlog if there are many
--- params: those of {jobs}
-SELECT 'move_queue' AS op_kind, array_agg(j.id ORDER BY j.id) AS ids,
-       jsonb_strip_nulls(jsonb_build_object('queue', coalesce(j.before ->> 'queue', j.queue),
-                                            'priority', j.before -> 'priority')) AS spec
+-- name: matching
+-- Returns the ids of the matching jobs that an operation changed and no undo has restored.
+-- index: those of {items} and {jobs}
+-- bound: the changed jobs, and all stored jobs if there are many
+-- params: those of {items} and of the filter
+SELECT coalesce(range_agg(int8range(j.id, j.id + 1)), int8multirange())::text AS ids
   FROM {jobs} j
- WHERE j.why IS NULL OR j.why = 'changed_since'
- GROUP BY spec ORDER BY spec
+ WHERE {is_changed} AND {filter}
+
+
+-- name: among_few
+-- Selects the jobs `j` of {items} by looking up each.
+j.id = ANY (ARRAY(SELECT i.job_id FROM ({items}) i))
+
+
+-- name: among_many
+-- Selects the jobs `j` of {items} while all jobs are read.
+j.id <@ (SELECT range_agg(int8range(i.job_id, i.job_id + 1)) FROM ({items}) i)
 
 
 -- name: ordered_job

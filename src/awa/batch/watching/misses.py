@@ -20,7 +20,8 @@ async def sentences(target: Target, operation: Operation) -> list[str]:
     """Return a sentence for each reason, or none if every listed value has had its effect."""
     stored: object = operation["filter"]  # SQL can submit any JSON
     has_list = isinstance(stored, Mapping) and _LIST_FIELDS & set(stored)
-    if not has_list or operation["state"] not in FINAL_OPERATION_STATES:
+    is_later_step = operation.get("continues") or operation.get("undo_of")
+    if not has_list or is_later_step or operation["state"] not in FINAL_OPERATION_STATES:
         return []
     try:
         missed = lists.summary(JobFilter(), await service.unmatched(target, operation["id"]))

@@ -8,6 +8,7 @@ import typer
 from awa.core.db.run import Row
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.causes import merged
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import counted
 from awa.jobs import fleet
@@ -40,18 +41,19 @@ def list_causes(
 
     async def work(session: Session) -> None:
         parts = await session.parts(fleet.failure_causes, queue=queue, kind=kind)
-        for out, (causes, warnings) in parts:
-            if out.as_json:
-                out.json(remarks.added({"items": causes[:limit]}, warnings))
-                continue
-            for cause in causes[:limit]:
-                _show(context, out, cause, terms)
-            if causes[limit:]:
-                more = f"There are {len(causes):,} causes. To see more, raise --limit."
-                out.say(more, style="dim")
-            elif not causes:
-                out.say("No jobs are failing.")
-            out.warn(warnings)
+        out = session.out
+        if out.as_json:
+            for own, (groups, warnings) in parts:
+                own.json(remarks.added({"items": merged(groups)[:limit]}, warnings))
+            return
+        causes = merged(group for _, (groups, _) in parts for group in groups)
+        for cause in causes[:limit]:
+            _show(context, out, cause, terms)
+        if causes[limit:]:
+            out.say(f"There are {len(causes):,} causes. To see more, raise --limit.", style="dim")
+        elif parts and not causes:
+            out.say("No jobs are failing.")
+            out.warn(remarks.in_all([{"warnings": warnings} for _, (_, warnings) in parts]))
 
     run(context, work)
 

@@ -29,16 +29,26 @@ async def causes(
     The largest ongoing causes take turns with the largest of all, so neither can hide the other.
     Raises TooSlow.
     """
+    return merged(await groups(conn, queue=queue, kind=kind))
+
+
+async def groups(conn: Connection, *, queue: str | None, kind: str | None) -> list[Row]:
+    """Return the failing jobs by cause, state, queue and kind. Raises TooSlow."""
     params = {
         "queues": None if queue is None else [queue],
         "kind": kind,
         "sample": SAMPLE_JOBS,
         "errors_max": ERRORS_MAX_ROWS,
     }
-    by_cause: dict[str, list[Row]] = defaultdict(list)
     async with bounded(conn, "grouping the failures", "try again in a moment"):
         rows = await run.rows(conn, "finding/causes", params)
         await fit_to_totals(conn, rows, JobFilter(queue=queue))
+    return rows
+
+
+def merged(rows: Iterable[Row]) -> list[Row]:
+    """Return the causes of the `groups` of one database, or of several."""
+    by_cause: dict[str, list[Row]] = defaultdict(list)
     for row in rows:
         by_cause[row["fingerprint"]].append(row)
     return ranked(map(_cause, by_cause.values()))
@@ -60,13 +70,13 @@ async def merged_errors(conn: Connection, given: JobFilter) -> list[str]:
         every = await causes(conn, queue=given.queue, kind=given.kind)
     except TooSlow:
         return ["This cause may merge different errors. Checking it took too long."]
-    merged = [
+    errors = [
         variant
         for cause in every
         if cause["fingerprint"] == given.error_fingerprint
         for variant in cause["variants"]
     ]
-    return warning(merged, is_one_cause=True)
+    return warning(errors, is_one_cause=True)
 
 
 async def example(conn: Connection, given: JobFilter, job_ids: Sequence[int]) -> str | None:

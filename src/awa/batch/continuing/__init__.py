@@ -1,0 +1,1 @@
+"""Continue an operation with the jobs that it has left."""

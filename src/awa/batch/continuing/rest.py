@@ -1,0 +1,154 @@
+"""Continue an ended operation with a new one that changes its remaining jobs.
+
+A continuation stores the filter and the spec of the operation again. Its submission confirms the
+jobs that `records/remaining.py` finds, so it changes no job twice, and none that arrived later.
+Recording it locks the first operation, so there is one continuation at a time.
+"""
+
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Unpack, cast
+from uuid import UUID
+
+from awa.batch import wording
+from awa.batch.gates import approval
+from awa.batch.kinds import KINDS
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.operation import operation_from_row
+from awa.batch.previewing.preview import Part, added_up, preview_part, with_policy
+from awa.batch.records import parts, read, remaining
+from awa.batch.records.short_ids import resolve
+from awa.batch.rows import Operation, Preview
+from awa.batch.selecting.candidates import candidates
+from awa.batch.selecting.plan import ParsedOperation, PlanSubject
+from awa.batch.submitting.submission import Options, Submission, submit_params
+from awa.batch.submitting.submit import submit_to
+from awa.batch.undoing.undo import located
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.errors import Conflict
+from awa.core.fleet.gather import Databases, as_databases, gather
+from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.states import JobState
+from awa.toolkit.fleet import Target
+
+
+@dataclass(frozen=True, slots=True)
+class Rest:
+    """The continuation of an operation, which is given with its parts added up."""
+
+    operation: Operation
+
+    @classmethod
+    async def of(cls, target: Target, given: UUID | str) -> "Rest":
+        """Read the operation. Raises `NotFound`, and `Conflict` if its kind has no rest."""
+        operation = await parts.get(as_databases(target), await resolve(target, given))
+        kind, undone = KINDS.get(operation["op_kind"]), operation["undo_of"]
+        if kind is None or kind.erases_records:
+            raise Conflict(
+                f"operation {operation['id']} has no record of remaining jobs",
+                hint=f"undo it again: awa bulk undo {undone}" if undone else "submit a new one",
+            )
+        return cls(operation)
+
+    @property
+    def first_id(self) -> UUID:
+        """The operation with which the continuations began."""
+        return self.operation["first_operation"] or self.operation["id"]
+
+    @property
+    def kept(self) -> Options:
+        """The options that the continuation keeps."""
+        trial = self.operation["trial"]
+        names = ("reason", "priority", "max_rows_per_second", "hold_jobs")
+        options = {name: value for name, value in self.operation.items() if name in names}
+        if trial:
+            options["trial"] = {"jobs": max(trial["jobs"], 1), "min_success": trial["min_success"]}
+        return cast("Options", options)
+
+    async def subject(self, target: Target) -> PlanSubject:
+        """Return what a plan token is bound to."""
+        async with located(target, self.first_id) as (_, databases):
+            gathered = await gather(databases, lambda _, conn: self._parsed(conn))
+        return next(iter(gathered.check().results.values())).subject
+
+    async def preview(self, databases: Databases, **limits: Any) -> Preview:
+        """Preview the continuation in these databases, without the approval policy."""
+
+        async def of_database(name: str, conn: Connection) -> Part:
+            parsed, ids = await self._remaining(conn)
+            part = await preview_part(parsed, name, conn, among=ids, **limits)
+            part = part.having(continues=self.operation["id"], requires_allow_all=False)
+            mask_filters([cast("dict[str, Any]", part.seen)])
+            return replace(part, why=part.why or await self._approval_reason(conn))
+
+        return added_up(parts.undoable(await gather(databases, of_database)))
+
+    async def submission(self, conn: Connection, options: Options) -> Submission:
+        """Check the request, and lock the first operation until the transaction ends."""
+        await run.row(conn, "records/hold", {"id": self.first_id})
+        key = options.get("idempotency_key")
+        # A repeated request returns the existing continuation instead of conflicting with it.
+        repeated = key is not None and await read.submitted_with(conn, key)
+        parsed, ids = await self._remaining(conn, check=not repeated)
+        ids_of_story = {"continues": self.operation["id"], "first_operation": self.first_id}
+        params = submit_params(parsed.subject, options) | ids_of_story
+        jobs = candidates(parsed.spec, parsed.filter).only(ids)
+        return Submission(parsed.subject, jobs, options, params, await self._approval_reason(conn))
+
+    async def _first(self, conn: Connection) -> dict[str, Any]:
+        """Return this database's part of the first operation, with the spec to continue with."""
+        first = await run.row(conn, "records/parts", {"ids": [self.first_id]})
+        if first is None:
+            raise read.no_such_operation(self.first_id)
+        # A job that fails and retries evades a cancellation whenever it is running.
+        may_run = {JobState.RUNNING, JobState.RETRYABLE} & set(self.operation["remaining"] or ())
+        if first["op_kind"] == Cancel.name and (may_run or self.operation["spec"].get("running")):
+            first["spec"] |= {"running": True}
+        return first
+
+    async def _parsed(self, conn: Connection) -> ParsedOperation:
+        return ParsedOperation.of(operation_from_row(await self._first(conn))).continued()
+
+    async def _remaining(
+        self, conn: Connection, *, check: bool = True
+    ) -> tuple[ParsedOperation, str]:
+        first = await self._first(conn)
+        repeats = await run.rows(conn, "records/repeats", {"id": self.first_id})
+        active = [row["id"] for row in (first, *repeats) if row["finalized_at"] is None]
+        if active and check:
+            raise Conflict(
+                f"operation {active[0]} makes this change, and hasn't ended",
+                hint=f"wait for it: awa bulk watch {active[0]}",
+            )
+        return await self._parsed(conn), await remaining.rest(conn, operation_from_row(first))
+
+    async def _approval_reason(self, conn: Connection) -> str | None:
+        """Keep the rest from passing below a policy's threshold that the whole has exceeded."""
+        request = self.operation["approval"]
+        if request and request["state"] != "not_needed" and await approval.policy(conn):
+            return "it continues an operation that needed an approval"
+        return None
+
+
+async def preview_rest(
+    target: Target, given: UUID | str, options: Options | None = None, **limits: Any
+) -> Preview:
+    """Count and sample the jobs that a continuation with these options would change now."""
+    rest = await Rest.of(target, given)
+    async with located(target, rest.first_id) as (_, databases):
+        seen = await with_policy(target, await rest.preview(databases, **limits))
+    said = wording.continuation(rest.operation["id"], rest.kept | (options or {}))
+    return seen | {"warnings": [said, *seen["warnings"]]}
+
+
+async def submit_rest(target: Target, given: UUID | str, **options: Unpack[Options]) -> Operation:
+    """Submit the continuation of an operation, and return it. `options` replace those it keeps.
+
+    Raises `NotFound`, `Conflict` if the change hasn't ended, and the errors of `submit`.
+    """
+    rest = await Rest.of(target, given)
+    options = rest.kept | options
+    prepare = partial(rest.submission, options=options)
+    async with located(target, rest.first_id) as (_, databases):
+        return await submit_to(target, databases, prepare, options)

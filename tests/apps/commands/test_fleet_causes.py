@@ -1,0 +1,24 @@
+"""In a fleet, a cause of failures is one row, with one command for all databases."""
+
+import psycopg
+import pytest
+
+from tests.batch.kit import add_jobs
+from tests.fixtures.engine import World
+
+
+@pytest.fixture
+async def failing(two):
+    for jobs, url in enumerate(two.urls.values(), start=2):
+        async with await psycopg.AsyncConnection.connect(url, autocommit=True) as conn:
+            await conn.execute("INSERT INTO awa.queue_meta (queue, dlq_enabled) VALUES ('a', true)")
+            world = await World.on(conn)
+            await add_jobs(conn, jobs, queue="a")
+            await world.finish(await world.claim(jobs, "a"), "failed", error={"error": "no route"})
+
+
+def test_cause_has_the_jobs_of_all_databases_and_one_command(failing, bare):
+    shown = bare("job", "causes").out
+    assert (shown.split()[:2], shown.count("awa bulk retry")) == (["5", "jobs:"], 1)
+    assert "--database" not in shown
+    assert bare("dlq", "depth").out.splitlines()[-1].split()[:2] == ["5", "work"]

@@ -1,0 +1,87 @@
+"""Episodes in which operations are cut short and continued, and undos take a search."""
+
+from dataclasses import replace
+
+from awa.batch.continuing.rest import submit_rest
+from awa.batch.kinds.base import KINDS
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
+from tests.batch.kit import check_sums
+from tests.proofs.features import promises
+from tests.proofs.features.actions import Episode
+from tests.proofs.features.scene import TENANTS, Operation
+
+# An erasure has no rest, and the others need jobs that are chosen for them.
+UNCUT = {"erase", "set_kind", "signal"}
+
+
+class SecondSteps(Episode):
+    """An episode with three more actions."""
+
+    def __init__(self, stage, random, tasks=None):
+        super().__init__(stage, random, tasks)
+        self.begun = []  # each: its steps, its spec, and the jobs that existed at its start
+        self.weights |= {self.enqueue: 8, self.begin: 6, self.go_on: 6, self.undo_some: 5}
+
+    def _search(self):
+        tenant = {"args_contains": {"tenant": self.random.choice(TENANTS)}}
+        return self.random.choice(({"queue": self.random.choice(self._queues())}, tenant))
+
+    def _queues(self):
+        return sorted({job.queue for job in self.memory.jobs.values()}) or ["none"]
+
+    async def begin(self):
+        """Run an operation that ends after one job."""
+        name = self.random.choice(sorted(KINDS.keys() - UNCUT) + ["cancel", "reschedule"] * 4)
+        spec, where = self._spec(KINDS[name]), self._search()
+        self.story.append(f"begin {name} {spec} {where}")
+        existing = set(self.memory.jobs)
+        row = await submit(self.conn, name, where, spec, max_jobs=1)
+        self.begun.append(([await self._checked(row, spec)], spec, existing))
+
+    async def go_on(self):
+        """Continue an operation. It changes no job twice, and none that has arrived since."""
+        if not self.begun:
+            return await self.begin()
+        steps, spec, existing = self.random.choice(self.begun)
+        if any(not step.changes.keys() <= self.memory.jobs.keys() for step in steps):
+            return None  # an erasure may have removed the values of its search
+        limit = self.random.choice((1, None))
+        self.story.append(f"continue {steps[-1].id} with at most {limit}")
+        kept = {job for step in steps if step in self.memory.undoable for job in step.changes}
+        row = await submit_rest(self.conn, steps[-1].id, max_jobs=limit)
+        rest = await self._checked(row, spec)
+        assert rest.changes.keys() <= existing - kept, "a job is new, or was changed before"
+        return steps.append(rest)
+
+    async def _checked(self, row, spec):
+        operation = Operation(row["id"], row["op_kind"])
+        before, _ = await self._carry_out(operation)
+        promises.check_operation(operation, spec, before, self.memory)
+        await check_sums(self.conn, operation.id)
+        await self._lead()
+        return operation
+
+    async def undo_some(self):
+        """Undo an operation for the jobs of one tenant, which leaves the others to a later undo."""
+        memory, tenant = self.memory, self.random.choice(TENANTS)
+        undone = next((one for one in reversed(memory.undoable) if one.kind != "rerun"), None)
+        if undone is None or not undone.changes.keys() <= memory.jobs.keys():
+            return await self.begin()
+        self.story.append(f"undo {undone.kind} {undone.id} for {tenant}")
+        meant = {
+            id_: change
+            for id_, change in undone.changes.items()
+            if memory.jobs[id_].args["tenant"] == tenant
+        }
+        row = await undo(self.conn, undone.id, {"args_contains": {"tenant": tenant}})
+        operation = Operation(row["id"], undone.kind)
+        before, items = await self._carry_out(operation)
+        assert {item["job_id"] for item in items} == meant.keys(), "it lists other jobs"
+        refused = {item["job_id"] for item in items if item["reason"] == "unique_conflict"}
+        promises.check_undo(replace(undone, changes=meant), operation, refused, before, memory)
+        for id_ in operation.changes:
+            del undone.changes[id_]
+        if not undone.changes:
+            memory.undoable.remove(undone)
+        return await self._lead()
