@@ -174,7 +174,8 @@ def _selection(details: Mapping[str, Any]) -> str:
     """Return "cancel jobs of the kind x"."""
     spec = dict(details["spec"])
     if undone := spec.pop("operation_id", None):
-        return f"undo the operation {undone[:SHORT_ID_CHARS]}"
+        some = " for some of its jobs" if details["filter"] or details["more_conditions"] else ""
+        return f"undo the operation {undone[:SHORT_ID_CHARS]}{some}"
     try:
         phrases = list(search_text.phrases(details["filter"]))
     except ValidationError:  # an operation that was submitted with SQL may have any filter
@@ -183,7 +184,9 @@ def _selection(details: Mapping[str, Any]) -> str:
         phrases.append(f"selected by {' and '.join(dict.fromkeys(map(_condition, more)))}")
     jobs = f"jobs {', '.join(phrases)}" if phrases else "all jobs"
     name = details.get("op_kind") or details.get("rule_action")
-    return change_words(str(name), jobs, spec)
+    continued = details.get("continues")
+    rest = f", as the rest of operation {continued[:SHORT_ID_CHARS]}" if continued else ""
+    return change_words(str(name), jobs, spec) + rest
 
 
 def _condition(field: str) -> str:

@@ -11,6 +11,8 @@ COMMANDS: Final = {
     "batch-ops cancel": "bulk stop",
     "batch-ops hold": "bulk freeze",
     "batch-ops release": "bulk unfreeze",
+    "batch-ops move-back": "bulk undo OPERATION_ID --also-ran",
+    "bulk move-back": "bulk undo OPERATION_ID --also-ran",
     "bulk retry-from-dlq": "bulk retry SEARCH --dead-letters only",
     "bulk purge-dlq": "bulk discard SEARCH --dead-letters only",
     "dlq retry": "bulk retry SEARCH --dead-letters only",

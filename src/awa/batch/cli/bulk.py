@@ -15,18 +15,17 @@ from awa.batch.cli import letters, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.cli.flags import SubmitFlags, rare_option
 from awa.batch.cli.spelling import command_name
-from awa.batch.cli.submit import preview_operation, submit_operation
+from awa.batch.cli.submit import preview_operation, read_filter, submit_operation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.flags import OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.search import SearchWords, read_search
+from awa.toolkit.cli.search import SearchWords
 from awa.toolkit.cli.values import checked_object, wrong
 
 app = typer.Typer(
@@ -86,7 +85,7 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         if kind.name == "signal" and given["spec_name"] is None and as_json.spec is None:
             words, given["spec_name"] = _split_signal(words or [])
         spec = _spec(out, chosen, given, as_json.spec, flags.reason)
-        selected = with_list(context, _filter(context, words, as_json.filter_), listed)
+        selected = with_list(context, read_filter(context, words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
         out.say(f"Selecting {search_text.sentence(selected)}.", style="dim")
         if kind.name == "cancel" and _OPERATION_ID.fullmatch(selected.text or ""):
@@ -109,14 +108,6 @@ def _split_signal(words: list[str]) -> tuple[list[str], list[str]]:
         hint = "put it after the search; if it has a colon or a space, pass it with --name"
         raise wrong("--name", "the name of the signal is missing", hint)
     return words[:-1], words[-1:]
-
-
-def _filter(context: typer.Context, words: list[str] | None, text: str | None) -> JobFilter:
-    if text is None:
-        return read_search(context, words)
-    if words:
-        raise wrong("--filter", "--filter can't be combined with a search")
-    return checked_object(text, "--filter", JobFilter.model_fields, JobFilter.parse)
 
 
 def _spec(

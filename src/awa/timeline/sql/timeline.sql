@@ -55,8 +55,9 @@ CREATE OR REPLACE FUNCTION awa.add_submission_event() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     PERFORM awa.add_selection_event('operation.submitted', new.id, new.filter, new.spec,
-                                    jsonb_build_object('op_kind', new.op_kind), new.submitted_by,
-                                    new.reason);
+                                    jsonb_strip_nulls(jsonb_build_object(
+                                        'op_kind', new.op_kind, 'continues', new.continues)),
+                                    new.submitted_by, new.reason);
     RETURN NULL;
 END $$;
 
