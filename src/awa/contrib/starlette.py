@@ -40,8 +40,6 @@ def lifespan(
     @asynccontextmanager
     async def run(app: Any) -> AsyncIterator[Mapping[str, Any]]:
         opened = client if isinstance(client, AsyncClient) else client()
-        if opened._connector.closed:  # tests start an application many times
-            opened._reset()
         async with opened:
             if migrate:
                 await opened.migrate()

@@ -118,6 +118,7 @@ class ClientBase:
         await self._connector.close()
 
     async def __aenter__(self) -> Self:
+        self._reopen()
         await self.open()
         return self
 
@@ -146,6 +147,11 @@ class ClientBase:
         """Log that the running worker has already read what is being declared."""
         if self._connector.worker_loop is not None:
             log.warning("%s has no effect until the next start; declare it before start()", what)
+
+    def _reopen(self) -> None:
+        """Begin a `with` block. Tests start an application, with its one client, many times."""
+        if self._connector.closed:
+            self._reset()
 
     def _reset(self) -> None:
         """Make a closed client usable again."""

@@ -202,7 +202,7 @@ class Connector:
                 await state.open(wait=wait)
             if self.closed:  # perhaps while it was connecting
                 await state.close()
-                raise invalid_field("client", "is closed", hint="make a new one")
+                raise invalid_field("client", "is closed", hint="open it again with a `with` block")
 
     async def close(self) -> None:
         """Close the connections and threads of this process."""

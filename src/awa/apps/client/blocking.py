@@ -122,6 +122,7 @@ class Client:
             portal.run(self.aio.close())
 
     def __enter__(self) -> Self:
+        self.aio._reopen()
         self.open()
         return self
 
