@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any, Final
 
 import pydantic_core
@@ -140,16 +141,30 @@ def _transaction(scope: sentry_sdk.Scope, job: Job[Any]) -> Any:
     }
     sdk: Any = sentry_sdk
     if hasattr(sdk, "start_transaction"):  # version 2
-        scope.set_new_propagation_context()
-        started = sdk.continue_trace(_headers_of(job), op=_OPERATION, name=job.kind, source="task")
-        started.set_status("ok")
-        for name, value in about.items():
-            started.set_data(name, value)
-        return sdk.start_transaction(started)
+        if not _streams_spans():
+            return _start_transaction(scope, job, about)
+        sdk = import_module("sentry_sdk.traces")
     sdk.new_trace()
     sdk.continue_trace(_headers_of(job))
     about |= {"sentry.op": _OPERATION, "sentry.segment.name.source": "task"}
     return sdk.start_span(name=job.kind, attributes=about, parent_span=None)
+
+
+def _streams_spans() -> bool:
+    """Return whether version 2 is in its stream mode, in which it drops transactions."""
+    options = sentry_sdk.get_client().options
+    experiments = options.get("_experiments") or {}
+    return (options.get("trace_lifecycle") or experiments.get("trace_lifecycle")) == "stream"
+
+
+def _start_transaction(scope: sentry_sdk.Scope, job: Job[Any], about: dict[str, Any]) -> Any:
+    sdk: Any = sentry_sdk
+    scope.set_new_propagation_context()
+    started = sdk.continue_trace(_headers_of(job), op=_OPERATION, name=job.kind, source="task")
+    started.set_status("ok")
+    for name, value in about.items():
+        started.set_data(name, value)
+    return sdk.start_transaction(started)
 
 
 def _start_scope(scope: sentry_sdk.Scope, job: Job[Any]) -> None:
