@@ -1,7 +1,9 @@
 """`manage.py migrate` creates the schema, and `manage.py awa_worker` runs tasks."""
 
+import re
 import subprocess
 import sys
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -54,7 +56,7 @@ def project(tmp_path: Path, empty_database_url: str) -> Path:
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", ["manage", "awa"])
 def test_project_can_migrate_enqueue_and_run_tasks(project: Path, worker: str) -> None:
-    assert "0001_common" in manage(project, "migrate")
+    assert "Awa: migrated" in manage(project, "migrate")
     assert "Awa" not in manage(project, "migrate")
     assert manage(project, "check").startswith("System check identified no issues")
     assert "READY" in manage(project, "shell", "-c", ENQUEUE)
@@ -175,3 +177,18 @@ def test_awa_commands_use_the_database_of_the_project(jobs, capsys, monkeypatch)
         call_command("awa", "job", "show", "404404")
     with pytest.raises(CommandError, match="'other'"):
         call_command("awa", "job", "list", "--database", "other")
+
+
+def test_hints_suggest_commands_of_manage_py(jobs, capsys, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", "")  # restores what the command changes
+    jobs.add.enqueue(1)
+    for words in (
+        ["doctor"],
+        ["job", "list", "--wrong"],
+        ["bulk", "cancel", "queue:default", "--yes"],
+    ):
+        with suppress(SystemExit):
+            call_command("awa", *words)
+        printed = "".join(capsys.readouterr())
+        assert "manage.py awa" in printed
+        assert not re.search(r"(?<!manage\.py )\bawa (job|bulk|worker)", printed)

@@ -1,5 +1,6 @@
 """Views read and change jobs on Django's connection, in its transaction."""
 
+import inspect
 from contextlib import nullcontext
 from datetime import UTC, datetime
 from functools import partial
@@ -160,3 +161,15 @@ def test_only_a_flush_between_tests_removes_jobs(
     assert filled_tables() == migrated
     job = unique.enqueue_sync()
     assert (job.insertion, [one.id for one in client.list_jobs_sync()]) == ("inserted", [job.id])
+
+
+def test_every_method_for_one_job_takes_the_id_of_a_task_result(client: Any, jobs: Any) -> None:
+    job_id = jobs.add.enqueue(1).id
+    assert client.cancel_sync(job_id).state == "cancelled"
+    assert client.get_job_sync(job_id=job_id).id == int(job_id)
+    assert async_to_sync(client.wait_job)(job_id).state == "cancelled"
+    with pytest.raises(awa.ValidationError, match="whole number"):
+        client.cancel_sync("1.0")
+    for name, method in inspect.getmembers(awa.AsyncClient, inspect.iscoroutinefunction):
+        if name[0] != "_" and {"job", "job_id"} & inspect.signature(method).parameters.keys():
+            assert name in vars(type(client))

@@ -4,10 +4,10 @@ The command line turns `code` into an exit code, the HTTP API into a status.
 """
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +16,15 @@ class FieldProblem:
 
     field: str
     message: str
+
+
+# While `manage.py` runs one of Awa's commands, a function that respells the commands in a text.
+respellers: Final[list[Callable[[str], str]]] = []
+
+
+def respelled(text: str) -> str:
+    """Return a text with the commands that it suggests as the reader has to type them."""
+    return respellers[-1](text) if respellers else text
 
 
 class AwaError(Exception):

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from awa.core.errors import text_of
+from awa.core.errors import respelled, respellers, text_of
 
 NAME: Final = "awa"
 _FIELDS: Final = "_awa_fields"
@@ -24,6 +24,8 @@ class Log(logging.LoggerAdapter[logging.Logger]):
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         """Log a message. If that fails, write it to stderr."""
+        if respellers and isinstance(msg, str):
+            msg = respelled(msg)
         if "extra" in options:
             options["extra"] = {_FIELDS: options["extra"]}
         if level >= logging.WARNING:

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import typer
 
+from awa.apps.commands.script import Script
 from awa.apps.commands.worker_burst import run_burst
 from awa.apps.supervisor.forks import fork_ahead
 from awa.apps.supervisor.health import serve_health
@@ -104,6 +105,8 @@ def report_errors(link: SupervisorLink, *, debug: bool) -> Iterator[None]:
 
 def _command(options: Options) -> Sequence[str]:
     """Return the command line of a worker process. The database is in the environment."""
+    if Script.current is not None:
+        return Script.current.command
     flags = {"--json": options.as_json, "--debug": options.debug}
     given = [flag for flag, is_given in flags.items() if is_given]
     if options.database_url or options.embedded:

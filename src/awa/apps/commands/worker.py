@@ -16,6 +16,7 @@ import typer
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
+from awa.apps.commands.script import Script
 from awa.apps.commands.supervise import (
     STOPPING,
     fork_processes,
@@ -246,7 +247,7 @@ def run(
         return
     wanted = link.place.roles(wanted)
     with report_errors(link, debug=options.debug):
-        load = partial(_load_application, client, log_format, debug=options.debug)
+        load = partial(_load_application, client, log_format, Script.current, debug=options.debug)
         found = select_databases(load(), options)
         if link.place.number == STAND_IN:
             stand_in(found, link)
@@ -315,12 +316,16 @@ async def work(
     stop.leave()
 
 
-def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) -> AsyncClient:
+def _load_application(
+    spec: str, log_format: LogFormatOption, script: Script | None, *, debug: bool
+) -> AsyncClient:
     """Import the client and configure the log, here and in each process of its pool."""
     before_import = partial(format_python_messages, log_format)
     set_up_log = partial(configure_logging, log_format, debug=debug)
     before_import()
     release_client_pools()
+    if script is not None:
+        script.prepare()
     client = load_client(spec)
     try:
         client._load_tasks()
@@ -328,6 +333,8 @@ def _load_application(spec: str, log_format: LogFormatOption, *, debug: bool) ->
         raise _broken("the tasks", error) from error
     set_up_log()
     import_module = partial(importlib.import_module, spec.partition(":")[0])
+    if script is not None:
+        client.tasks.process_setup.insert(0, script.prepare)
     client.tasks.process_setup += [before_import, release_client_pools, import_module, set_up_log]
     return client
 

@@ -13,12 +13,10 @@ OPTIONS can contain `database` (an alias of DATABASES, by default "default"), an
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Any, Final, TypeVar, cast
-from weakref import WeakSet
 
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
@@ -27,6 +25,7 @@ from django.utils import timezone
 
 from awa.bridge import at_once, insert_job_sync
 from awa.bridge.recognise import bridged
+from awa.contrib.django.databases import clients, named_queues
 from awa.contrib.django.library import (
     BaseTaskBackend,
     Task,
@@ -52,12 +51,8 @@ T = TypeVar("T")
 
 OPTIONS: Final = frozenset({"backoff", "database", "max_attempts"})
 
-# The queues of Django's tasks, by database, if `"QUEUES": []` allows any.
-named_queues: Final[defaultdict[str, set[str]]] = defaultdict(set)
 # The paths of the tasks that this process has defined, because Django has no list of them.
 task_paths: Final[set[str]] = set()
-# The clients of each database, which a test may have made eager.
-clients: Final[defaultdict[str, WeakSet[Any]]] = defaultdict(WeakSet)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import inspect
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from contextvars import ContextVar
@@ -21,9 +23,14 @@ from awa.bridge import at_once
 from awa.bridge.adapter import as_psycopg
 from awa.bridge.django import Django
 from awa.bridge.facade import Facade
-from awa.contrib.django.backend import clients
 from awa.contrib.django.connections import warn_about_small_pools
-from awa.contrib.django.databases import backends, connection_string, main_database, postgresql
+from awa.contrib.django.databases import (
+    backends,
+    clients,
+    connection_string,
+    main_database,
+    postgresql,
+)
 from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
@@ -36,6 +43,9 @@ __all__ = ["DjangoClient", "backends", "connection_string", "main_database", "ma
 
 P = ParamSpec("P")
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
+
+_ID: Final = re.compile(r"[0-9]{1,19}")
 
 _in_call: Final[ContextVar[Connector | None]] = ContextVar("awa_django_call", default=None)
 
@@ -93,6 +103,25 @@ class _Connector(Connector):
         return result
 
 
+def _taking_text_ids(method: F) -> F:
+    """Let a method whose first parameter is a job take the id of a TaskResult, which is text."""
+    name = list(inspect.signature(method).parameters)[1]
+    if name not in ("job", "job_id"):
+        return method
+
+    @wraps(method)
+    async def call(client: AsyncClient, /, *args: Any, **kwargs: Any) -> Any:
+        if name in kwargs:
+            kwargs[name] = _as_id(kwargs[name])
+        return await method(client, *map(_as_id, args[:1]), *args[1:], **kwargs)
+
+    return cast("F", call)
+
+
+def _as_id(job: object) -> object:
+    return int(job) if isinstance(job, str) and _ID.fullmatch(job) else job
+
+
 def _for_views(
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]], scope: Scope = "plain"
 ) -> tuple[
@@ -100,6 +129,8 @@ def _for_views(
     Callable[Concatenate[AsyncClient, P], T],
 ]:
     """Return an async and a blocking version of a method that use Django's connection."""
+
+    method = _taking_text_ids(method)
 
     @wraps(method)
     async def call(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -145,8 +176,14 @@ class DjangoClient(AsyncClient):
     resume_cron_jobs, resume_cron_jobs_sync = _for_views(AsyncClient.resume_cron_jobs)
     remove_cron_jobs, remove_cron_jobs_sync = _for_views(AsyncClient.remove_cron_jobs)
     change_cron_jobs, change_cron_jobs_sync = _for_views(AsyncClient.change_cron_jobs)
+    edit_job_args = _taking_text_ids(AsyncClient.edit_job_args)
+    get_workflow = _taking_text_ids(AsyncClient.get_workflow)
+    result = _taking_text_ids(AsyncClient.result)
+    retry_from_dlq = _taking_text_ids(AsyncClient.retry_from_dlq)
+    wait_job = _taking_text_ids(AsyncClient.wait_job)
     _signal_in_view, signal_sync = _for_views(AsyncClient.signal)
 
+    @_taking_text_ids
     async def signal(
         self,
         job: Job[Any] | int,

@@ -1,8 +1,11 @@
-"""Which of Django's databases have jobs. A project with Celery may lack the tasks framework."""
+"""Which of Django's databases have jobs. A project may lack the tasks framework."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections import defaultdict
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakSet
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -12,6 +15,16 @@ from awa.bridge.django import conninfo_of
 
 if TYPE_CHECKING:
     from awa.contrib.django.backend import AwaBackend
+
+# The clients of each database, which a test may have made eager.
+clients: Final[defaultdict[str, WeakSet[Any]]] = defaultdict(WeakSet)
+# The queues of Django's tasks, by database, if `"QUEUES": []` allows any.
+named_queues: Final[defaultdict[str, set[str]]] = defaultdict(set)
+
+
+def tasks_framework() -> str | None:
+    """Return the name of the tasks framework, or None if it isn't installed."""
+    return next((name for name in ("django.tasks", "django_tasks") if find_spec(name)), None)
 
 
 def backends() -> list[AwaBackend]:
@@ -23,6 +36,11 @@ def backends() -> list[AwaBackend]:
 
     found = [task_backends[alias] for alias in sorted(task_backends, key="default".__ne__)]
     return [backend for backend in found if isinstance(backend, AwaBackend)]
+
+
+def is_in_use(alias: str) -> bool:
+    """Return whether a backend keeps its jobs in this database, or this process has its client."""
+    return bool(clients[alias]) or alias in {backend.database for backend in backends()}
 
 
 def main_database() -> str:

@@ -5,16 +5,16 @@ versions.
 from __future__ import annotations
 
 from importlib import import_module
-from importlib.util import find_spec
 from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
+from awa.contrib.django.databases import tasks_framework
+
 
 def _library() -> str:
-    for name in ("django.tasks", "django_tasks"):
-        if find_spec(name) is not None:
-            return name
+    if name := tasks_framework():
+        return name
     raise ImproperlyConfigured(
         "Awa's task backend needs Django 6, or the package django-tasks for earlier versions"
     )

@@ -13,14 +13,15 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from rich.console import Console, ConsoleOptions, RenderableType
+from rich.console import Console, ConsoleOptions, Group, RenderableType
 from rich.markup import escape
+from rich.padding import Padding
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
 from awa.core import logs
-from awa.core.errors import NotConfirmed
+from awa.core.errors import NotConfirmed, respelled
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
 from awa.core.query.hiding.shown import shown as without_secrets
@@ -92,20 +93,19 @@ class Output:
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
-            words = for_database(words, self.database)
+            words = respelled(for_database(words, self.database))
             self.console.print(escape(without_passwords(words)), style=style)
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
         if not self.as_json:
-            self.console.print(
-                Text(for_database(words, self.database), style or ""), soft_wrap=True
-            )
+            words = respelled(for_database(words, self.database))
+            self.console.print(Text(words, style or ""), soft_wrap=True)
 
     def show(self, renderable: RenderableType) -> None:
         """Write anything that rich can render. Nothing with --json."""
         if not self.as_json:
-            self.console.print(renderable)
+            self.console.print(_respelled(renderable))
 
     def result(self, document: Mapping[str, Any], words: str) -> None:
         """Write the result: the document with --json, otherwise the sentence and the
@@ -174,6 +174,18 @@ class Output:
     def more(self, option: str, value: object) -> None:
         """Write the option that shows the next page."""
         self.literally(f"More: {option} {value}", style="dim")
+
+
+def _respelled(shown: RenderableType) -> RenderableType:
+    """Respell the commands in lines of text. Tables stay as they are, because they hold data."""
+    match shown:
+        case Text() if (words := respelled(shown.plain)) != shown.plain:
+            return Text(words, shown.style)
+        case Group():
+            shown.renderables[:] = map(_respelled, shown.renderables)
+        case Padding():
+            shown.renderable = _respelled(shown.renderable)
+    return shown
 
 
 def rows_table(

@@ -3,19 +3,50 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 from argparse import REMAINDER, ArgumentParser
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import connections
 
 from awa.apps.commands.main import main
+from awa.apps.commands.script import Script
+from awa.apps.commands.table import PANELS
+from awa.apps.supervisor.link import PLACE_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
+from awa.core.errors import respellers
+
+DEBUG_VERBOSITY: Final = 3
+_COMMANDS: Final = {"--help", "batch-ops", *(name for rows in PANELS.values() for name in rows)}
+_QUOTED_OR_AWA: Final = re.compile(
+    r"""(?<!\w)'[^'\n]*'|"[^"\n]*"|(?<![\w./-])(?<!manage\.py )awa"""
+    r"(?:(?P<worker> worker run MODULE:CLIENT)|(?= (?P<command>[\w-]+)))"
+)
 
 
-class Command(BaseCommand):
+class ScriptCommand(BaseCommand):
+    """A command whose worker processes run the same script with the same command line."""
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        """Note the script, unless a program has made up this command line."""
+        script = Script.of_this_process()
+        Script.current = script if argv[1] in sys.argv[1:] else None
+        try:
+            super().run_from_argv(argv)
+        finally:
+            Script.current = None
+
+    def check(self, *args: Any, **options: Any) -> None:
+        """Run the system checks, but not again in each worker process."""
+        if PLACE_VARIABLE not in os.environ:
+            super().check(*args, **options)
+
+
+class Command(ScriptCommand):
     """Run any command of Awa."""
 
     help = "Run an `awa` command on the project's database: manage.py awa job list"
@@ -32,9 +63,11 @@ class Command(BaseCommand):
         add_database_option(late)
         late.add_argument("--settings")
         late.add_argument("--pythonpath")
+        late.add_argument("-v", "--verbosity", type=int, default=options["verbosity"])
         end = args.index("--") if "--" in args else len(args)
         given, command = late.parse_known_args(args[:end])
         options["database"] = given.database or options["database"]
+        options["verbosity"] = given.verbosity
         run_awa([*command, *args[end:]] or ["--help"], options)
 
 
@@ -50,10 +83,28 @@ def add_database_option(parser: ArgumentParser) -> None:
 def run_awa(command: list[str], options: dict[str, Any]) -> None:
     """Run a command line with Django's options, and exit if it fails."""
     try:
-        url = connection_string(options["database"] or main_database())
+        alias = options["database"] or main_database()
+        url = connection_string(alias)
     except ImproperlyConfigured as problem:
         raise CommandError(problem) from problem
-    # Worker processes don't run manage.py, but must find the same modules.
+    # After `call_command`, worker processes don't run manage.py, but must find the same modules.
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
-    if status := main(["--database-url", url, *["--debug"] * options["traceback"], *command]):
+    is_debug = options["traceback"] or options["verbosity"] >= DEBUG_VERBOSITY
+    respellers.append(partial(_respell, "" if alias == main_database() else f" --database {alias}"))
+    try:
+        status = main(["--database-url", url, *["--debug"] * is_debug, *command])
+    finally:
+        respellers.pop()
+    if status:
         sys.exit(status)
+
+
+def _respell(option: str, text: str) -> str:
+    """Let the commands that a text suggests run through manage.py. Quoted values don't change."""
+
+    def through_script(match: re.Match[str]) -> str:
+        if match["worker"]:
+            return f"manage.py awa_worker{option}"
+        return f"manage.py awa{option}" if match["command"] in _COMMANDS else match[0]
+
+    return _QUOTED_OR_AWA.sub(through_script, text)

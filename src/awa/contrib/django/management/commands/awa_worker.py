@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 import typer
-from django.core.management.base import BaseCommand, CommandParser
+from django.core.management.base import CommandParser
 from django.db import connections
 
 from awa.apps.commands import worker
 from awa.contrib.django.databases import main_database
-from awa.contrib.django.management.commands.awa import add_database_option, run_awa
+from awa.contrib.django.management.commands.awa import ScriptCommand, add_database_option, run_awa
 
 
-class Command(BaseCommand):
+class Command(ScriptCommand):
     """Run tasks and maintenance."""
 
     help = "Run Django tasks until Ctrl-C or SIGTERM. Default queues: those of TASKS and tasks."

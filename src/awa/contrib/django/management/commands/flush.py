@@ -6,7 +6,8 @@ from django.core import mail
 from django.core.management.commands import flush
 
 from awa.apps.client.blocking import Client
-from awa.contrib.django.databases import backends, connection_string
+from awa.contrib.django.apps import _is_only_choice
+from awa.contrib.django.databases import connection_string, is_in_use
 
 
 class Command(flush.Command):
@@ -16,7 +17,7 @@ class Command(flush.Command):
         """Flush the database. Jobs are removed only in tests, where Django has an outbox."""
         super().handle(**options)
         using = options["database"]
-        if hasattr(mail, "outbox") and using in {backend.database for backend in backends()}:
+        if hasattr(mail, "outbox") and (is_in_use(using) or _is_only_choice(using)):
             from awa.testing.databases import empty
 
             with Client(connection_string(using)) as client:

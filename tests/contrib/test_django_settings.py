@@ -1,0 +1,95 @@
+"""A project with its own manage.py, only function tasks, and no tasks framework."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+import awa
+
+pytestmark = pytest.mark.slow
+
+# Like django-configurations, it prepares what the settings need.
+MANAGE = """
+import os, sys
+from django.core.management import execute_from_command_line
+
+sys.modules["django_tasks"] = None
+sys.prepared_for = sys.argv[1]
+os.environ["DJANGO_SETTINGS_MODULE"] = "site_settings"
+execute_from_command_line(sys.argv)
+"""
+
+SETTINGS = """
+import sys
+
+COMMAND = sys.prepared_for
+INSTALLED_APPS = ["awa.contrib.django", "shop"]
+DATABASES = {"default": {
+    "ENGINE": "django.db.backends.postgresql",
+    "NAME": %(dbname)r, "USER": %(user)r, "HOST": %(host)r, "PORT": %(port)r,
+}}
+"""
+
+TASKS = """
+import logging
+from django.conf import settings
+from awa.contrib.django.worker import client
+
+@client.task
+def in_thread() -> str:
+    logging.getLogger("awa.worker").debug("a detail")
+    return settings.COMMAND
+
+@client.task(executor="process")
+def in_process() -> str:
+    return settings.COMMAND
+"""
+
+TESTS = """
+from django.test import TransactionTestCase
+from shop.tasks import client, in_thread
+
+class Jobs(TransactionTestCase):
+    def test_first(self):
+        assert client.list_jobs_sync() == []
+        in_thread.enqueue_sync()
+
+    test_second = test_first
+"""
+
+
+@pytest.fixture
+def manage(tmp_path, database_url):
+    (tmp_path / "shop").mkdir()
+    settings = SETTINGS % {"port": "", **conninfo_to_dict(database_url)}
+    files = {"manage": MANAGE, "site_settings": settings, "shop/tasks": TASKS, "tests": TESTS}
+    for name, text in files.items():
+        (tmp_path / f"{name}.py").write_text(text)
+
+    def run(*words):
+        command, path = [sys.executable, "manage.py", *words], {"PATH": os.environ["PATH"]}
+        ran = subprocess.run(
+            command, cwd=tmp_path, env=path, capture_output=True, text=True, check=False
+        )
+        assert ran.returncode == 0, ran.stderr
+        return ran.stderr
+
+    return run
+
+
+def test_every_process_of_the_worker_has_the_settings_of_its_command(manage, database_url):
+    with awa.Client(database_url) as client:
+        jobs = [
+            client.insert({}, kind=kind, max_attempts=1) for kind in ("in_thread", "in_process")
+        ]
+        log = manage("awa_worker", "--burst", "--roles=worker", "--skip-checks", "-v", "3")
+        assert [client.result(job, 0) for job in jobs] == ["awa_worker"] * 2
+    assert "a detail" in log
+
+
+@pytest.mark.long
+def test_jobs_are_removed_between_tests(manage):
+    assert "Ran 2 tests" in manage("test", "tests", "--noinput")
