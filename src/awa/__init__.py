@@ -29,8 +29,10 @@ from awa.core.errors import (
 )
 
 if TYPE_CHECKING:
+    from awa import asgi as asgi
     from awa import bridge
     from awa import events as events
+    from awa import testing as testing
     from awa.apps.client.blocking import Client
     from awa.apps.client.client import AsyncClient
     from awa.apps.client.shared import shared_task
@@ -50,6 +52,7 @@ if TYPE_CHECKING:
     from awa.core.query.filter import JobFilter
     from awa.core.settings import Settings
     from awa.core.states import JobState
+    from awa.core.tasks.batching import batched
     from awa.core.tasks.debounce import Debounce
     from awa.core.tasks.prepare import Draft
     from awa.core.tasks.prepare import Draft as FollowUp
@@ -73,7 +76,7 @@ else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa": ["bridge", "events"],
+            "awa": ["asgi", "bridge", "events", "testing"],
             "awa.apps.client.blocking": ["Client"],
             "awa.apps.client.client": ["AsyncClient"],
             "awa.apps.client.shared": ["shared_task"],
@@ -91,6 +94,7 @@ else:
                 "CallbackToken",
             ],
             "awa.core.context": ["before_enqueue"],
+            "awa.core.tasks.batching": ["batched"],
             "awa.core.tasks.debounce": ["Debounce"],
             "awa.core.fleet.placement": ["KeyMoved"],
             "awa.core.job": ["Job", "JobFailed", "current_job"],
@@ -123,6 +127,8 @@ else:
             "awa.workflows.calls.markers": ["OnCancel", "continue_as_new", "on_cancel", "patched"],
             "awa.workflows.calls.steps": ["step"],
         },
+        # Tools such as freezegun read all that `dir` lists. These are large, or need an extra.
+        unlisted=("asgi", "testing"),
     )
 
 __all__ = [
@@ -179,6 +185,7 @@ __all__ = [
     "WaitForCallback",
     "WorkflowChanged",
     "WorkflowError",
+    "batched",
     "before_enqueue",
     "bridge",
     "continue_as_new",

@@ -22,6 +22,7 @@ from awa.core.errors import AwaError, invalid_field, nearest
 from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.core.support.waiting import end_tasks
+from awa.core.tasks.batching import queue_slots
 from awa.core.tasks.task import Tasks
 from awa.cron import declarations
 from awa.rules.defining import declarations as rules
@@ -53,6 +54,8 @@ class Node:
             raise invalid_field("queues", "require the role worker")
         self._client = client
         _warn_about_unused(options, client.tasks)
+        for one in options:
+            queue_slots[one.queue] = min(one.max_workers, max_workers or one.max_workers)
         self._sleeper = leader_sleeper()
         self._runner = runner_sleeper()
         self._declared: list[str] = []  # filled in before the worker registers

@@ -72,7 +72,7 @@ class _Placeholder:
 
 
 def exports(
-    namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]]
+    namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]], unlisted: Sequence[str] = ()
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
     """Return `__getattr__` and `__dir__` for a package that offers the names of other modules.
 
@@ -90,4 +90,4 @@ def exports(
             raise AttributeError(f"module {package!r} has no attribute {wanted!r}")
         return namespace.setdefault(wanted, load(*sources[wanted]))
 
-    return get, lambda: sorted({*namespace, *sources})
+    return get, lambda: sorted({*namespace, *sources.keys() - set(unlisted)})

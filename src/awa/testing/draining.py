@@ -29,6 +29,7 @@ from awa.core.engine.working.claim import claim
 from awa.core.logs import Log
 from awa.core.options import check_run_at
 from awa.testing import django
+from awa.testing.clock import Clock
 from awa.testing.running import Ran, attempted, build_result
 from awa.workflows.duties import do_chores
 from awa.workflows.service import advance_unread
@@ -63,9 +64,9 @@ async def drain(
 
     The default queues are those of the client's tasks, and "default". Jobs run by priority, then in
     order. `now`, an aware datetime, replaces the current time for scheduled jobs, retries and the
-    timers of workflows. Workflows replay after every step, to find code that isn't deterministic.
-    `reraise` raises a handler's error after storing the result. Raises DrainedTooMany after
-    `max_jobs`.
+    timers of workflows. So does a clock that the test has frozen. Workflows replay after every
+    step, to find code that isn't deterministic. `reraise` raises a handler's error after storing
+    the result. Raises DrainedTooMany after `max_jobs`.
     """
     queues = (
         sorted(client.tasks.queues() | {QUEUE_DEFAULT}) if queue is None else [check_queue(queue)]
@@ -74,18 +75,23 @@ async def drain(
         check_run_at(now, field="now")
     if await django.in_transaction(client):
         log.warning("drain %s; %s", django.UNCOMMITTED, django.COMMIT_HINT)
+    async with client.connection() as conn:
+        clock = await Clock.of(conn, now)
     ran: list[Ran] = []
-    async with Lifespans(client.tasks), _runtime(client, queues, now) as (ledger, threads):
+    async with Lifespans(client.tasks), _runtime(client, queues) as (ledger, threads):
         finisher = Finisher(client.pool, lambda: None)
         finisher.stop()  # so that its run() ends when everything is sent
-        while (attempt := await _next(client, ledger, queues, now)) is not None:
+        while (attempt := await _next(client, ledger, queues, clock)) is not None:
             if len(ran) >= max_jobs:
                 finisher.end(attempt, RETURNED, 0.0)  # this doesn't count as an attempt
                 await finisher.run()
                 raise DrainedTooMany(ran)
+            due = clock.now_for_timers(attempt.row)
+            ledger.journals = journals_in(client.pool, client.tasks, now=due, verifies=True)
             ending, busy_s, kept = await attempted(attempt, client.tasks, threads)
             finisher.end(attempt, ending, busy_s)
             await finisher.run()
+            await clock.move_next_attempt(client, attempt.row)
             job = await client.get_job(attempt.row.job_id, large_args=True)
             ran.append(build_result(attempt, job, ending, kept))
             if reraise and kept.exception is not None:
@@ -94,29 +100,30 @@ async def drain(
 
 
 async def _next(
-    client: AsyncClient, ledger: HeldAttempts, queues: list[str], now: datetime | None
+    client: AsyncClient, ledger: HeldAttempts, queues: list[str], clock: Clock
 ) -> Attempt | None:
     """Claim a job from the first queue that has one."""
     async with client.connection() as conn:
-        chores = partial(do_chores, conn, now, settings=client.settings)
+        chores = partial(do_chores, conn, clock.given, settings=client.settings)
         hurry = partial(run.count, conn, "workflows/hurry_chores")
         while await chores() or (await hurry() and await chores()):
             pass
-        await advance_unread(conn, now)
-        await promote(conn, now=now)
+        await advance_unread(conn, clock.given)
+        await clock.defer_early_jobs(conn)
+        await promote(conn, now=clock.now)
         for queue in queues:
             more = True
             while more:
                 claimed = await claim(conn, queue, 1, ledger.runtime_id)
                 if claimed.jobs:
-                    return Attempt(claimed.jobs[0], ledger, monotonic())
+                    return Attempt(clock.as_claimed(claimed.jobs[0]), ledger, monotonic())
                 more = claimed.more
     return None
 
 
 @asynccontextmanager
 async def _runtime(
-    client: AsyncClient, queues: list[str], now: datetime | None
+    client: AsyncClient, queues: list[str]
 ) -> AsyncIterator[tuple[HeldAttempts, Threads]]:
     """Register a runtime for the duration of the block."""
     runtime_id, threads = uuid4(), django.threads_for(client.tasks)
@@ -138,9 +145,7 @@ async def _runtime(
         db_now = await runtimes.register(conn, runtime_id, ("worker",), dict.fromkeys(queues, 1))
     try:
         callbacks = CallbackClient(client.pool, client.settings)
-        ledger = HeldAttempts(runtime_id, db_now, flush, callbacks)
-        ledger.journals = journals_in(client.pool, client.tasks, now=now, verifies=True)
-        yield ledger, threads
+        yield HeldAttempts(runtime_id, db_now, flush, callbacks), threads
     finally:
         threads.stop()
         async with client.connection() as conn:

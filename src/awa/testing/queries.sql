@@ -15,7 +15,7 @@ DROP DATABASE IF EXISTS {name} WITH (FORCE)
 -- params: none
 SELECT c.relname AS name
   FROM pg_catalog.pg_class c
- WHERE c.relnamespace = 'awa'::regnamespace AND c.relkind = 'r'
+ WHERE c.relnamespace = to_regnamespace('awa') AND c.relkind = 'r'
    AND pg_catalog.pg_relation_size(c.oid) > 0
    AND c.relname <> ALL ('{activity_state, granted_roles, plan_secret, result_slots, ring,
                             ring_slots, rule_sweep, schema_migrations, schema_objects}'::name[])
@@ -35,3 +35,30 @@ BEGIN
     TRUNCATE {names} CASCADE;
     EXECUTE format(switch, 'ENABLE');
 END $$
+
+
+-- name: defer_early_jobs
+-- Schedules the jobs that were given a time before their insert, if a test hasn't reached it yet.
+-- moves: available -> scheduled
+-- bound: the jobs of a test
+-- params: now (the time of the test)
+SELECT r.job_id
+  FROM awa.lock_jobs_set(ARRAY(SELECT j.id FROM awa.jobs j
+                                WHERE j.state = 'available' AND j.run_at > %(now)s
+                                  AND j.run_at < j.created_at
+                                  AND (j.metadata ? '_awa_awaits') IS NOT TRUE)) s,
+       awa.apply_changes(ARRAY(
+           SELECT c FROM awa.locked_jobs(awa.outside_lanes(s.ids, s.lanes), s.lanes, s.seqs,
+                                         s.slots) j,
+                         awa.change_of(j, 'scheduled', j.run_at) c)) r
+
+
+-- name: move_next_attempt
+-- Converts the time at which a job runs again to the clock of a test.
+-- index: deferred_jobs primary key
+-- params: id, now (the time of the test), shift (the difference of the clocks, for a workflow)
+UPDATE awa.deferred_jobs d
+   SET run_at = CASE WHEN d.state = 'scheduled' AND d.metadata ? '_awa_awaits'
+                     THEN d.run_at + %(shift)s
+                     ELSE %(now)s::timestamptz + (d.run_at - clock_timestamp()) END
+ WHERE d.job_id = %(id)s AND d.state IN ('retryable', 'scheduled')

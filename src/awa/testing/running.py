@@ -25,6 +25,7 @@ from awa.core.errors import Conflict
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.options import DEFAULTS, JOB_OPTIONS, JobOptions, check_options
 from awa.core.outcome import decision_in
+from awa.core.tasks.batching import RUNS_ALONE
 from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import Task, Tasks
 from awa.testing.django import threads_for
@@ -91,7 +92,7 @@ class Recording(Tasks):
 
     def _called(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         def handler(job: Job[Any]) -> Any:
-            self.job = job
+            self.job, self.exception = job, None
             self.returned = value = self._kept(task.handler)(job)
             if task.is_wrapped and isinstance(value, Coroutine):
                 return self._result_of(value)
@@ -101,7 +102,7 @@ class Recording(Tasks):
 
     def _awaited(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         async def handler(job: Job[Any]) -> Any:
-            self.job = job
+            self.job, self.exception = job, None
             return await self._result_of(self._kept(task.handler)(job))
 
         return handler
@@ -134,6 +135,7 @@ async def attempted(
     recording = Recording(tasks)
 
     async def run() -> tuple[AttemptResult, float]:
+        RUNS_ALONE.set(True)
         return await run_attempt(attempt, recording, threads, OnLoop(asyncio.current_task()))
 
     ending, busy_s = await asyncio.create_task(run(), name="awa test attempt")

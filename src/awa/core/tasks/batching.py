@@ -1,0 +1,171 @@
+"""`awa.batched`: the handlers of many jobs wait for one shared call.
+
+The worker knows nothing of it. Each job keeps its slot while it waits, and ends on its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextvars import Context, ContextVar
+from datetime import timedelta
+from typing import Any, Final, NamedTuple, TypeVar
+
+from awa.core.checks import check_whole_number
+from awa.core.errors import invalid_field
+from awa.core.job import CURRENT_JOB, Job
+from awa.core.logs import Log
+from awa.core.tasks.task import is_async
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+SIZE_MAX_VALUES: Final = 1_000_000
+WAIT_MAX_S: Final = 24 * 3600
+
+# How many jobs of each queue the workers of this process run at once.
+queue_slots: Final[dict[str, int]] = {}
+# The test helpers run one job at a time, so waiting for others would only slow a test down.
+RUNS_ALONE: Final = ContextVar("awa_runs_alone", default=False)
+
+log = Log("awa.worker")
+
+
+def batched(
+    *, size: int, seconds: float | timedelta
+) -> Callable[
+    [Callable[[list[T]], Awaitable[Sequence[R | Exception]]]], Callable[[T], Coroutine[Any, Any, R]]
+]:
+    """Turn an async function for a list of values into one that handlers await with one value.
+
+    The function is called when `size` values wait, or `seconds` after the first one. It returns a
+    list with a result or an exception for each value, in order. An error that it raises is raised
+    in all of these handlers. Raises ValidationError.
+    """
+    check_whole_number(size, "size", 1, SIZE_MAX_VALUES)
+    wait_s = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+    is_number = isinstance(wait_s, int | float) and not isinstance(wait_s, bool)
+    if not (is_number and 0 <= wait_s <= WAIT_MAX_S):
+        raise invalid_field("seconds", f"expected 0 to {WAIT_MAX_S} seconds, got {seconds!r}")
+
+    def decorate(function: Any) -> Callable[[T], Coroutine[Any, Any, R]]:
+        if not is_async(function):
+            hint = "call blocking code with `await asyncio.to_thread(…)`"
+            raise invalid_field("function", f"expected `async def`, got {function!r}", hint=hint)
+        batcher = _Batcher(function, size, wait_s)
+
+        async def call(value: Any) -> Any:
+            return await batcher.result_of(value)
+
+        # Not `wraps`, because the signature differs.
+        for name in "__module__", "__name__", "__qualname__", "__doc__":
+            setattr(call, name, getattr(function, name, batcher.name))
+        return call
+
+    return decorate
+
+
+class _Entry(NamedTuple):
+    value: Any
+    job: Job[Any] | None
+
+
+class _Batch:
+    """The values of one call, by the futures that their handlers await."""
+
+    def __init__(self) -> None:
+        self.entries: dict[asyncio.Future[Any], _Entry] = {}
+        self.timer: asyncio.TimerHandle | None = None
+        self.call: asyncio.Task[None] | None = None
+
+    def waiting(self) -> dict[asyncio.Future[Any], _Entry]:
+        """Return the entries that still count. A cancelled job needn't use its grace period."""
+        for future, entry in self.entries.items():
+            if entry.job is not None and entry.job.is_cancelled():
+                future.cancel()
+        return {future: entry for future, entry in self.entries.items() if not future.done()}
+
+
+class _Batcher:
+    """Collects the values for one function, with an open batch for each event loop."""
+
+    def __init__(self, function: Callable[..., Any], size: int, wait_s: float) -> None:
+        self.name: str = getattr(function, "__name__", type(function).__name__)
+        self._function, self._size, self._wait_s = function, size, wait_s
+        self._open: dict[asyncio.AbstractEventLoop, _Batch] = {}
+        self._warned: set[str] = set()
+
+    async def result_of(self, value: object) -> Any:
+        """Add a value to the open batch, and wait for its result."""
+        loop, job = asyncio.get_running_loop(), CURRENT_JOB.get(None)
+        if (batch := self._open.get(loop)) is None:
+            batch = self._open[loop] = _Batch()
+            wait_s = 0 if RUNS_ALONE.get() else self._wait_s
+            batch.timer = loop.call_later(wait_s, self._start, batch, context=Context())
+        future = loop.create_future()
+        batch.entries[future] = _Entry(value, job)
+        try:
+            if job is not None and not RUNS_ALONE.get():
+                self._warn_about_slots(job.queue)
+            if len(batch.entries) >= self._size and len(batch.waiting()) >= self._size:
+                self._start(batch)
+            result, trace = await future
+        finally:
+            await self._leave(loop, batch, future)
+        if isinstance(result, BaseException):
+            raise result.with_traceback(trace)  # without the frames of the other handlers
+        return result
+
+    def _warn_about_slots(self, queue: str) -> None:
+        if (slots := queue_slots.get(queue, self._size)) < self._size and queue not in self._warned:
+            self._warned.add(queue)
+            log.warning(
+                "%s waits for %d values, but the queue %s runs only %d at a time, so each call may "
+                "wait %g s; give it more slots with --queue %s=%d, or lower the size",
+                *(self.name, self._size, queue, slots, self._wait_s, queue, self._size),
+            )
+
+    def _close(self, loop: asyncio.AbstractEventLoop, batch: _Batch) -> None:
+        if self._open.get(loop) is batch and batch.timer is not None:
+            del self._open[loop]
+            batch.timer.cancel()
+
+    def _start(self, batch: _Batch) -> None:
+        self._close(asyncio.get_running_loop(), batch)
+        # In an empty context, the call doesn't log, trace or enqueue in the name of one job.
+        batch.call = asyncio.create_task(self._call(batch), name=self.name, context=Context())
+
+    async def _call(self, batch: _Batch) -> None:
+        if not (entries := batch.waiting()):
+            return
+        try:
+            results = await self._function([entry.value for entry in entries.values()])
+            self._check(results, len(entries))
+        except BaseException as problem:  # also SystemExit, which would end the event loop
+            results = [problem] * len(entries)
+        for future, result in zip(entries, results, strict=True):
+            if not future.done():
+                trace = result.__traceback__ if isinstance(result, BaseException) else None
+                future.set_result((result, trace))
+
+    def _check(self, results: object, count: int) -> None:
+        if not isinstance(results, list | tuple):
+            got = type(results).__name__
+        elif len(results) != count:
+            got = f"a list of length {len(results)}"
+        else:
+            return
+        raise ValueError(
+            f"{self.name} must return a list of length {count}, with a result or an exception for "
+            f"each value, but returned {got}"
+        )
+
+    async def _leave(
+        self, loop: asyncio.AbstractEventLoop, batch: _Batch, future: asyncio.Future[Any]
+    ) -> None:
+        """The last handler to leave ends the timer and the call, so neither outlives the worker."""
+        del batch.entries[future]
+        if not batch.entries:
+            self._close(loop, batch)
+            if batch.call is not None and batch.call.cancel():
+                await asyncio.wait([batch.call])

@@ -1,0 +1,70 @@
+"""Let `drain` follow a clock that a test has moved, as freezegun and time-machine do.
+
+`delay` is added to Python's clock, while the database decides with its own what is due.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from awa.apps.client.client import AsyncClient
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.engine.working.claim import ClaimedJob
+from awa.core.options import EXPIRES_KEY
+from awa.core.tasks.prepare import WORKFLOW_KEY
+
+# Smaller differences are those of two machines.
+SKEW_MAX: Final = timedelta(seconds=1)
+# The timers of a workflow are times of the database, like those of its signals. So each workflow,
+# by its id and creation, keeps the difference between the clocks at its first replay.
+_first_shifts: Final[dict[tuple[int, float], timedelta]] = {}
+
+
+class Clock:
+    """The time of a `drain`. `shift` is how far a test has moved Python's clock."""
+
+    def __init__(self, given: datetime | None, shift: timedelta) -> None:
+        self.given, self._shift = given, shift
+
+    @classmethod
+    async def of(cls, conn: Connection, given: datetime | None) -> Clock:
+        """Compare Python's clock with the database's."""
+        before, real, after = datetime.now(UTC), await run.value(conn, "db/now"), datetime.now(UTC)
+        is_real = before - SKEW_MAX <= real <= after + SKEW_MAX
+        return cls(given, timedelta() if is_real else after - real)
+
+    @property
+    def now(self) -> datetime | None:
+        """The given time, or the moved one. None stands for the database's."""
+        return self.given or (datetime.now(UTC) if self._shift else None)
+
+    def now_for_timers(self, row: ClaimedJob) -> datetime | None:
+        """Return the time of the database up to which the timers of a workflow have expired."""
+        shift = self._shift_of(row)
+        return self.now and self.now - shift
+
+    def as_claimed(self, row: ClaimedJob) -> ClaimedJob:
+        """Return a job whose time of expiry is compared with the clock that it was taken from."""
+        metadata = row.metadata or {}
+        if isinstance(metadata.get(EXPIRES_KEY), str) and WORKFLOW_KEY not in metadata:
+            return replace(row, claimed_at_s=row.claimed_at_s + self._shift.total_seconds())
+        return row
+
+    async def defer_early_jobs(self, conn: Connection) -> None:
+        """Schedule the jobs that are due by the database's clock only."""
+        if self._shift:
+            async with conn.transaction():
+                await run.rows(conn, "testing/defer_early_jobs", {"now": self.now})
+
+    async def move_next_attempt(self, client: AsyncClient, row: ClaimedJob) -> None:
+        """Convert the time of a retry, a snooze or a timer to the test's clock."""
+        if self._shift:
+            params = {"id": row.job_id, "now": datetime.now(UTC), "shift": self._shift_of(row)}
+            async with client.connection() as conn:
+                await run.count(conn, "testing/move_next_attempt", params)
+
+    def _shift_of(self, row: ClaimedJob) -> timedelta:
+        return _first_shifts.setdefault((row.job_id, row.created_at_s), self._shift)
