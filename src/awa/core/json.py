@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from decimal import Decimal
+from enum import Enum
 from math import isfinite
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 from uuid import UUID
@@ -42,13 +43,19 @@ LARGE_MIN_BYTES: Final = 1_000
 _DATE: Final = ("year", "month", "day")
 _TIME: Final = ("hour", "minute", "second", "microsecond", "tzinfo", "fold")
 _TIME_FIELDS: Final = {
-    "datetime": _DATE + _TIME,
-    "date": _DATE,
-    "time": _TIME,
-    "timedelta": ("days", "seconds", "microseconds"),
+    "datetime.datetime": _DATE + _TIME,
+    "datetime.date": _DATE,
+    "datetime.time": _TIME,
+    "datetime.timedelta": ("days", "seconds", "microseconds"),
 }
-# Subclasses of other libraries may hold more, such as the nanoseconds of pandas.
-_TIME_LIBRARIES: Final = ("pendulum.", "freezegun.")
+_CONVERSIONS: Final[dict[str, Callable[[Any], Any]]] = {
+    "builtins.str": str.__str__,
+    "builtins.int": int.__int__,
+    "builtins.float": float.__float__,
+    "builtins.bytes": bytes.__bytes__,
+    "decimal.Decimal": Decimal,
+    "uuid.UUID": lambda value: UUID(int=value.int),
+}
 
 
 def to_json(value: Any) -> bytes:
@@ -79,29 +86,32 @@ def _default(value: Any) -> Any:
         return own_form()
     if is_dataclass(value):
         return {one.name: getattr(value, one.name) for one in fields(value)}
-    return time_or_error(value)
+    return plain_or_error(value)
 
 
-def time_or_error(value: Any) -> Any:
-    """Convert a time of another library for orjson. Raises TypeError for other values."""
-    if (plain := plain_time(value)) is value:
+def plain_or_error(value: Any) -> Any:
+    """Convert an object of a subclass for orjson. Raises TypeError for other values."""
+    if isinstance(value, tuple):
+        return list(value)
+    if (plain := plain_value(value)) is value:
         raise TypeError(f"{type(value).__name__} has no JSON form")
     return plain
 
 
-def plain_time(value: Any) -> Any:
-    """Return a time of pendulum or freezegun in Python's class, and other values as they are.
+def plain_value(value: Any) -> Any:
+    """Return a number, text, UUID or time of a subclass in Python's class, and others as they are.
 
-    freezegun replaces the classes in every module, so they are found among the value's bases.
+    The classes are found by name among the bases, because tests may replace them in every module.
     """
-    if not str(type(value).__module__).startswith(_TIME_LIBRARIES):
-        return value
-    for base in type(value).__mro__:
-        if base.__module__ == "datetime" and (names := _TIME_FIELDS.get(base.__name__)):
-            # Through the base class, because a Duration has its own meaning of `seconds`.
-            fields = {name: getattr(base, name).__get__(value) for name in names}
+    for base in type(value).__mro__[1:]:
+        name = f"{base.__module__}.{base.__name__}"
+        if name in _CONVERSIONS and not isinstance(value, bool | Enum):
+            return _CONVERSIONS[name](value)
+        if name in _TIME_FIELDS and type(value).__module__ != "datetime":
+            # Through the base class, because a subclass may have its own meaning of `seconds`.
+            fields = {one: getattr(base, one).__get__(value) for one in _TIME_FIELDS[name]}
             if fields.get("tzinfo") is None:
-                fields.pop("fold", None)  # pendulum sets it for all times
+                fields.pop("fold", None)  # without a zone, it is only a library's default
             return base(**fields)
     return value
 
@@ -109,7 +119,7 @@ def plain_time(value: Any) -> Any:
 def _slow_default(value: Any) -> Any:
     """Convert values that orjson supports itself."""
     if isinstance(value, datetime | UUID):
-        return orjson.loads(orjson.dumps(plain_time(value), option=_OPTIONS))
+        return orjson.loads(orjson.dumps(plain_value(value), option=_OPTIONS))
     return _default(value)
 
 
@@ -197,12 +207,26 @@ def _as_fragments(value: Any) -> Any:
     return orjson.Fragment(str(value)) if is_long else value
 
 
-def dumps(value: object, default: Callable[[Any], Any] = time_or_error) -> bytes:
+def dumps(value: object, default: Callable[[Any], Any] = plain_or_error) -> bytes:
     """Return the value as JSON. Raises orjson.JSONEncodeError, which is a TypeError."""
-    text = orjson.dumps(value, default=default)
+    try:
+        text = orjson.dumps(value, default=default)
+    except orjson.JSONEncodeError as problem:
+        if "key must be str" not in str(problem):
+            raise
+        text = orjson.dumps(_with_plain_keys(value, _DEPTH_MAX_LEVELS), default=default)
     if b"null" in text:
         refuse_not_finite(value)
     return text
+
+
+def _with_plain_keys(value: Any, levels: int) -> Any:
+    """Convert the keys that are of a subclass of str, which orjson refuses."""
+    if levels and isinstance(value, dict):
+        return {plain_value(k): _with_plain_keys(v, levels - 1) for k, v in value.items()}
+    if levels and isinstance(value, list | tuple):
+        return [_with_plain_keys(item, levels - 1) for item in value]
+    return value
 
 
 def refuse_not_finite(value: object) -> None:
@@ -244,6 +268,8 @@ def _all_finite(value: object) -> bool:
             items: Iterable[Any] = container.values()  # type: ignore[attr-defined]
         elif kind is list:
             items = container  # type: ignore[assignment]
+        elif isinstance(container, float):  # of a subclass
+            items = [float(container)]
         else:
             items = [item for _, item in _items(container)]
         for item in items:

@@ -213,7 +213,7 @@ def check_run_at(run_at: object, *, field: str = "run_at") -> datetime:
     if not RUN_AT_FIRST <= moment <= RUN_AT_LAST:
         raise invalid_field(field, f"must lie within the years 1 to 9999, got {moment.isoformat()}")
     # Without its zone: JSON rounds the historical offsets that have seconds.
-    in_utc: datetime = exact_json.plain_time(moment).astimezone(UTC)
+    in_utc: datetime = exact_json.plain_value(moment).astimezone(UTC)
     return in_utc
 
 

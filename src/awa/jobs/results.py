@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from awa.core import lazy
 from awa.core.errors import NotFound, invalid_field
 from awa.core.job import Job, JobFailed
+from awa.core.json import plain_value
 from awa.core.states import JobState
 from awa.core.support.waiting import waiting_for
 from awa.toolkit.client import ClientBase
@@ -41,7 +42,9 @@ class ResultMethods(ClientBase):
         `timeout` seconds. A timeout doesn't affect the job.
         """
         job_id = _id_of(job)
-        if timeout is not None and not (type(timeout) in (int, float) and timeout >= 0):
+        if timeout is not None and not (
+            type(plain_value(timeout)) in (int, float) and timeout >= 0
+        ):
             raise invalid_field("timeout", f"expected 0 or more seconds, or None, got {timeout!r}")
         await self.open()
         with waiting_for(job_id):

@@ -102,7 +102,7 @@ class MemoryStore:
                 f"step {entry.key} has no outcome: pass children={{{kind}: …}} to run_job, with a "
                 "result, an exception or a function, or use drain with a database"
             )
-        arguments = self._tasks.need(kind).decode(job.args_json)
+        arguments = self._tasks.need(kind).read(job.args_json, job.options.get("metadata"))
         try:
             return await _resolved(self._outcomes[kind], (), arguments)
         except AssertionError:

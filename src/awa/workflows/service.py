@@ -39,7 +39,7 @@ async def send_signal(
     """
     if idempotency_key is None:
         context.refuse_in_workflow("send a signal", "pass an idempotency_key")
-    elif type(idempotency_key) is not str or not 0 < len(idempotency_key) <= KEY_MAX_CHARS:
+    elif not isinstance(idempotency_key, str) or not 0 < len(idempotency_key) <= KEY_MAX_CHARS:
         raise invalid_field("idempotency_key", f"expected text of 1 to {KEY_MAX_CHARS} characters")
     elif not idempotency_key.isprintable():
         raise invalid_field("idempotency_key", "must not contain control characters")

@@ -126,7 +126,7 @@ class PendingFollowUps:
         try:
             assert task.on_failed is not None
             with only_exceptions():
-                job = _failed_job(row, task.decode(row["args"]))
+                job = _failed_job(row, task.read(row["args"], row["metadata"]))
             return follow_ups_from(task.on_failed, job, tasks)
         except Exception:
             log.exception(

@@ -7,7 +7,6 @@ from contextlib import suppress
 from itertools import pairwise
 from typing import Annotated, Any, Final, Self
 
-import orjson
 from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
 from pydantic_core import PydanticCustomError
@@ -18,7 +17,7 @@ from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import EDITABLE
 from awa.core.errors import FieldProblem, Forbidden, invalid_field
-from awa.core.json import STRICT, loads_strictly
+from awa.core.json import STRICT, dumps, loads, loads_strictly
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.hiding.masking import hidden_from_filters, hidden_in_output
 from awa.core.states import WAITING_STATES, JobState
@@ -60,12 +59,12 @@ def _check_values(values: dict[str, Any]) -> dict[str, Any]:
     _check_apart(values)
     try:
         json.dumps(values, allow_nan=False)
-        text = orjson.dumps(values)  # as the driver does
+        text = dumps(values)
     except (TypeError, ValueError, RecursionError) as problem:
         raise invalid_field("set", f"is not valid JSON: {problem}") from None
     if len(text) > VALUES_MAX_BYTES or b"\\u0000" in text.replace(b"\\\\", b""):
         raise invalid_field("set", f"at most {VALUES_MAX_BYTES:,} bytes, without NUL characters")
-    return values
+    return dict(loads(text))  # without subclasses, which the driver refuses
 
 
 def _check_renames(renames: dict[str, str]) -> dict[str, str]:

@@ -19,7 +19,7 @@ from uuid import UUID
 import orjson
 
 from awa.core import lazy
-from awa.core.json import plain_time
+from awa.core.json import plain_value
 from awa.core.support.caller import warn
 
 if TYPE_CHECKING:
@@ -41,6 +41,8 @@ _SCALARS: Final = PLAIN - {list, dict} | {bytes, UUID, Decimal, date, timedelta}
 _LOSSY_CONVERSIONS: Final = frozenset(
     {(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)}
 )
+_COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
+_LOOKUPS: Final = ("__getitem__", "__missing__", "_fields")
 _DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
@@ -121,7 +123,7 @@ def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
         else:
             keys = [one.name for one in dataclasses.fields(read) if one.init]
             pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
-    elif (type(given), type(read)) in _LOSSY_CONVERSIONS:
+    elif (type(plain_value(given)), type(read)) in _LOSSY_CONVERSIONS:
         yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
     elif isinstance(given, dict) and isinstance(read, dict):
         pairs = [(given[key], read[key]) for key in given if key in read]
@@ -134,7 +136,7 @@ def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
 def changes(given: Any, read: Any, place: str = "") -> Iterator[Change]:
     """Yield the differences in type or value between an argument and what is read back."""
     if type(given) is not type(read):
-        given, read = plain_time(given), plain_time(read)
+        given, read = _as_base(given), plain_value(read)
     kind: Any = type(given)
     if kind is not type(read):
         is_listed = isinstance(given, Iterator) and type(read) is list
@@ -155,6 +157,18 @@ def changes(given: Any, read: Any, place: str = "") -> Iterator[Change]:
         yield from _in_collection(given, read, place)
     elif _is_different(given, read):
         yield _other_value(place)
+
+
+def _as_base(value: Any) -> Any:
+    """Return a value of a subclass as its base class, unless a handler would miss something: the
+    nanoseconds of a time, the names of a tuple, or another way to look up items.
+    """
+    kind = type(value)
+    for base in _COLLECTIONS:
+        if kind is not base and isinstance(value, base):
+            is_alike = all(getattr(kind, n, None) is getattr(base, n, None) for n in _LOOKUPS)
+            return base(value) if is_alike else value
+    return plain if are_equal(value, plain := plain_value(value)) else value
 
 
 def _in_fields(given: Any, read: Any, names: Iterable[str], place: str) -> Iterator[Change]:
@@ -185,7 +199,7 @@ def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
         yield Change(place, "without some of its items", _ANNOTATE)
         return
     if isinstance(given, Mapping):
-        if given.keys() != read.keys() or set(map(type, given)) != set(map(type, read)):
+        if given.keys() != read.keys() or _key_types(given) != _key_types(read):
             remedy = "use text keys, or annotate their type, as in dict[int, str]"
             yield Change(place, "with its keys as text", remedy)
         elif any(isinstance(key, datetime) for key in given):
@@ -198,6 +212,10 @@ def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
     for one, other in zip(given, read, strict=True):
         if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
             yield from changes(one, other, inside)
+
+
+def _key_types(mapping: Mapping[Any, Any]) -> set[type]:
+    return {type(plain_value(key)) for key in mapping}
 
 
 def _lost_setting(given: object, read: object, place: str) -> Iterator[Change]:
@@ -233,7 +251,7 @@ def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
 
 def _lost_class(given: object, converted: object, place: str) -> Iterator[Change]:
     """Such as a Counter for `dict`, or an enum for `str`. `True` for `int` is a conversion."""
-    if type(plain_time(given)) is type(plain_time(converted)):
+    if type(given) is type(converted) or type(_as_base(given)) is type(plain_value(converted)):
         yield from _lost_setting(given, converted, place)
     elif isinstance(given, type(converted)) and not isinstance(given, bool):
         yield _other_type(given, converted, place)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
+from functools import partial
 from inspect import Parameter
 from types import UnionType
 from typing import (
@@ -13,6 +14,7 @@ from typing import (
     Final,
     NewType,
     NotRequired,
+    TypeAlias,
     Union,
     cast,
     get_args,
@@ -28,6 +30,7 @@ from awa.core.arguments.arrival import are_equal, is_plain
 from awa.core.arguments.hints import is_json
 from awa.core.arguments.schemas import KEEPS_UNKNOWN, adapter_of, with_lists
 from awa.core.arguments.stable_types import Check
+from awa.core.arguments.unset import Keys, UnsetFields, read_without
 from awa.core.errors import invalid_field, invalid_fields
 from awa.core.json import LARGE_MIN_BYTES, refuse_not_finite
 from awa.core.pydantic_errors import field_problems
@@ -35,6 +38,16 @@ from awa.core.pydantic_errors import field_problems
 _CONFIG: Final = pydantic.ConfigDict(ser_json_bytes="base64", val_json_bytes="base64")
 _SETS: Final = frozenset({set, frozenset})
 _HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
+
+# Arguments as a worker reads them, their JSON, their changes, the arguments before they were
+# written, and the keys that a worker leaves out. A named tuple would slow each enqueue down.
+Trip: TypeAlias = tuple[dict[str, Any], bytes, list[arrival.Change], dict[str, Any], Keys | None]
+
+
+def write(adapter: pydantic.TypeAdapter[Any], values: Mapping[str, Any]) -> bytes:
+    """Return the JSON of arguments, without the generators, which it would use up."""
+    kept = {name: value for name, value in values.items() if not isinstance(value, Generator)}
+    return adapter.serializer.to_json(kept, by_alias=True, round_trip=True, warnings=False)
 
 
 class Codec:
@@ -51,7 +64,9 @@ class Codec:
         checks: Mapping[str, Check],
         passed: Mapping[str, Any],
         defaults: Mapping[str, Any] | None = None,
-    ) -> tuple[dict[str, Any], bytes, list[arrival.Change]]:
+        *,
+        unset: UnsetFields | None = None,
+    ) -> Trip:
         """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
         given = {**defaults, **passed} if defaults else {**passed}
         try:
@@ -61,7 +76,11 @@ class Codec:
             )
             if b"null" in text:
                 refuse_not_finite(values)
-            read = adapter.validator.validate_json(text)
+            decode = adapter.validator.validate_json
+            if omitted := unset and unset.keys(values, text, decode):
+                read = read_without(omitted, text, decode, partial(write, adapter))
+            else:
+                read = decode(text)
         except pydantic.ValidationError as problem:
             problems = field_problems(problem.errors(include_url=False), show_values=False)
             raise invalid_fields(f"arguments of {self.name}", problems) from None
@@ -76,7 +95,7 @@ class Codec:
         if are_equal(given, read) and (
             is_plain(given.values()) or all(checks[k]([v]) for k, v in given.items())
         ):
-            return read, text, []
+            return read, text, [], values, omitted
         if not are_equal(values, read):
             for loss, hint in arrival.confusions(values, read):
                 raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
@@ -86,7 +105,7 @@ class Codec:
         for name, value in passed.items():
             if value is not values[name]:
                 changes += arrival.losses(value, values[name], name)
-        return read, text, changes
+        return read, text, changes, values, omitted
 
     def adapter(
         self,

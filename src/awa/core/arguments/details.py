@@ -147,17 +147,24 @@ def restore(value: Any, details: object, build: Build | None = None) -> Any:
     if isinstance(value, datetime) and value.tzinfo and type(zone := details.get("zone")) is str:
         with suppress(ValueError, OSError, ZoneInfoNotFoundError):
             return value.astimezone(ZoneInfo(zone))
-    if is_model(value) and type(unset := details.get("unset")) is list:
-        for name, field in _model_fields(type(value)).items():
-            if name in unset and (
-                field.default_factory or are_equal(getattr(value, name), field.default)
-            ):
-                value.model_fields_set.discard(name)
     if type(inner := details.get("parts")) is dict:
         for key, part in _parts(value).items():
             if (restored := restore(part, inner.get(str(key)), build)) is not part:
                 value = with_part(value, key, restored)
+    if is_model(value) and type(unset := details.get("unset")) is list:
+        for name, field in _model_fields(type(value)).items():
+            if name in unset and _may_be_default(field, getattr(value, name)):
+                value.model_fields_set.discard(name)
     return value
+
+
+def _may_be_default(field: Any, value: object) -> bool:
+    """Return False if an edit or a validator has given a field its value."""
+    if field.default_factory in (list, dict, set, tuple, frozenset):
+        return not value
+    if is_model(value) and field.default_factory is type(value):
+        return not value.model_fields_set  # type: ignore[attr-defined]
+    return field.default_factory is not None or are_equal(value, field.default)
 
 
 def with_part(value: Any, key: Any, part: object) -> Any:

@@ -31,12 +31,13 @@ from awa.core.errors import FieldProblem, ValidationError
 if TYPE_CHECKING:
     import pydantic
 
-    from awa.core.arguments import schemas
+    from awa.core.arguments import schemas, unset
     from awa.core.arguments.details import details_of, restore
     from awa.core.arguments.stable_types import check_of_class
 else:
     pydantic = lazy.module("pydantic")
     schemas = lazy.module("awa.core.arguments.schemas")
+    unset = lazy.module("awa.core.arguments.unset")
     details_of = lazy.name("awa.core.arguments.details", "details_of")
     restore = lazy.name("awa.core.arguments.details", "restore")
     check_of_class = lazy.name("awa.core.arguments.stable_types", "check_of_class")
@@ -135,7 +136,9 @@ def warn_of_changes(
 def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator[Change]:
     is_mapping = isinstance(args, Mapping)
     try:
-        read = decoder(handler_type or (dict if is_mapping else type(args)))(text)
+        decode = decoder(handler_type or (dict if is_mapping else type(args)))
+        keys = omitted_keys(args, text)
+        read = unset.read_without(keys, text, decode, encode) if keys else decode(text)
     except (
         pydantic.PydanticUserError,
         NameError,
@@ -199,6 +202,18 @@ def may_be_partial(args_type: type[Any]) -> bool:
         return False
 
 
+def omitted_keys(args: object, text: bytes) -> dict[str, Any] | None:
+    """Return the keys of an argument object's JSON that a worker must not validate."""
+    if not may_be_partial(args_type := type(args)):
+        return None
+    return _unset_fields(args_type).keys(args, text, decoder(args_type))
+
+
+@per_class
+def _unset_fields(args_type: type[Any]) -> unset.UnsetFields:
+    return unset.UnsetFields(schemas.adapter_of(args_type))
+
+
 def late_decoder(args_type: type[Any]) -> Callable[[bytes | str], Any]:
     """As `decoder`, but don't load pydantic before the first job."""
     if "pydantic" in sys.modules:
@@ -230,12 +245,12 @@ def _is_dataclass(args: object) -> bool:
 
 
 def _plain(value: object) -> object:
-    """Convert values that orjson doesn't support: nested models, mappings and some times."""
+    """Convert values that orjson doesn't support: nested models, mappings and subclasses."""
     if isinstance(value, pydantic.BaseModel):
         return value.model_dump(mode="json", by_alias=True)
     if isinstance(value, Mapping):
         return dict(value)
-    return json.time_or_error(value)
+    return json.plain_or_error(value)
 
 
 def _unsupported(args: object, problem: str) -> ValidationError:

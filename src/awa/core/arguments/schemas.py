@@ -9,7 +9,8 @@ of models may stay iterators.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
 from typing import Any, Final, NewType
 
 import pydantic
@@ -17,12 +18,7 @@ from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
 
 # These keys of a schema hold the application's values, and no further schemas.
 _VALUES: Final = frozenset({"default", "expected", "members", "metadata", "config"})
-_TIMES: Final = {
-    "datetime.date": "date",
-    "datetime.datetime": "datetime",
-    "freezegun.api.FakeDate": "date",
-    "freezegun.api.FakeDatetime": "datetime",
-}
+_NO_SCHEMAS: Final = ("default", "expected", "members", "metadata", "serialization")
 
 # For `Annotated[a TypedDict, …]`. A configuration would also apply to the types inside it.
 KEEPS_UNKNOWN: Final = pydantic.GetPydanticSchema(
@@ -32,6 +28,21 @@ KEEPS_UNKNOWN: Final = pydantic.GetPydanticSchema(
 
 def _keeping_unknown(schema: Any) -> Any:
     return {key: part for key, part in schema.items() if key != "ref"} | {"extra_behavior": "allow"}
+
+
+def nodes_of(schema: Any, *, stop_at: Iterable[str] = ()) -> Iterator[dict[str, Any]]:
+    """Yield the schemas in a schema of pydantic."""
+    if isinstance(schema, list | tuple):
+        for part in schema:
+            yield from nodes_of(part, stop_at=stop_at)
+    elif type(schema) is dict:
+        if is_schema := type(schema.get("type")) is str:
+            yield schema
+        if not is_schema or schema["type"] not in stop_at:
+            parts = [
+                part for key, part in schema.items() if not is_schema or key not in _NO_SCHEMAS
+            ]
+            yield from nodes_of(parts, stop_at=stop_at)
 
 
 def has_iterable(adapter: pydantic.TypeAdapter[Any]) -> bool:
@@ -46,15 +57,26 @@ def may_be_partial(adapter: pydantic.TypeAdapter[Any]) -> bool:
 
 
 def adapter_of(hint: Any, config: pydantic.ConfigDict | None = None) -> pydantic.TypeAdapter[Any]:
-    """Return an adapter, also while freezegun has replaced the classes that pydantic knows."""
+    """Return an adapter, also while a test has replaced the classes that pydantic knows."""
     try:
         return pydantic.TypeAdapter(hint, config=config)
     except pydantic.PydanticSchemaGenerationError as problem:
-        if not any(f"'{name}'" in str(problem) for name in _TIMES):
+        if not any(repr(cls) in str(problem) for cls in _time_classes()):
             raise
     lenient: Any = {**(config or {}), "arbitrary_types_allowed": True}
     named = NewType("named", hint)  # type: ignore[valid-newtype]  # a class takes no configuration
     return _rewritten(pydantic.TypeAdapter(named, config=lenient), config)
+
+
+def _time_classes() -> dict[type, str]:
+    """Return date and datetime, and the subclasses that take their place, with pydantic's names."""
+    bases: list[Any] = [base for base in datetime.__mro__ if base.__module__ == "datetime"]
+    return {
+        cls: base.__name__
+        for base in bases
+        for cls in (base, *base.__subclasses__())
+        if isinstance(base.min, cls)
+    }
 
 
 def with_lists(
@@ -81,8 +103,7 @@ def _rewrite(node: Any, *, is_choice: bool = False) -> Any:
         return node
     kind = node.get("type")  # without a text here, the keys are the names of fields
     if kind == "is-instance" and isinstance(cls := node["cls"], type):
-        name = f"{cls.__module__}.{cls.__name__}"
-        return {"type": _TIMES[name]} if name in _TIMES else node
+        return {"type": name} if (name := _time_classes().get(cls)) else node
     kept = _VALUES if isinstance(kind, str) else ()
     copy: Any = {
         key: part if key in kept else _rewrite(part, is_choice=kind == "union")

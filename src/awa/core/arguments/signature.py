@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     import pydantic
     from pydantic_core import from_json, to_json
 
-    from awa.core.arguments import call_json
+    from awa.core.arguments import call_json, unset
     from awa.core.arguments.details import restore, shape_of_details
     from awa.core.arguments.schemas import may_be_partial
     from awa.core.arguments.stable_types import Check, check_of
@@ -48,6 +48,7 @@ else:
     from_json = lazy.name("pydantic_core", "from_json")
     to_json = lazy.name("pydantic_core", "to_json")
     call_json = lazy.module("awa.core.arguments.call_json")
+    unset = lazy.module("awa.core.arguments.unset")
     restore = lazy.name("awa.core.arguments.details", "restore")
     shape_of_details = lazy.name("awa.core.arguments.details", "shape_of_details")
     unknown_field = lazy.name("awa.core.pydantic_errors", "unknown_field")
@@ -60,11 +61,25 @@ SHAPE_KEY: Final = "_awa_call"
 # How many arguments were `positional`, and which `keywords` were passed although they are optional.
 # Which `defaults` were left out and are stored in another form. The `exact` arguments, as JSON.
 # The `details` that JSON leaves out: the unset fields of models, and time zones.
+# The keys of the JSON that are `omitted` from the validation; see unset.py.
 # Whether `args` is a `named` parameter, so that readers don't hide it like `*args`.
 Shape: TypeAlias = dict[str, Any]
 
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
 _EXACT_MAX_BYTES: Final = 8192  # leaves room for the application's metadata
+
+
+def read_stored(
+    decode: Callable[[bytes | str], A],
+    write: Callable[[A], bytes],
+    text: bytes | str,
+    metadata: Any,
+) -> A:
+    """Return the arguments of a job, without validating the defaults of unset fields."""
+    shape = metadata.get(SHAPE_KEY) if isinstance(metadata, dict) else None
+    if isinstance(shape, dict) and isinstance(keys := shape.get("omitted"), dict):
+        return unset.read_without(keys, text, decode, write)
+    return decode(text)
 
 
 def restore_details(args: A, metadata: Mapping[str, Any]) -> A:
@@ -157,10 +172,9 @@ class Signature:
             return {**(shape or {}), "defaults": left_out}
         return shape
 
-    def _with_details(self, shape: Shape | None, given: Any, read: Any) -> Shape | None:
+    def _with_details(self, shape: Shape | None, values: Any, read: Any) -> Shape | None:
         """Add what JSON leaves out of the arguments to a shape."""
-        named = {**self._defaults, **given}
-        added = shape_of_details(self.name, named, read) if self._has_classes else None
+        added = shape_of_details(self.name, values, read) if self._has_classes else None
         return {**(shape or {}), **added} if added else shape
 
     def keyed_form(self, given: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
@@ -175,7 +189,9 @@ class Signature:
             if isinstance(given[name], str) and self._hints[name] in (bytes, bytes | None):
                 named[name] = given[name].encode()
         try:
-            keyed = self._codec.round_trip(self._adapter, self._adapter, self._checks, named)[1]
+            keyed = self._codec.round_trip(
+                self._adapter, self._adapter, self._checks, named, unset=self._unset
+            )[1]
         except ValidationError:  # it isn't Base64
             return None
         if keyed == text:
@@ -200,13 +216,16 @@ class Signature:
             unknown = [unknown_field(name, known) for name in given if name not in known]
             raise invalid_fields(f"arguments of {self.name}", unknown)
         reader = self._call_adapter if is_call else self._adapter
-        read, text, changes = self._codec.round_trip(
-            reader, self._adapter, self._checks, given, self._defaults
+        read, text, changes, values, omitted = self._codec.round_trip(
+            reader, self._adapter, self._checks, given, self._defaults, unset=self._unset
         )
-        if changes or self._may_be_partial:
-            shape = self._with_details(shape, given, read)
+        if changes or self._unset:
+            shape = self._with_details(shape, values, read)
+        if omitted:
+            shape = {**(shape or {}), "omitted": omitted}
         if changes and shape and "details" in shape:
-            lost = set(named_changes(given, restore(self.decode(text), shape["details"])))
+            again = read_stored(self.decode, self.write, text, {SHAPE_KEY: shape})
+            lost = set(named_changes(given, restore(again, shape["details"])))
             changes = [change for change in changes if change.what != ZONE_LOST or change in lost]
         if changes:
             report(self.name, changes)
@@ -219,6 +238,10 @@ class Signature:
             return args
         self.has_dropped_arguments = True
         return {name: value for name, value in args.items() if name in self._fields}
+
+    def write(self, args: Mapping[str, Any]) -> bytes:
+        """Return the JSON of arguments that `decode` has returned."""
+        return call_json.write(self._adapter, args)
 
     @cached_property
     def stored_names(self) -> frozenset[str]:
@@ -395,8 +418,8 @@ class Signature:
         return "'model'" in schema or "'datetime'" in schema
 
     @cached_property
-    def _may_be_partial(self) -> bool:
-        return may_be_partial(self._adapter)
+    def _unset(self) -> unset.UnsetFields | None:
+        return unset.UnsetFields(self._adapter) if may_be_partial(self._adapter) else None
 
     @cached_property
     def _with_bytes(self) -> set[str]:
@@ -422,12 +445,13 @@ class Signature:
         """The values that a worker reads for stored defaults that aren't those of a direct call."""
         altered = {}
         for name, default in self._defaults.items():
-            read, _, changes = self._read_back(name, default)
+            read, _, changes, *_ = self._read_back(name, default)
             direct = self._stored.parameters[name].default
             if changes or (direct is not default and direct is not Parameter.empty):
                 altered[name] = read[name]
         return altered
 
-    def _read_back(self, name: str, value: Any) -> tuple[dict[str, Any], bytes, list[Any]]:
+    def _read_back(self, name: str, value: Any) -> call_json.Trip:
         adapter = self._codec.adapter({name: self._fields[name]})
-        return self._codec.round_trip(adapter, adapter, self._checks, {name: value})
+        fields = unset.UnsetFields(adapter) if may_be_partial(adapter) else None
+        return self._codec.round_trip(adapter, adapter, self._checks, {name: value}, unset=fields)

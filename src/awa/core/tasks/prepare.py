@@ -14,7 +14,14 @@ from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar, Unpa
 import orjson
 
 from awa.core import context, deprecated, json, lazy
-from awa.core.arguments.payload import encode, encode_all, kind_of, may_be_partial, warn_of_changes
+from awa.core.arguments.payload import (
+    encode,
+    encode_all,
+    kind_of,
+    may_be_partial,
+    omitted_keys,
+    warn_of_changes,
+)
 from awa.core.arguments.signature import SHAPE_KEY, Shape, Signature
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
@@ -167,11 +174,14 @@ def _encode_arguments(
         return task.signature.encode(job, task.signature.shape(job))
     text = encode(job)
     warn_of_changes(kind, [job], [text], _handler_type(task))
-    return job, text, _shape_of_object(job, kind)
+    return job, text, _shape_of_object(job, kind, text)
 
 
-def _shape_of_object(args: object, kind: str) -> Shape | None:
-    return shape_of_details(kind, args, args) or None if may_be_partial(type(args)) else None
+def _shape_of_object(args: object, kind: str, text: bytes | None = None) -> Shape | None:
+    if not (may_be_partial(type(args)) and (shape := shape_of_details(kind, args, args))):
+        return None
+    keys = omitted_keys(args, text or encode(args))
+    return shape | {"omitted": keys} if keys else shape
 
 
 def prepare_many(

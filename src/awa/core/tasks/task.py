@@ -12,12 +12,13 @@ from functools import partial
 from typing import Any, ClassVar, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack
 from uuid import UUID
 
-from awa.core.arguments.payload import check_args_type, kind_of, late_decoder
-from awa.core.arguments.signature import Signature
+from awa.core.arguments.payload import check_args_type, encode, kind_of, late_decoder
+from awa.core.arguments.signature import Signature, read_stored
 from awa.core.arguments.wrappers import layers
 from awa.core.checks import QUEUE_DEFAULT, check_kind
 from awa.core.errors import Conflict, UnknownJobKind, invalid_field, nearest, suggestion
 from awa.core.job import Job
+from awa.core.json import plain_value
 from awa.core.options import Options, Sequential, UniqueOpts, check_options
 from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.concurrency import Concurrency, KeyOf, check_order, concurrency
@@ -179,6 +180,11 @@ class Task(Generic[A]):
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "ends_plainly", self.on_completed is None and self.keep_s is None)
+
+    def read(self, text: bytes | str, metadata: object) -> A:
+        """Return the arguments of a stored job. Raises ValueError."""
+        write: Any = encode if self.signature is None else self.signature.write
+        return read_stored(self.decode, write, text, metadata)
 
     @property
     def in_process(self) -> bool:
@@ -369,7 +375,7 @@ def _check_execution(task: Task[Any], executor: object) -> None:
         raise invalid_field("handler", f"{name} contains `yield`, so calling it wouldn't run it")
     if task.timeout_s is None:
         return
-    if type(task.timeout_s) not in (int, float) or not task.timeout_s > 0:
+    if type(plain_value(task.timeout_s)) not in (int, float) or not task.timeout_s > 0:
         raise invalid_field("timeout", f"expected more than 0 seconds, got {task.timeout_s!r}")
     if not (task.in_process or task.is_async):
         raise invalid_field(

@@ -12,6 +12,7 @@ from typing import Any
 from pydantic_core import from_json, to_json
 
 from awa.core.arguments.details import details_of
+from awa.core.arguments.signature import read_stored
 from awa.workflows.journal import OUTCOME, Entry, as_notes
 from awa.workflows.replay.state import Replay
 from awa.workflows.values.exact import is_same
@@ -32,7 +33,8 @@ def keep_arguments(replay: Replay, text: str | bytes) -> None:
     """Give a workflow's arguments the defaults of its first replay. SQL and HTTP leave them out."""
     signature = replay.workflow.signature
     if argument_annotation(signature).has_factories:
-        replay.job.args.update(_read(replay, "#args", text, signature.decode, signature._adapter))
+        read = partial(read_stored, signature.decode, signature.write, metadata=replay.job.metadata)
+        replay.job.args.update(_read(replay, "#args", text, read, signature._adapter))
 
 
 def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any) -> Any:

@@ -10,6 +10,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, overlo
 
 from awa.core.checks import check_kind, check_whole_number
 from awa.core.errors import Conflict, NotFound, invalid_field
+from awa.core.json import plain_value
 from awa.core.outcome import DELAY_MAX_S
 from awa.workflows.calls.inline import Step
 from awa.workflows.replay.state import current_replay
@@ -75,7 +76,7 @@ class Steps:
         changed = self if name is None else replace(self, _name=check_kind(name, field="name"))
         if timeout is not None:
             seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
-            if type(seconds) not in (int, float) or not 0 < seconds <= DELAY_MAX_S:
+            if type(plain_value(seconds)) not in (int, float) or not 0 < seconds <= DELAY_MAX_S:
                 raise invalid_field("timeout", f"expected positive seconds, got {timeout!r}")
             changed = replace(changed, _timeout_s=seconds)
         if max_attempts is not None:

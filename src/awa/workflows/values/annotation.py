@@ -9,35 +9,20 @@ from typing import Any, Final
 
 from awa.core.arguments.arrival import are_equal
 from awa.core.arguments.details import fields_of
+from awa.core.arguments.schemas import nodes_of
 from awa.workflows.values.exact import JSON, is_same
 
 _CLASSES: Final = ("model", "dataclass", "enum")
 _CONSTANT_FACTORIES: Final = (None, list, dict, set, tuple, frozenset)
-_NO_SCHEMAS: Final = ("default", "expected", "members", "metadata", "serialization")
 _ITEMS: Final = {"list": "items", "set": "items", "frozenset": "items", "dict": "values"}
 _SEQUENCES: Final = (list, tuple, deque)
-
-
-def _nodes(schema: Any, *, stop_at: Iterable[str] = ()) -> Iterator[dict[str, Any]]:
-    """Yield the schemas in a schema of pydantic."""
-    if isinstance(schema, list | tuple):
-        for part in schema:
-            yield from _nodes(part, stop_at=stop_at)
-    elif type(schema) is dict:
-        if is_schema := type(schema.get("type")) is str:
-            yield schema
-        if not is_schema or schema["type"] not in stop_at:
-            parts = [
-                part for key, part in schema.items() if not is_schema or key not in _NO_SCHEMAS
-            ]
-            yield from _nodes(parts, stop_at=stop_at)
 
 
 class Annotation:
     """The facts about a schema of pydantic."""
 
     def __init__(self, schema: Any) -> None:
-        nodes = list(_nodes(schema))
+        nodes = list(nodes_of(schema))
         self.names = {node["cls"].__name__ for node in nodes if node["type"] in _CLASSES}
         self.has_private = any(
             getattr(node.get("cls"), name, None)
@@ -60,7 +45,7 @@ class Annotation:
         ]
 
     def _members(self, choices: Any) -> Iterator[str]:
-        for inner in _nodes(choices, stop_at=(*_CLASSES, "typed-dict")):
+        for inner in nodes_of(choices, stop_at=(*_CLASSES, "typed-dict")):
             node = self._by_ref.get(inner.get("schema_ref"), inner)
             yield from (type(value).__name__ for value in node.get("expected", ()))
             yield node["cls"].__name__ if "cls" in node else node["type"].removeprefix("typed-")

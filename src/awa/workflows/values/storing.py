@@ -28,6 +28,7 @@ from awa.core.arguments.schemas import adapter_of, with_lists
 from awa.core.arguments.signature import Signature
 from awa.core.engine.working.results import encode_result
 from awa.core.job import Job
+from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.core.pydantic_errors import field_problems
 from awa.workflows.definition import Workflow
@@ -260,6 +261,8 @@ class Reader:
 
     def write_step(self, value: object) -> Stored:
         """Return a step's value as it is stored, and as each replay will read it."""
+        if not self._is_typed:
+            value = plain_value(value)
         is_tagged = not self._is_typed and type(value) in _TAGGED.values()
         tagged = {_TAG: type(value).__name__, "value": value} if is_tagged else value
         try:

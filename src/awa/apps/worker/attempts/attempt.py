@@ -293,7 +293,7 @@ class Attempt:
             raise ValueError(
                 "the metadata has an integer that is too long, or text that is invalid"
             )
-        read = task.decode(args)
+        read = task.read(args, metadata)
         return read if task.signature is not None else restore_details(read, metadata)
 
     def secrets(self) -> JobSecrets:

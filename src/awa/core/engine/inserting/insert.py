@@ -9,7 +9,8 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from awa.core import context, json
-from awa.core.arguments.payload import decoder
+from awa.core.arguments.payload import decoder, encode
+from awa.core.arguments.signature import read_stored
 from awa.core.db import citus
 from awa.core.db.run import Connection
 from awa.core.engine.inserting import unique
@@ -168,7 +169,7 @@ def _held(args: Any, options: Options, holder: Job[Any] | str | None, one: Inser
     found = holder.args
     if holder.kind == options["kind"] and not isinstance(own, Mapping):
         with suppress(ValueError):
-            found = decoder(type(own))(json.dumps(found))
+            found = read_stored(decoder(type(own)), encode, json.dumps(found), holder.metadata)
     return replace(holder, args=found, insertion=one.insertion)
 
 
