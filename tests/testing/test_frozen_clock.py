@@ -18,7 +18,7 @@ def clock(request, client):
 
 
 async def outcomes(client):
-    return [(ran.job.kind, ran.outcome) for ran in await drain(client)]
+    return [(ran.job.kind, ran.job.state) for ran in await drain(client)]
 
 
 async def test_delayed_job_waits_without_holding_up_its_key(client, clock):
@@ -32,7 +32,7 @@ async def test_delayed_job_waits_without_holding_up_its_key(client, clock):
 
 async def test_retry_waits_for_its_backoff(client, clock):
     await client.task(lambda: 1 / 0, kind="fail", backoff=HOUR, max_attempts=2).enqueue()
-    assert await outcomes(client) == [("fail", "retried")]
+    assert await outcomes(client) == [("fail", "retryable")]
     clock.tick(HOUR / 2)
     assert await outcomes(client) == []
     clock.tick(HOUR)

@@ -16,6 +16,7 @@ from awa.core.engine.change import check_job_id
 from awa.core.engine.working.results import encode_result
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.job import Job
+from awa.core.json import plain_value
 from awa.core.outcome import TerminalError
 from awa.workflows.values.storing import changed_in_json, payload_classes
 
@@ -39,7 +40,10 @@ async def send_signal(
     """
     if idempotency_key is None:
         context.refuse_in_workflow("send a signal", "pass an idempotency_key")
-    elif not isinstance(idempotency_key, str) or not 0 < len(idempotency_key) <= KEY_MAX_CHARS:
+    elif (
+        type(plain_value(idempotency_key)) is not str
+        or not 0 < len(idempotency_key) <= KEY_MAX_CHARS
+    ):
         raise invalid_field("idempotency_key", f"expected text of 1 to {KEY_MAX_CHARS} characters")
     elif not idempotency_key.isprintable():
         raise invalid_field("idempotency_key", "must not contain control characters")

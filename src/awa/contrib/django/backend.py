@@ -25,7 +25,6 @@ from django.utils import timezone
 
 from awa.bridge import at_once, insert_job_sync
 from awa.bridge.recognise import bridged
-from awa.contrib.django.databases import clients, named_queues
 from awa.contrib.django.library import (
     BaseTaskBackend,
     Task,
@@ -33,6 +32,7 @@ from awa.contrib.django.library import (
     normalize_json,
     signals,
 )
+from awa.contrib.django.registry import clients, named_queues
 from awa.contrib.django.results import (
     find_task,
     is_call,

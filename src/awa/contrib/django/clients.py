@@ -26,12 +26,12 @@ from awa.bridge.facade import Facade
 from awa.contrib.django.connections import warn_about_small_pools
 from awa.contrib.django.databases import (
     backends,
-    clients,
     connection_string,
     main_database,
     postgresql,
 )
 from awa.contrib.django.handlers import DjangoTasks
+from awa.contrib.django.registry import clients
 from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.errors import mapped_errors

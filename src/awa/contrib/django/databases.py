@@ -2,29 +2,17 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Final
-from weakref import WeakSet
+from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
 
 from awa.bridge.django import conninfo_of
+from awa.contrib.django.registry import clients
 
 if TYPE_CHECKING:
     from awa.contrib.django.backend import AwaBackend
-
-# The clients of each database, which a test may have made eager.
-clients: Final[defaultdict[str, WeakSet[Any]]] = defaultdict(WeakSet)
-# The queues of Django's tasks, by database, if `"QUEUES": []` allows any.
-named_queues: Final[defaultdict[str, set[str]]] = defaultdict(set)
-
-
-def tasks_framework() -> str | None:
-    """Return the name of the tasks framework, or None if it isn't installed."""
-    return next((name for name in ("django.tasks", "django_tasks") if find_spec(name)), None)
 
 
 def backends() -> list[AwaBackend]:

@@ -17,7 +17,7 @@ from awa.contrib.django.connections import (
     closing_middleware,
     with_orm_thread,
 )
-from awa.contrib.django.databases import named_queues, tasks_framework
+from awa.contrib.django.registry import named_queues, tasks_framework
 from awa.core import lazy
 from awa.core.outcome import TerminalError
 from awa.core.tasks.task import Task, Tasks

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from awa.contrib.django.databases import tasks_framework
+from awa.contrib.django.registry import tasks_framework
 
 
 def _library() -> str:

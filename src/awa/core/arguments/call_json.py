@@ -77,7 +77,7 @@ class Codec:
             if b"null" in text:
                 refuse_not_finite(values)
             decode = adapter.validator.validate_json
-            if omitted := unset and unset.keys(values, text, decode):
+            if omitted := None if unset is None else unset.keys(values, text, decode):
                 read = read_without(omitted, text, decode, partial(write, adapter))
             else:
                 read = decode(text)

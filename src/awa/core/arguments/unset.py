@@ -111,7 +111,8 @@ def _without(document: Any, keys: object) -> Any:
 
 
 def _unchanged(keys: object, stored: Any, again: Any) -> Keys:
-    same, old, new = {}, _parts(stored), _parts(again)
+    same: Keys = {}
+    old, new = _parts(stored), _parts(again)
     for key, inner in _parts(keys).items():
         if key in old and key in new:
             found = old[key] == new[key] if inner is True else _unchanged(inner, old[key], new[key])

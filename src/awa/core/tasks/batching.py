@@ -43,7 +43,7 @@ def batched(
     in all of these handlers. Raises ValidationError.
     """
     check_whole_number(size, "size", 1, SIZE_MAX_VALUES)
-    wait_s = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+    wait_s: Any = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
     is_number = isinstance(wait_s, int | float) and not isinstance(wait_s, bool)
     if not (is_number and 0 <= wait_s <= WAIT_MAX_S):
         raise invalid_field("seconds", f"expected 0 to {WAIT_MAX_S} seconds, got {seconds!r}")

@@ -183,7 +183,7 @@ class Task(Generic[A]):
 
     def read(self, text: bytes | str, metadata: object) -> A:
         """Return the arguments of a stored job. Raises ValueError."""
-        write: Any = encode if self.signature is None else self.signature.write
+        write: Callable[[Any], bytes] = encode if self.signature is None else self.signature.write
         return read_stored(self.decode, write, text, metadata)
 
     @property
