@@ -83,6 +83,17 @@ async def mail_settings(client: awa.AsyncClient) -> None:
         await client.insert_many(letters, kind="send_newsletter", queue="mail", run_at=later)
 
 
+async def procrastinate(client: awa.AsyncClient) -> None:
+    """Create the columns of Procrastinate's table that the guide uses, with three jobs."""
+    async with client.transaction() as tx:
+        await tx.execute(
+            "CREATE TABLE procrastinate_jobs AS SELECT id, 'jobs.send_email' AS task_name, status,"
+            " jsonb_build_object('to', 'ada@example.org') AS args, scheduled_at, lock"
+            " FROM (VALUES (1, 'succeeded', NULL::timestamptz, NULL), (2, 'todo', NULL, 'ada'),"
+            " (3, 'todo', '2099-01-01Z', NULL)) j(id, status, scheduled_at, lock)"
+        )
+
+
 async def invoices(client: awa.AsyncClient) -> None:
     """Invoices of two tenants are waiting."""
     for tenant, orders in (("acme", range(1001, 1241)), ("globex", range(2001, 2061))):

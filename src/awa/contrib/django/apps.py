@@ -77,7 +77,11 @@ def pending_migrations(alias: str) -> list[str]:
 
 
 def _has_jobs(alias: str) -> bool:
-    return _has_tasks(alias) or _has_celery_tasks(alias) or _is_only_choice(alias)
+    from awa.contrib.django.databases import is_in_use
+
+    return (
+        _has_tasks(alias) or is_in_use(alias) or _has_celery_tasks(alias) or _is_only_choice(alias)
+    )
 
 
 def _is_only_choice(alias: str) -> bool:

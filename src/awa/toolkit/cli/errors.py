@@ -17,7 +17,7 @@ import orjson
 import typer
 
 from awa.core import errors
-from awa.core.errors import AwaError, install_hint, nearest
+from awa.core.errors import AwaError, install_hint, nearest, respelled
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.terminal import escaped_json, printable
 
@@ -205,7 +205,7 @@ def _plain_text(report: ErrorReport) -> str:
     ]
     if report.hint:
         lines.append(f"Hint: {_hint(report.hint)}")
-    return label + printable("\n".join(lines))
+    return label + printable(respelled("\n".join(lines)))
 
 
 def _write(text: str) -> None:

@@ -131,7 +131,7 @@ async def _replay(
 ) -> list[Remark]:
     has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
     try:
-        stored = job_from_row(row | {"args": task.decode(row["args"])})
+        stored = job_from_row(row | {"args": task.read(row["args"], row["metadata"])})
         job = _CheckedJob(**{name: getattr(stored, name) for name in (*JOB_COLUMNS, "parent_id")})
         CURRENT_JOB.set(job)
         replay = Replay(workflow, job, tasks, journal, lambda: row["now_s"])
