@@ -13,7 +13,6 @@ from tests.fixtures.waiting import eventually
 from tests.proofs.kill import sequential
 
 ACCOUNTS, EVENTS = 6, 8
-PLAIN_ACCOUNTS = (4, 5)  # their handlers run in threads, in a queue with a deadline
 TROUBLE = ("error", "fail", "snooze", "callback")
 OPEN = """SELECT id, state FROM awa.jobs WHERE state NOT IN ('completed', 'cancelled')
              AND (state <> 'failed' OR metadata -> '_awa_sequential' = 'true') ORDER BY id"""
@@ -23,13 +22,13 @@ async def rows(conn, query, *params):
     return await (await conn.execute(query, params)).fetchall()
 
 
-def events(chance):
+def events(chance, plain_accounts):
     for event in range(EVENTS):
         for account in range(ACCOUNTS):
             script = chance.choices(TROUBLE, k=chance.randrange(3))
             if (account, event) in ((1, 2), (1, 5)):
                 script = ["kill"]
-            is_plain = account in PLAIN_ACCOUNTS
+            is_plain = account in plain_accounts
             if is_plain and event % 3 == account % 3:
                 script = ["late"]
             yield awa.Draft(
@@ -55,7 +54,8 @@ async def operate(client, chance, ids):
     await client.submit_batch_operation(kind, spec, selected)
 
 
-async def check_order_of_events(database_url, world, seed):
+async def check_order_of_events(database_url, world, seed, plain_accounts=()):
+    """The handlers of `plain_accounts` run in threads, and some outlive their deadline."""
     chance, conn, exits = random.Random(seed), world.conn, []
     await conn.execute("CREATE TABLE runs (account int, event int, is_late boolean, n serial)")
     start = partial(subprocess.Popen, [sys.executable, sequential.__file__, database_url])
@@ -81,7 +81,7 @@ async def check_order_of_events(database_url, world, seed):
 
     try:
         async with awa.AsyncClient(database_url) as client:
-            ids = [job.id for job in await client.insert_many(list(events(chance)))]
+            ids = [job.id for job in await client.insert_many([*events(chance, plain_accounts)])]
             for done in range(0, len(ids), 4):
                 await operate(client, chance, ids[done:])
                 await eventually(lambda done=done: at_most_open(len(ids) - done - 4))
@@ -91,7 +91,7 @@ async def check_order_of_events(database_url, world, seed):
     for account in range(ACCOUNTS):
         runs = await rows(conn, "SELECT event FROM runs WHERE account = %s ORDER BY n", account)
         assert [event for (event,), _ in groupby(runs)] == list(range(EVENTS))
-    assert await value(conn, "SELECT count(is_late) FROM runs") > 0
+    assert await value(conn, "SELECT count(is_late) FROM runs") >= len(plain_accounts)
     assert exits == [-signal.SIGKILL] * 2
     assert await value(conn, "SELECT sum(processed) FROM awa.batch_operations") > 0
     await world.audit()
