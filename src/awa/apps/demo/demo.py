@@ -17,8 +17,8 @@ from awa.apps.demo import accounts
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
 from awa.apps.demo.stage import Stage
+from awa.batch import headline
 from awa.batch.cli.preview import preview_page
-from awa.batch.cli.render import operation_page
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Operation
@@ -83,7 +83,7 @@ class Demo:
                 meter.at(done)
         worker = self._start_worker(plan.first_pace_s)
         self._stage.say(f"Maintenance is process {maintenance}, the worker is process {worker}.")
-        done = await self._wait("Working", self._ended, round(plan.total * WARM_UP_SHARE))
+        done = await self._wait("Starting", self._ended, round(plan.total * WARM_UP_SHARE))
         self._stage.say(f"Done so far: {quantity(done)}, and {await self._urgent()} advisories.")
         return worker
 
@@ -155,7 +155,8 @@ class Demo:
             await asyncio.sleep(POLL_INTERVAL_S)
             self._children.check()
             row = await self._client.get_batch_operation(row["id"])
-        self._stage.page({"operation": row}, operation_page(row))
+        skipped = f"{row['skipped']:,} were skipped, because a worker reached them first."
+        self._stage.page({"operation": row}, f"{headline(row)}.\n{skipped}")
         return row
 
     async def _wait(self, label: str, count: Callable[[], Awaitable[int]], wanted: int) -> int:
