@@ -2,13 +2,13 @@
 
 import random
 from datetime import UTC, datetime, timedelta
-from zoneinfo import ZoneInfo
 
 import pytest
 
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.cron.ticks import latest_tick, next_tick, next_ticks
+from awa.cron.zones import load_zone
 
 MINUTE, DAY = timedelta(minutes=1), timedelta(days=1)
 ZONES = [
@@ -78,7 +78,7 @@ def promised(clock, second, minute, hour, weekday):
 @pytest.mark.sample(2)
 @pytest.mark.parametrize(("name", "year"), ZONES)
 def test_ticks_around_clock_changes_are_those_that_the_guide_promises(name, year):
-    rng, zone = random.Random(name), ZoneInfo(name)
+    rng, zone = random.Random(name), load_zone(name)
     days = list(changes(zone, year))
     assert days
     for day in days:

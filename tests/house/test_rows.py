@@ -75,6 +75,7 @@ async def test_rows_match_their_types(world: World, client: awa.AsyncClient, poo
     await check(queues.detail, conn, "default")
     await check(dead_letters.summary, conn, None)
     await check(kinds.detail, conn, "mail")
+    await check(client.pause_cron_jobs, kind="k")
     await check(client.pause_cron_job, "daily")
     await check(client.get_callback, callback)
     await check(client.complete_external, callback, {"n": 1})

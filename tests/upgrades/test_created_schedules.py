@@ -1,7 +1,10 @@
 """Workers of the previous release run created schedules, and neither retire nor overwrite them."""
 
+import asyncio
+
 import awa
-from tests.upgrades.releases import BEFORE_STRICT_ORDER, Version
+from tests.cron.kit import created_at, enqueued, hours
+from tests.upgrades.releases import BEFORE_STRICT_ORDER, OLDER_COMMIT, Version
 
 DEPLOY = """
 import asyncio, awa
@@ -29,3 +32,14 @@ def test_older_worker_runs_created_schedules(checkout, database_url):
         rows = [row for row in client.list_cron_jobs() if not row["app"]]
     assert {row["name"]: row["kind"] for row in rows} == {"often": "report", "same": "kept"}
     assert rows[0]["fired_count"] >= 2
+
+
+async def test_older_leader_keeps_to_the_start_and_the_end(checkout, database_url, client, conn):
+    start, end = hours(0.5, 2)
+    await client.set_cron_job(
+        "r", "@every 1h", {}, kind="report", missed="catch_up", start=start, end=end
+    )
+    await created_at(conn, start)
+    await asyncio.to_thread(Version(checkout(OLDER_COMMIT), database_url).run, "-c", DEPLOY)
+    assert await enqueued(conn) == hours(0.5, 1.5)
+    assert (await client.get_cron_job("r"))["next_fire_at"] is None

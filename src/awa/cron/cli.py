@@ -87,7 +87,7 @@ async def list_schedules(
     )
     for out, (rows, following) in parts:
         shown = rows if out.as_json else [_line(row) for row in rows]
-        empty = "No schedules. Programs declare them with client.periodic(…)."
+        empty = "No schedules. Programs add them with client.periodic(…) or set_cron_job(…)."
         out.listing(shown, _COLUMNS, empty="No schedule matches." if search or kind else empty)
         if following:
             out.say("There are more schedules. Use --search, or raise --limit.")

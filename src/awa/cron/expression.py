@@ -6,13 +6,18 @@ The standard form is five or six fields that cronsim can read, or an interval su
 
 import re
 from datetime import UTC, datetime, timedelta
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cronsim import CronSim, CronSimError
 
+from awa.core import lazy
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.units.times import DURATION_EXAMPLES, duration
-from awa.cron.zones import load_zone
+
+if TYPE_CHECKING:
+    from awa.cron import zones
+else:
+    zones = lazy.module("awa.cron.zones")
 
 EXPRESSION_MAX_CHARS: Final = 200
 INTERVAL_MAX_DAYS: Final = 3650
@@ -125,7 +130,7 @@ def interval_parts(seconds: int) -> list[tuple[int, str]]:
 def is_timezone(name: str) -> bool:
     """Return whether this is the name of an IANA time zone."""
     try:
-        load_zone(name)
+        zones.load_zone(name)
     except (ValueError, OSError, LookupError):
         return False
     return True

@@ -12,12 +12,17 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from itertools import count, islice, takewhile
-from typing import Any, Final, NamedTuple, Self
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
 from zoneinfo import ZoneInfo
 
+from awa.core import lazy
 from awa.core.errors import invalid_field
 from awa.cron.expression import interval_s, local_times, read_expression
-from awa.cron.zones import load_zone
+
+if TYPE_CHECKING:
+    from awa.cron import zones
+else:
+    zones = lazy.module("awa.cron.zones")
 
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 SECOND: Final = timedelta(seconds=1)
@@ -137,7 +142,7 @@ def _endless_ticks(
         yield from (origin + n * every for n in count((after - origin) // every + 1))
         return
     try:
-        zone = load_zone(own_zone or timezone)
+        zone = zones.load_zone(own_zone or timezone)
     except (ValueError, OSError, LookupError) as problem:
         raise invalid_field("timezone", str(problem)) from None
     minute, hour = text.split()[-5:-3]

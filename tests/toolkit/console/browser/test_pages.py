@@ -59,6 +59,7 @@ PAGES: Final = {
     "dead-letters-purge": "dead-letters/purge/confirm?queue=invoices",
     "cron": "cron",
     "schedule": "cron/schedule?name=monthly-report",
+    "many-schedules": "cron/change?search=report",
     "backfill": "cron/backfill?name=monthly-report&since=2020-01-01",
     "login": "login",
     "error": "jobs/999999999",
