@@ -15,7 +15,7 @@ from awa.dead_letters import service
 from awa.dead_letters.service import REASONS, DeadLetterFilter
 from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
-from awa.toolkit.cli.output import Column, Output, confirm
+from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
 from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
 from awa.toolkit.cli.values import past_time, start_time, wrong
@@ -127,23 +127,20 @@ async def depth(session: Session, queue: Queue = None) -> None:
         out.warn(summary.get("warnings", ()))
     if session.out.as_json:
         return
-    if session.is_fleet:
+    if session.is_fleet:  # its table of queues is written last
         parts = await session.parts(service.sampled_groups, queue)
         causes = service.merged(row for _, rows in parts for row in rows)
-    _show_causes(session.out, causes)
-
-
-def _show_causes(out: Output, causes: list[service.Group]) -> None:
+    elif causes:
+        session.out.say("")
     if causes:
-        out.say("")
-        lines: list[dict[str, object]] = []
-        for cause in causes:
-            own = [
-                {"depth": variant["jobs"].words(), "error": variant["error"]}
-                for variant in cause["variants"]
-            ]
-            lines += [{**cause, **variant} for variant in own or [{}]]
-        out.listing(lines, _GROUPS, empty="")
+        session.out.listing([line for cause in causes for line in _lines(cause)], _GROUPS, empty="")
+    if causes and session.is_fleet:
+        session.out.say("")
+
+
+def _lines(cause: service.Group) -> list[dict[str, object]]:
+    own = [{"depth": one["jobs"].words(), "error": one["error"]} for one in cause["variants"]]
+    return [{**cause, **variant} for variant in own or [{}]]
 
 
 @app.command("keep")

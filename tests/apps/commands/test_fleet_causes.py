@@ -21,4 +21,5 @@ def test_cause_has_the_jobs_of_all_databases_and_one_command(failing, bare):
     shown = bare("job", "causes").out
     assert (shown.split()[:2], shown.count("awa bulk retry")) == (["5", "jobs:"], 1)
     assert "--database" not in shown
-    assert bare("dlq", "depth").out.splitlines()[-1].split()[:2] == ["5", "work"]
+    lines = [line.split()[:2] for line in bare("dlq", "depth").out.splitlines() if "work" in line]
+    assert lines == [["5", "work"]]

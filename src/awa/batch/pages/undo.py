@@ -22,7 +22,6 @@ from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
-from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_text
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -51,7 +50,7 @@ async def check_undo(
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
-    wanted, also_ran = _search(form.get("q")), "also_ran" in form
+    wanted, also_ran = _search(form.get("q")).filter, "also_ran" in form
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
         spec = undo_spec(await service.get(target, operation_id), also_ran=also_ran)
@@ -64,19 +63,20 @@ async def submit_undo(request: Request, operation_id: str) -> Response:
     )
 
 
-def _search(text: str) -> JobFilter:
-    return search.parse(text, now=datetime.now(UTC)).filter
+def _search(text: str) -> search.Search:
+    return search.parse(text, now=datetime.now(UTC))
 
 
 async def _undo_page(
     request: Request, operation_id: str, q: str, *, also_ran: bool, **posted: Any
 ) -> Response:
     hidden = {"also_ran": "1"} if also_ran else {}
-    context = {"q": q, "also_ran": also_ran, "hidden": hidden}
+    context: dict[str, Any] = {"q": q, "also_ran": also_ran, "hidden": hidden}
     try:
-        wanted = _search(q)
+        typed = _search(q)
     except ValidationError as error:
         return await _page(request, operation_id, "undo", None, context | {"problem": error})
+    wanted, context["typed"] = typed.filter, typed
     if wanted.given():  # with absolute times, which mean the same at the submission
         hidden["q"] = search_text.write(wanted)
     preview = partial(preview_undo, filter=wanted, also_ran=also_ran)
