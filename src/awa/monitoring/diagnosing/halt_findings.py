@@ -85,8 +85,8 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
             title=f"Job {job_id} has failed and halted its key, with {behind} behind it"
             if is_one
             else f"Jobs that failed with one cause have halted {keys}, with {behind} behind them",
-            next_step=f"Fix the cause, and run: awa bulk retry {search} --dead-letters include. "
-            "To go on without a job, cancel it.",
+            next_step="To go on without a job, cancel it. Otherwise fix the cause, and run: "
+            f"awa bulk retry {search} --dead-letters include",
         )
     return finding(
         "key_blocked",
@@ -94,7 +94,6 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
         f"with {behind} behind it"
         if is_one
         else f"Jobs that keep failing with one cause block {keys}, with {behind} behind them",
-        next_step="More workers won't help. Fix the cause, and wait for the next attempt or run: "
-        f"awa bulk retry 'is:sequential state:retryable{cause}'. "
-        "To go on without a job, cancel it.",
+        next_step="More workers won't help. To go on without a job, cancel it. Otherwise fix the "
+        f"cause, and run: awa bulk retry 'is:sequential state:retryable{cause}'",
     )
