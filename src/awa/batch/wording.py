@@ -18,6 +18,7 @@ from awa.batch.rows import Operation
 from awa.core.errors import ValidationError
 from awa.core.query.searching import search_text
 from awa.core.states import JobState
+from awa.core.units.formatting import format_span
 
 _REASONS: Final = {
     "claimed": "already running",
@@ -82,6 +83,43 @@ def headline(operation: Operation) -> str:
             return spec.progress(None)
         case _:
             return spec.progress(total)
+
+
+def report(operation: Operation) -> str:
+    """Return the result of an ended operation: "Moved 2,045 jobs to slow in 1.2 s."."""
+    changed, began, ended = (
+        operation[name] for name in ("processed", "started_at", "finalized_at")
+    )
+    try:
+        spec = kinds.parse(operation["op_kind"], operation["spec"])
+    except ValidationError:
+        return f"{headline(operation)}."
+    verb = "Gave" if spec.verbs[2] == "given" else spec.verbs[2].capitalize()
+    jobs = number_of_jobs(changed)
+    if operation["pending"]:
+        jobs = f"{changed:,} of {number_of_jobs(operation['total_matched'])}"
+    done = f"{verb} {jobs} {spec.target()}".rstrip()
+    if operation["state"] != "completed" or began is None or ended is None:
+        return f"{done} before it {'failed' if operation['state'] == 'failed' else 'was stopped'}."
+    seconds = (ended - began).total_seconds()
+    return f"{done} in {f'{max(seconds, 0.1):.1f} s' if seconds < 10 else format_span(seconds)}."
+
+
+def not_changed(operation: Operation) -> list[str]:
+    """Return a sentence for the skipped jobs, the errors, and the jobs that its scan missed."""
+    sentences = []
+    for outcome, verb in (("skipped", "Skipped"), ("errored", "Couldn't change")):
+        if reasons := operation.get("totals", {}).get(outcome):
+            why = (
+                reason_in_words(reason or "failed") + f" ({jobs:,})" * (len(reasons) > 1)
+                for reason, jobs in sorted(reasons.items())
+            )
+            sentences.append(f"{verb} {number_of_jobs(sum(reasons.values()))}: {', '.join(why)}.")
+    if gone := operation.get("left_before_scan"):
+        sentences.append(
+            f"{number_of_jobs(gone)} of the preview had already started, ended or changed."
+        )
+    return sentences
 
 
 def result(op_kind: str, spec: Any) -> str:

@@ -25,6 +25,7 @@ from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
 from awa.batch.records.since import Since
 from awa.batch.rows import Event, Hold, Operation
+from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import misses
 from awa.batch.watching.outages import outlasting
 from awa.core.errors import AwaError, TooSlow, ValidationError
@@ -174,12 +175,29 @@ def operation_page(
     return Group(
         fields_table(known),
         counts_table(row),
-        *_accounting(row),
         *_missed(row, missed),
         *(Text(sentence, "yellow") for sentence in wording.left_out(row)),
         *_fates(fates),
         *_parts(row),
         *_history(events),
+    )
+
+
+def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> RenderableType:
+    """Show what an ended operation has changed, and which jobs it hasn't."""
+    parts = row.get("databases", {}).items()
+    shares = ", ".join(f"{name} {part['processed']:,}" for name, part in parts)
+    details = (shares and f"By database: {shares}.", trial.of_operation(row))
+    return Group(
+        Text(wording.report(row), "bold"),
+        *(Text(sentence) for sentence in details if sentence),
+        *(
+            Text(sentence, "yellow")
+            for sentence in wording.not_changed(row) + wording.left_out(row)
+        ),
+        *_missed(row, missed),
+        *_fates(fates),
+        *missing_lines(row),
     )
 
 
@@ -190,7 +208,7 @@ async def show_remaining(session: Session, row: Operation) -> None:
         out.say(summary)
     out.warn(remaining.sentences(row) + whole.left_by(row))
     if title := whole.offer(row):
-        out.literally(f"To {title.lower()}: awa bulk rest {row['id']}")
+        out.literally(f"To {title.lower()}: awa bulk rest {short(row['id'])}")
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:
@@ -268,7 +286,7 @@ def counts_table(row: Operation) -> RenderableType:
     table.add_column()
     if left := row.get("left_before_scan"):
         table.add_row("previewed", cell(row["previewed"] or row["confirmed"]), "")
-        table.add_row("left", cell(left), Text("started, ended or changed before the scan", "dim"))
+        table.add_row("gone", cell(left), Text("started, ended or changed before the scan", "dim"))
     table.add_row("matched", cell(row["total_matched"]), "")
     for outcome in ("processed", "skipped", "errored"):
         reasons = (row.get("totals") or {}).get(outcome) or {}
@@ -294,16 +312,6 @@ def _undos(row: Operation) -> str | None:
         for undo in row.get("undos") or ()
     ]
     return "\n".join(lines) or None
-
-
-def _accounting(row: Operation) -> list[RenderableType]:
-    """Show that the totals add up, after the operation has ended."""
-    total = row["total_matched"]
-    if total is None or row.get("pending"):
-        return []
-    parts = (row["processed"], row["skipped"], row["errored"])
-    words = " + ".join(f"{part:,}" for part in parts)
-    return [Text(f"{words} = {total:,}", style="green" if sum(parts) == total else "red")]
 
 
 def _history(events: Sequence[Event]) -> list[RenderableType]:
@@ -355,8 +363,13 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
     else:
         fates = await read_fates(session, row) if row["trial"] else None
         missed = await session.call(misses.sentences, row)
-        session.out.show(operation_page(row, fates=fates, missed=missed))
+        is_paused = row["state"] == OperationState.PAUSED
+        session.out.show(
+            (operation_page if is_paused else result_page)(row, fates=fates, missed=missed)
+        )
         await show_remaining(session, row)
+        if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
+            session.out.literally(f"To undo it: awa bulk undo {short(row['id'])}")
     if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(
@@ -374,7 +387,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
 async def _until_ended(session: Session, operation_id: UUID | str) -> _Watched:
     read = partial(_read, session, operation_id)
     row = await read()
-    with progress(session.out, row["op_kind"], None, "jobs") as bar:
+    with progress(session.out, row["op_kind"], None, "jobs", is_transient=True) as bar:
         while True:
             facts = {key: row[key] for key in _PROGRESS_FACTS}
             phases = {part["paused_from"] or part["state"] for part in parts_of(row).values()}

@@ -354,6 +354,9 @@ def show_preview(out: Output, seen: Preview, words: list[str]) -> None:
         out.json(seen)
     elif seen["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
+    elif seen["total_matched"] and out.is_terminal:
+        out.literally(f"To submit it: {shlex.join(['awa', *words])}")
+        out.say("For a plan token that binds it to these jobs, add --json.", style="dim")
     elif seen["total_matched"] and (until := seen["plan_expires_at"]):
         out.say(f"To submit exactly this (valid until {short_time(until)}):")
         out.literally(shlex.join(["awa", *words, "--plan", seen["plan_token"]]))

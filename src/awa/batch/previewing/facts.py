@@ -44,9 +44,11 @@ def _of_times(known: Times) -> Iterator[Fact]:
     due = [period for period in known["before"] if period["when"] != times.ENDED]
     if ended := [period for period in known["before"] if period not in due]:
         yield Fact("ended", times.in_words(ended))
+    if not known["after"] and {period["when"] for period in due} <= {"now"}:
+        return  # the first sentence has said it
     if due != known["after"]:
         yield Fact("due", times.in_words(due) or "none", times.in_words(known["after"]) or "none")
-    elif due:
+    elif {period["when"] for period in due} != {"now"}:
         yield Fact("due", times.in_words(due))
 
 

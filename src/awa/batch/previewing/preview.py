@@ -25,6 +25,7 @@ from awa.batch.previewing import (
     lists,
     moves,
     not_waiting,
+    other_states,
     relatives,
     sample,
     times,
@@ -147,6 +148,7 @@ async def preview_jobs(
     if not seen["unchecked"]:  # so no job is too large for the filter
         warnings = [text for text in warnings if text not in operation.filter.warnings()[-1:]]
     warnings += unchecked.warnings(seen["unchecked"])
+    warnings += [] if limits.get("rule") else other_states.warnings(operation, seen)
     warnings += lists.warnings(operation.filter, seen.get("unmatched"))
     return seen | {"warnings": warnings + seen["warnings"]}
 
@@ -431,7 +433,8 @@ async def _ineligible(
 ) -> Counts | None:
     """Count matching jobs in other states, and dead letters if the kind skips them."""
     given = operation.filter
-    if given.state not in (None, JobState.FAILED) or given.matches_nothing():
+    is_eligible = given.state in operation.spec.states - {JobState.FAILED}
+    if is_eligible or given.matches_nothing():
         return {}
     statement = run.statement("previewing/preview_ineligible").format(filter=predicate.sql)
     params = predicate.params | {

@@ -46,6 +46,10 @@ ATTEMPT_MAX: Final = 32_767
 EXCLUSIONS_MAX_COUNT: Final = 20
 COMPARING_FIELDS: Final = ("args_contains", "args_match", "args_in")
 """The fields that can't be evaluated for some arguments."""
+LARGE_ARGS_WARNING: Final = (
+    "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check them, add "
+    'large:include to the search, or "large_args": "include" to the filter.'
+)
 NOT_IN_EXCLUSIONS: Final = {
     "exclude": "exclusions can't be nested",
     "tag": "to exclude tags, use tags_none",
@@ -320,10 +324,7 @@ class JobFilter(BaseModel):
         empty = "args_contains is empty, so it doesn't narrow the selection."
         return [
             *([empty] if self.args_contains == {} else []),
-            (
-                "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check "
-                'them, add large:include to the search, or "large_args": "include" to the filter.'
-            ),
+            LARGE_ARGS_WARNING,
         ]
 
     def is_empty(self) -> bool:

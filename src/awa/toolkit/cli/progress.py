@@ -45,13 +45,16 @@ class Rate:
 
 
 @contextmanager
-def progress(out: Output, label: str, total: int | None, unit: str) -> Iterator["Bar"]:
-    """Show progress during the block."""
+def progress(
+    out: Output, label: str, total: int | None, unit: str, *, is_transient: bool = False
+) -> Iterator["Bar"]:
+    """Show progress during the block. A transient bar disappears afterwards."""
     if not out.is_terminal:
         yield Bar(out, label, total, unit)
         return
     columns: list[ProgressColumn] = [TextColumn("  {task.description}"), BarColumn(bar_width=None)]
-    with Progress(*columns, _Figures(unit), console=out.console, expand=True) as drawing:
+    options: dict[str, Any] = {"console": out.console, "expand": True, "transient": is_transient}
+    with Progress(*columns, _Figures(unit), **options) as drawing:
         drawing.add_task(label, total=total, rate=0.0, left=None)
         yield Bar(out, label, total, unit, drawing)
 

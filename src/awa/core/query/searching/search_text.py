@@ -57,6 +57,11 @@ def _phrase(name: str, value: Any) -> str:
         case "args_contains":
             text = json.dumps(value, ensure_ascii=False)
             return f"whose arguments contain {shortened(text, SHOWN_MAX_CHARS)}"
+        case _ if isinstance(value, datetime) and value.microsecond == 1:
+            phrase = FIELDS[name].phrase.replace("at {} or later", "after {}")
+            return phrase.replace("before {}", "at {} or earlier").format(
+                _moment(value.replace(microsecond=0))
+            )
         case _:
             return FIELDS[name].phrase.format(_in_words(value))
 
@@ -152,11 +157,11 @@ def _list_word(name: str, value: Any) -> str:
     if "list" in value:
         return word("list", f"{value['path']}={value['list']}")
     first, *rest = value.listed or [""]
-    return "in:" + ",".join([_item(value["path"], first), *map(_item, rest)])
+    return "arg:" + ",".join([_item(value["path"], first), *map(_item, rest)])
 
 
 def _item(*parts: str) -> str:
-    """Return a value of `in:`, or a path and a value, in quotes if one of them needs them."""
+    """Return a value of `arg:`, or a path and a value, in quotes if one of them needs them."""
     is_plain = all(quoted(part) == part and not doubt_about(part) for part in parts if part)
     text = "=".join(parts)
     has_zero = len(text) == len("007") and text.startswith("0")  # 17,007 may be one number
@@ -171,6 +176,9 @@ def _listed(values: list[str]) -> str:
 def _term(term: Word | str, value: object) -> str:
     if isinstance(term, Word):
         return word(term.name, value)
+    if isinstance(value, datetime) and value.microsecond == 1:  # it was typed with > or <=
+        typed = term.replace(">=", ">") if ">=" in term else term.replace("<", "<=")
+        return typed.format(instant(value.replace(microsecond=0)))
     if isinstance(value, datetime):
         return term.format(instant(value))
     return term.format(_listed(value) if isinstance(value, list) else quoted(str(value)))
