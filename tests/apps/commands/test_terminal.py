@@ -209,4 +209,4 @@ def test_confirmed_operation_is_followed_to_its_result(
     program.wait_for(QUESTION)
     program.type("y\r")
     code, screen = program.end()
-    assert (code, "2 + 0 + 0 = 2" in screen) == (0, True)
+    assert (code, "Moved 2 jobs to other in" in screen) == (0, True)

@@ -38,8 +38,9 @@ def test_submit_can_show_the_progress_until_the_end(
     ran = awa("batch-ops", "submit", *MOVE, "--yes", "--watch", "--reason", "they hold up the rest")
     assert ran.code == 0, ran.err
     assert ("3 jobs" in ran.out, "other" in ran.out) == (True, True)
-    assert "they hold up the rest" in ran.out
-    assert "3 + 0 + 0 = 3" in ran.out
+    result, undo = ran.out.splitlines()[-2:]
+    assert result.startswith("Moved 3 jobs to other in ")
+    assert "they hold up the rest" in awa("bulk", "show", undo.split()[-1]).out
     assert rows("SELECT count(*) FROM awa.jobs WHERE queue = 'other'") == [(3,)]
 
 
