@@ -81,7 +81,7 @@ async def test_suggested_term_keeps_the_jobs_that_are_postponed(conn, text):
 
 
 @pytest.mark.parametrize("text", ["retry {}", "move {} --to b", "reschedule {} --run-at 1h"])
-def test_change_of_one_job_asks_about_a_warning_at_a_terminal(awa, rows, monkeypatch, text):
+def test_change_of_one_job_warns_without_a_question_at_a_terminal(awa, rows, monkeypatch, text):
     job = awa("--json", "enqueue", "--kind", "k", "--queue", "a").document["id"]
     awa("queue", "limit", "a", "--rate", "1/min")
     at_terminal = property(lambda _: True, lambda *_: None)
@@ -89,9 +89,7 @@ def test_change_of_one_job_asks_about_a_warning_at_a_terminal(awa, rows, monkeyp
     monkeypatch.setattr(Console, "input", lambda *_: "n")
     assert awa("job", "reschedule", str(job), "30d").code == 0
     words, before = text.format(job).split(), rows("SELECT queue, run_at FROM awa.jobs")
-    assert "not confirmed" in awa("job", *words).err
-    assert rows("SELECT queue, run_at FROM awa.jobs") == before
-    assert "1 job" in awa("job", *words, "--yes").out
+    assert "1 job" in awa("job", *words).out
     assert rows("SELECT queue, run_at FROM awa.jobs") != before
 
 

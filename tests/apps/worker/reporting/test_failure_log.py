@@ -96,6 +96,7 @@ async def test_log_names_the_command_that_retries_a_dead_letter(
     await run(client, "mail")
     (record,) = logged(caplog)
     assert f"awa job retry {record.job_id}" in record.getMessage()
+    assert "because a TerminalError is never retried" in record.getMessage()
 
 
 async def test_unreadable_arguments_are_logged_without_their_values(
