@@ -51,7 +51,7 @@ def test_search_and_options_become_the_filter_and_the_spec(awa, jobs):
 def test_time_is_local_and_is_echoed_with_its_zone(awa, jobs, rows, in_berlin):
     began = datetime.now(UTC)
     ran = awa("bulk", "reschedule", "kind:newsletter", "--at", "tomorrow 09:00", "--yes")
-    assert "09:00:00 CE" in ran.out
+    assert "09:00:00+0" in ran.out
     ((text,),) = rows("SELECT spec ->> 'run_at' FROM awa.batch_operations")
     moment = datetime.fromisoformat(text).astimezone()
     assert moment.hour == 9

@@ -68,13 +68,14 @@ def test_report_writes_a_term_as_it_was_typed(typed):
     assert search_text.write(search.parse(typed, now=NOON).filter) == typed
 
 
-@pytest.mark.parametrize("terms", ["key:a-1", "key:a-1 state:scheduled"])
 @pytest.mark.parametrize("command", ["rerun", "retry", "discard"])
-def test_preview_names_the_command_for_jobs_in_other_states(awa, rows, command, terms):
+def test_preview_names_the_command_for_jobs_in_other_states(awa, rows, command):
     rows(
         "SELECT awa.enqueue('apply', '{}', run_at => now() + interval '1 day',"
         " concurrency_key => 'a-1', concurrency_limit => 1)"
     )
-    printed = awa("bulk", command, terms, "--preview").out
+    printed = awa("bulk", command, "key:a-1", "--preview").out
     advice = re.search("only jobs in other states: 1 scheduled. For these jobs: awa (.*)", printed)
     assert awa(*shlex.split(advice[1]), "--preview", "--json").document["total_matched"] == 1
+    refused = awa("bulk", command, "key:a-1 state:scheduled", "--preview").err
+    assert advice[1].replace("key:a-1", "SEARCH") in refused

@@ -187,7 +187,8 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
     """Show what an ended operation has changed, and which jobs it hasn't."""
     parts = row.get("databases", {}).items()
     shares = ", ".join(f"{name} {part['processed']:,}" for name, part in parts)
-    details = (shares and f"By database: {shares}.", trial.of_operation(row))
+    undone = row["undo_of"] and f"It is the undo of operation {row['undo_of']}."
+    details = (shares and f"By database: {shares}.", trial.of_operation(row), undone)
     return Group(
         Text(wording.report(row), "bold"),
         *(Text(sentence) for sentence in details if sentence),

@@ -14,6 +14,7 @@ from pydantic import ValidationError as PydanticError
 from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 
+from awa.batch.kinds import other_states
 from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.sources import UNDONE, UNDONE_EDITS, WAITING, JobSource
@@ -293,10 +294,11 @@ class Kind(BaseModel):
         if (wanted := given.implied_state) is not None and wanted not in states:
             allowed = ", ".join(state for state in JobState if state in states)
             hint = f'to include them, add "{wanted}": true to the spec'
+            instead = other_states.commands(cls.name, [wanted], "SEARCH")
             raise invalid_field(
                 "state",
                 f"{cls.name} changes jobs that are {allowed}, not {wanted}",
-                hint=hint if wanted in cls.eligible else None,
+                hint=hint if wanted in cls.eligible else f"for {wanted} jobs, use {instead}",
             )
         for field in ("finalized_at_gte", "finalized_at_lt"):
             if getattr(given, field) is not None and not cls.eligible & TERMINAL_STATES:

@@ -8,8 +8,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, cast
 
 from awa.batch import wording
+from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
-from awa.batch.previewing import facts, other_states
+from awa.batch.previewing import facts
 from awa.batch.previewing.facts import Fact
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting import unchecked
@@ -47,7 +48,8 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         text for text in unchecked.warnings(preview["unchecked"]) if text in preview["warnings"]
     ]
     # For programs that read only the warnings, these repeat each consequence.
-    shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated, LARGE_ARGS_WARNING)
+    shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated)
+    shown_apart += (other_states.LEAD, LARGE_ARGS_WARNING)
     warnings = [Note(c["text"], c["without"]) for c in consequences if not c["skip_reason"]]
     warnings += [Note(text) for text in preview["warnings"] if not text.startswith(shown_apart)]
     warnings += [
@@ -123,8 +125,9 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
         for reason, jobs in sorted(ineligible.items()):
             ends = " The report counts each as an error." if reason == "unique_conflict" else ""
             yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
-    elif ineligible and not any(text.startswith(other_states.LEAD) for text in preview["warnings"]):
-        yield f"Because of their state: {other_states.in_words(ineligible)}."
+    elif ineligible:
+        only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
+        yield next(only, f"Because of their state: {other_states.in_words(ineligible)}.")
 
 
 def _without_terms(notes: list[Note]) -> list[Note]:

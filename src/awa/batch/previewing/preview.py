@@ -14,6 +14,7 @@ from typing import Any, Final, cast
 
 from awa.batch.consequences.change import Change
 from awa.batch.gates import approval
+from awa.batch.kinds import other_states
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
@@ -25,7 +26,6 @@ from awa.batch.previewing import (
     lists,
     moves,
     not_waiting,
-    other_states,
     relatives,
     sample,
     times,
@@ -148,7 +148,8 @@ async def preview_jobs(
     if not seen["unchecked"]:  # so no job is too large for the filter
         warnings = [text for text in warnings if text not in operation.filter.warnings()[-1:]]
     warnings += unchecked.warnings(seen["unchecked"])
-    warnings += [] if limits.get("rule") else other_states.warnings(operation, seen)
+    if seen["ineligible"] and not (seen["total_matched"] or limits.get("rule")):
+        warnings.append(other_states.warning(op_kind, operation.filter, seen["ineligible"]))
     warnings += lists.warnings(operation.filter, seen.get("unmatched"))
     return seen | {"warnings": warnings + seen["warnings"]}
 
@@ -433,8 +434,7 @@ async def _ineligible(
 ) -> Counts | None:
     """Count matching jobs in other states, and dead letters if the kind skips them."""
     given = operation.filter
-    is_eligible = given.state in operation.spec.states - {JobState.FAILED}
-    if is_eligible or given.matches_nothing():
+    if given.state not in (None, JobState.FAILED) or given.matches_nothing():
         return {}
     statement = run.statement("previewing/preview_ineligible").format(filter=predicate.sql)
     params = predicate.params | {
