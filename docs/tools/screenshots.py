@@ -59,12 +59,14 @@ async def preview(client: awa.AsyncClient) -> str:
     """The preview of a move."""
 
     @client.task(queue="mail")
-    async def send_newsletter(to: str) -> None: ...
+    async def send_newsletter(to: str) -> None:
+        await asyncio.sleep(15)  # longer than the picture takes
 
     await situations.newsletter(client)
     await situations.mail_settings(client)
     await client.set_queue_limits("slow", rate_limit=60, rate_period_seconds=60)
-    await situations.worker(client, "slow")
+    await client.start([("mail", 1), ("slow", 1)])
+    await situations.jobs(client, "1", "running")
     return "operations/new?q=kind:send_newsletter&check=1&op_kind=move_queue&move_queue.queue=slow"
 
 
@@ -85,13 +87,13 @@ async def workflow(client: awa.AsyncClient) -> str:
     return f"jobs/{job.id}"
 
 
-# Each function creates the jobs and returns the path of the page. A picture shows the top of the
-# page down to a height, or one element.
-PICTURES: dict[Prepare, int | str] = {
-    workflow: 430,
-    preview: "#check",
-    rule: 520,
-    console: 844,
+# Each function creates the jobs and returns the path of the page. A picture shows an element from
+# its top down to a height.
+PICTURES: dict[Prepare, tuple[str, int]] = {
+    workflow: ("body", 430),
+    preview: ("#check", 640),
+    rule: ("body", 520),
+    console: ("body", 844),
 }
 
 
@@ -107,12 +109,9 @@ async def take(browser: Browser, database_url: str, prepare: Prepare) -> None:
         await page.evaluate("document.fonts.ready")
         await page.get_by_text("Connecting", exact=True).wait_for(state="hidden")
         path = ROOT / f"docs/images/{prepare.__name__}.png"
-        if isinstance(part := PICTURES[prepare], str):
-            await page.locator(part).screenshot(path=path)
-        else:
-            await page.screenshot(
-                path=path, clip={"x": 0, "y": 0, "width": WIDTH_PX, "height": part}
-            )
+        element, height = PICTURES[prepare]
+        box = await page.locator(element).bounding_box()
+        await page.screenshot(path=path, clip={**box, "height": height})
 
 
 async def main(database_url: str, prepare: Prepare) -> None:
