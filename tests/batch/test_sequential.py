@@ -87,13 +87,20 @@ async def test_preview_counts_the_jobs_behind_a_gap_in_the_middle_of_a_line(worl
     ids = await world.enqueue_keyed(6, **STRICT)
     warnings = []
     await cancel_job(world.conn, ids[1], warn=warnings.extend)
-    assert [warning[:12] for warning in warnings] == ["4 later jobs"]
+    assert ["4 later jobs" in warning for warning in warnings] == [True]
     for kind, selected, later in (
         ("cancel", [ids[2], ids[4]], [2]),
         ("erase", [ids[1], ids[4]], [1]),  # the cancelled job has left the line already
         ("discard", [ids[1]], []),
     ):
         assert said(await preview(world.conn, kind, {"ids": selected}, {})) == later
+
+
+async def test_program_that_cancels_a_job_is_warned_only_if_it_leaves_a_gap(world, caplog):
+    _, middle, last = await world.enqueue_keyed(3, **STRICT)
+    await cancel_job(world.conn, middle)
+    await cancel_job(world.conn, last)
+    assert [f"job {job} will run without it" in caplog.text for job in (middle, last)] == [1, 0]
 
 
 async def test_preview_warns_if_a_job_leaves_its_line_by_an_edit_or_its_expiry(database_url):
@@ -103,10 +110,12 @@ async def test_preview_warns_if_a_job_leaves_its_line_by_an_edit_or_its_expiry(d
         async def apply(account: int, event: int): ...
 
         jobs = await apply.enqueue_many(apply.draft(1, event) for event in range(4))
+        await apply.enqueue(3, 0)
         await client.pause_queue("default")
         await client.start(["default"], roles={"worker"})  # publishes the template of the key
         for kind, spec, counts in (
             ("edit_args", {"set": {"account": 2}}, [2]),
+            ("edit_args", {"set": {"account": 3}}, [2, 1]),
             ("edit_args", {"set": {"event": 9}}, []),
             ("reschedule", {"shift_seconds": 7_200}, [1, 2]),
         ):

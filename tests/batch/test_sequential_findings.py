@@ -34,7 +34,7 @@ async def test_keys_with_one_cause_are_one_finding_without_their_names(world):
     assert ("12 keys, with 36 jobs" in many.title, "3 jobs behind" in one.title) == (True, True)
     assert not re.search("secret|ada@", repr(many))
     (failed,) = await found(world, "jobs_failed")
-    assert "Later jobs of its key wait" in failed.detail
+    assert "Later jobs with the same key wait" in failed.detail
 
 
 async def test_causes_beyond_the_limit_are_counted(world):

@@ -120,10 +120,28 @@ SELECT (SELECT f.job_id FROM awa.finished_jobs f
            AS is_dead_letter,
        (SELECT d.job_id FROM awa.deferred_jobs d
          WHERE d.job_id = l.first_id AND (d.state = 'retryable') IS TRUE) AS retried,
-       awa.awaited_handler(l.key) AS handler_of, awa.removal_of(l.first_id) AS operation_id
+       coalesce(awa.awaited_handler(l.key), (SELECT min(h.job_id) FROM awa.awaited_handlers h
+                                              WHERE h.job_id = %(id)s)) AS handler_of,
+       awa.removal_of(l.first_id) AS operation_id
   FROM (SELECT k.key, awa.first_in_line(k.key) AS first_id
           FROM (SELECT (SELECT d.concurrency_key FROM awa.deferred_jobs d
                          WHERE d.job_id = %(id)s) OFFSET 0) k(key) OFFSET 0) l
+
+
+-- name: leaves_gap
+-- Returns whether later sequential jobs with the key of an ended job wait or run.
+-- index: finished_jobs and concurrency_admissions primary keys, deferred_jobs_sequential
+-- bound: one job
+-- params: id
+SELECT EXISTS (SELECT FROM awa.finished_jobs f CROSS JOIN LATERAL (
+                      SELECT FROM awa.deferred_jobs d
+                       WHERE d.concurrency_key = f.concurrency_key AND d.job_id > f.job_id
+                         AND awa.is_sequential(d.concurrency_key, d.metadata)
+                         AND d.has_turn IS NULL ORDER BY d.has_turn, d.job_id LIMIT 1) later
+                WHERE f.job_id = %(id)s)
+       OR EXISTS (SELECT FROM awa.finished_jobs f
+                    JOIN awa.concurrency_admissions a ON a.key = f.concurrency_key
+                   WHERE f.job_id = %(id)s AND a.job_id > f.job_id)
 
 
 -- name: behind_halt

@@ -16,8 +16,9 @@ _OF_KEY: Final = f"OVER (PARTITION BY {_KEY})"
 _WILL_HALT: Final = "n.state = 'failed' AND j.metadata -> '_awa_sequential' = 'true'"
 _LEAVES: Final = f"n.state IN ('failed', 'cancelled', 'gone') AND NOT ({_WILL_HALT})"
 
-_CHANGES_KEY: Final = (
-    f"CASE WHEN n.has_new_args THEN awa.edited_key({_KEY}, j.kind, j.args, n.args) <> {_KEY} END"
+_OTHER_KEY: Final = (
+    "CASE WHEN n.has_new_args"
+    f" THEN nullif(awa.edited_key({_KEY}, j.kind, j.args, n.args), {_KEY}) END"
 )
 _EXPIRES: Final = (
     "j.metadata ? '_awa_expires'"
@@ -25,11 +26,11 @@ _EXPIRES: Final = (
 )
 
 
-def _gap(leaves: str, which: str = "", *, in_rules: bool | None = None) -> Case:
+def _gap(leaves: str, does: str, *, in_rules: bool | None = None) -> Case:
     """Return the case of jobs that leave their line. One job of each key counts those behind."""
     leaving = f"FILTER (WHERE {_HINT} AND {leaves}) {_OF_KEY}"
     return Case(
-        f"{{jobs}} with the same key will run without the selected sequential jobs{which}.",
+        f"This {does}, so {{jobs}} with the same key will run without them.",
         f"j.id = min(j.id) {leaving}",
         detail=f"awa.released_by({_KEY}, array_agg(j.id) {leaving})::text",
         counts_others=True,
@@ -40,7 +41,7 @@ def _gap(leaves: str, which: str = "", *, in_rules: bool | None = None) -> Case:
     )
 
 
-_REMOVES: Final = _gap(_LEAVES)
+_REMOVES: Final = _gap(_LEAVES, "removes sequential jobs")
 
 SEQUENTIAL: Final[Row] = {
     STOPS: (
@@ -70,7 +71,14 @@ SEQUENTIAL: Final[Row] = {
         ),
     ),
     EDITS: (
-        _gap(_CHANGES_KEY, ", which get another key"),
+        _gap(f"{_OTHER_KEY} IS NOT NULL", "gives sequential jobs another key"),
+        Case(
+            "This moves {jobs} to a key that has other jobs. There the id decides the place, so a "
+            "moved job can run before failed or waiting jobs.",
+            f"$tie AND awa.current_of_key({_OTHER_KEY}) IS NOT NULL",
+            noun="sequential job",
+            hint=_HINT,
+        ),
         Case(
             "This includes {jobs}. Such jobs run one at a time with any limit. If they lose their "
             "key, later jobs run without them, in no order.",
@@ -79,7 +87,7 @@ SEQUENTIAL: Final[Row] = {
         ),
     ),
     TIMES: (
-        _gap(_EXPIRES, ", which will expire", in_rules=False),
+        _gap(_EXPIRES, "lets sequential jobs expire", in_rules=False),
         Case(
             "This postpones {jobs}, and so all later jobs with the same key.",
             "(n.run_at > greatest(now(), j.run_at) OR n.spread_s > 0) AND $tie",

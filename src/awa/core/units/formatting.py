@@ -58,7 +58,11 @@ def outlook_words(queue: Mapping[str, Any]) -> str:
     if queue["worked_off_in_s"]:
         length = format_span(queue["worked_off_in_s"])
         return f"is {queue['trend']}; without new jobs, it would be empty in about {length}"
-    if queue["trend"] == "empty" and (blocked := queue.get("blocked")) and blocked.jobs:
+    if (
+        queue["trend"] in {"empty", "failing"}
+        and (blocked := queue.get("blocked"))
+        and blocked.jobs
+    ):
         return f"has {quantity(blocked.jobs)} waiting behind sequential jobs that have failed"
     held = queue.get("held") or queue.get("available")
     if queue["trend"] == "empty" and held and held.jobs:

@@ -85,8 +85,8 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
             title=f"Job {job_id} has failed and halted its key, with {behind} behind it"
             if is_one
             else f"Jobs that failed with one cause have halted {keys}, with {behind} behind them",
-            next_step="To go on without a job, cancel it. Otherwise fix the cause, and run: "
-            f"awa bulk retry {search} --dead-letters include",
+            next_step="To go on without a job, cancel it, or remove all with awa bulk discard. "
+            f"Otherwise fix the cause, and run: awa bulk retry {search} --dead-letters include",
         )
     return finding(
         "key_blocked",
