@@ -124,6 +124,9 @@ async def cancel_job(
         )
     if warn and released:
         warn([f"This releases {quantity(released)} waiting behind it, to run without it."])
+    is_unwarned = warn is None and SEQUENTIAL_KEY in job.metadata
+    if is_unwarned and await run.value(conn, "jobs/leaves_gap", {"id": job_id}):
+        remarks.log([f"Later jobs with the key of job {job_id} will run without it."])
     return job
 
 

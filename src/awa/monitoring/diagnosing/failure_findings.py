@@ -66,7 +66,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         at_least = "at least " if row["looked"] == FAILED_MAX_ROWS else ""
         # The message of an error may contain personal data, which must not reach a notice.
         error = f" with {row['error']}" if row["error"] else ""
-        halt = " Later jobs of its key wait until you retry or cancel it."
+        halt = " Later jobs with the same key wait for a retry or a cancellation."
         fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
         yield Finding(
             "jobs_failed",
