@@ -1,12 +1,12 @@
 """An order whose invoice is repaired, and a fork server whose workers run it."""
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import awa
 from tests.proofs.kill import fork_server
 
-ATTEMPTS = 1_000  # a busy machine can make a worker seem dead
 # A child runs at least once, so it counts once for each of its jobs.
 RECORD = "INSERT INTO handled VALUES ($1, $2, $3) ON CONFLICT DO NOTHING"
 
@@ -17,13 +17,13 @@ def define(client: awa.AsyncClient) -> Any:
     async def record(tx: awa.Transaction, n: int, step: str) -> None:
         await tx.execute(RECORD, n, step, awa.current_job().id)
 
-    @client.task(kind="handle", max_attempts=ATTEMPTS)
+    @client.task(kind="handle")
     async def handle(n: int, step: str) -> str:
         async with client.transaction() as tx:
             await record(tx, n, step)
         return f"{step} {n}"
 
-    @client.workflow(kind="order", max_attempts=ATTEMPTS)
+    @client.workflow(kind="order")
     async def order(n: int) -> list[Any]:
         paid = await handle.options(step="charge").run(n, "charge")
         approval = await awa.receive("approved")
@@ -43,4 +43,7 @@ async def _work(url: str) -> None:
 
 
 if __name__ == "__main__":
+    # No worker is killed, so none may seem dead on a busy machine: that would fail the trial.
+    patient = replace(fork_server.quick_settings(), runtime_stale_s=600.0)
+    fork_server.quick_settings = lambda: patient
     fork_server.main(_work)
