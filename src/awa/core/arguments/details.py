@@ -158,13 +158,14 @@ def restore(value: Any, details: object, build: Build | None = None) -> Any:
     return value
 
 
-def _may_be_default(field: Any, value: object) -> bool:
+def _may_be_default(field: Any, value: Any) -> bool:
     """Return False if an edit or a validator has given a field its value."""
-    if field.default_factory in (list, dict, set, tuple, frozenset):
-        return not value
-    if is_model(value) and field.default_factory is type(value):
-        return not value.model_fields_set  # type: ignore[attr-defined]
-    return field.default_factory is not None or are_equal(value, field.default)
+    if (factory := field.default_factory) is None:
+        return are_equal(value, field.default)
+    if isinstance(value, list | dict | set) and not field.default_factory_takes_validated_data:
+        return are_equal(value, factory())
+    # Other factories may return another value each time, such as an id.
+    return not (factory is type(value) and is_model(value) and value.model_fields_set)
 
 
 def with_part(value: Any, key: Any, part: object) -> Any:
