@@ -334,7 +334,8 @@ async def preview_candidates(
         rest = jobs if is_sampled else await groups.without_skipped(conn, change, jobs, counted)
         after = grouped if rest is jobs else await groups.read(conn, change, rest, hints=False)
         moved = await moves.read(conn, change, after.changing)
-        first_jobs = await sample.read(conn, change, rest, has_skips=count.skipped > 0)
+        shown = jobs if change.spec.changes_args else rest  # an edit marks those that it skips
+        first_jobs = await sample.read(conn, change, shown, has_skips=count.skipped > 0)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         reasons = await ineligible(grouped.ineligible)
