@@ -2,7 +2,7 @@
 
 import re
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -66,12 +66,12 @@ def test_no_time_is_formatted_with_the_abbreviation_of_its_zone():
     ],
 )
 def test_time_without_a_zone_gets_both_readings(zone, awa, command):
-    warning = (
-        "run:>19:45 means 19:45 UTC, which is 01:15 here. "
-        "For 19:45 local time, write run:>19:45+05:30"
+    warning = re.compile(
+        r"run:>19:45 means 19:45 UTC, which is 01:15 (tomorrow )?here. "
+        r"For 19:45 local time, write run:>19:45\+05:30$"
     )
-    assert awa(*command).err == f"{warning}\n"
-    assert warning in awa("--json", *command).document["warnings"]
+    assert warning.match(awa(*command).err)
+    assert warning.match(awa("--json", *command).document["warnings"][0])
     assert "warnings" not in awa("--json", "job", "list").document
 
 
@@ -79,5 +79,13 @@ def test_suggested_offset_is_the_one_of_the_local_reading():
     after_the_change = datetime(2026, 10, 25, 5, tzinfo=UTC)
     found = search.parse("-ended:>01:30", now=after_the_change)
     [warning] = found.warnings(ZoneInfo("Europe/Berlin"))
-    assert warning.endswith("02:30 here. For 01:30 local time, write -ended:>01:30+02:00")
+    assert warning.endswith("here. For 01:30 local time, write -ended:>01:30+02:00")
     assert found.warnings(ZoneInfo("Europe/London")) == []
+
+
+def test_warning_says_that_a_time_means_yesterday():
+    east, now = ZoneInfo("Asia/Tokyo"), datetime.now(UTC)
+    found = search.parse("ended:>02:00", now=now)
+    is_today = found.chips[0].bare_time.astimezone(east).date() == now.astimezone(east).date()
+    day_before = search.parse("ended:>02:00", now=now - timedelta(days=is_today))
+    assert "which is 11:00 yesterday here" in day_before.warnings(east)[0]

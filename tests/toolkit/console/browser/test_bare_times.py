@@ -7,7 +7,7 @@ from playwright.async_api import expect
 
 from tests.fixtures.watched import visit
 
-WARNING = re.compile(r"means 19:45 UTC, which is 2[01]:45 here.* write run:>19:45\+0[12]:00")
+WARNING = re.compile(r"means 19:45 UTC, which is 2[01]:45 .*here.* write run:>19:45\+0[12]:00")
 
 
 @pytest.mark.parametrize("path", ["jobs", "operations/new", "rules/new"])

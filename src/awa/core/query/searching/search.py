@@ -39,6 +39,7 @@ _LIST_ADVICE: Final = (
     "or paste it under “Select by a list” in a new operation"
 )
 _BARE_TIME: Final = re.compile(r'[^:]+:[<>=]+"?\d\d?:[\d:.,]+"?')
+_DAYS: Final = {-1: " yesterday", 1: " tomorrow"}
 _WHOLE: Final = re.compile(r"-?\d{1,19}", re.ASCII)
 
 
@@ -84,8 +85,9 @@ class Search:
             if chip.bare_time and (local := chip.bare_time.astimezone(zone)).utcoffset():
                 clock, term = f"{chip.bare_time:%H:%M}", chip.text.replace('"', "")
                 meant = chip.bare_time.replace(tzinfo=zone).astimezone(zone)
+                day = _DAYS.get((local.date() - datetime.now(zone).date()).days, "")
                 warnings.append(
-                    f"{chip.text} means {clock} UTC, which is {local:%H:%M} here. "
+                    f"{chip.text} means {clock} UTC, which is {local:%H:%M}{day} here. "
                     f"For {clock} local time, write {term}{offset_of(meant)}"
                 )
         return warnings

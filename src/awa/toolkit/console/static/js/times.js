@@ -47,7 +47,9 @@ class BareTime extends HTMLElement {
     if (!at.getTimezoneOffset()) return;
     const east = -new Date(this.dataset.at.slice(0, 19)).getTimezoneOffset();
     const typed = clock(at.getUTCHours() * 60 + at.getUTCMinutes());
-    const local = clock(at.getHours() * 60 + at.getMinutes());
+    const otherDay = at < new Date() ? " yesterday" : " tomorrow";
+    const day = at.getDate() === new Date().getDate() ? "" : otherDay;
+    const local = clock(at.getHours() * 60 + at.getMinutes()) + day;
     const term = this.dataset.term;
     const meant = `${term.replaceAll('"', "")}${east > 0 ? "+" : "-"}${clock(Math.abs(east))}`;
     $("[data-readings]", this).textContent =
