@@ -20,7 +20,6 @@ from tests.docs import situations
 from tests.fixtures.site import site_of
 from tests.fixtures.watched import launch, opened, visit
 
-WIDTH_PX: Final = 1100
 HEIGHT_PX: Final = 2000
 TRAFFIC_S: Final = 250
 
@@ -87,13 +86,13 @@ async def workflow(client: awa.AsyncClient) -> str:
     return f"jobs/{job.id}"
 
 
-# Each function creates the jobs and returns the path of the page. A picture shows an element from
-# its top down to a height.
-PICTURES: dict[Prepare, tuple[str, int]] = {
-    workflow: ("body", 430),
-    preview: ("#check", 640),
-    rule: ("body", 520),
-    console: ("body", 844),
+# Each function creates the jobs and returns the path of the page. A picture shows an element in a
+# window of this width, down to this height.
+PICTURES: dict[Prepare, tuple[str, int, int]] = {
+    workflow: ("body", 1100, 430),
+    preview: ("#check", 800, 598),
+    rule: ("body", 1100, 520),
+    console: ("body", 1100, 844),
 }
 
 
@@ -104,12 +103,12 @@ async def take(browser: Browser, database_url: str, prepare: Prepare) -> None:
         await page.context.add_cookies(
             [{"name": name, "value": text, "url": site.url} for name, text in site.cookies.items()]
         )
-        await page.set_viewport_size({"width": WIDTH_PX, "height": HEIGHT_PX})
+        element, width, height = PICTURES[prepare]
+        await page.set_viewport_size({"width": width, "height": HEIGHT_PX})
         await visit(page, await prepare(site.client))
         await page.evaluate("document.fonts.ready")
         await page.get_by_text("Connecting", exact=True).wait_for(state="hidden")
         path = ROOT / f"docs/images/{prepare.__name__}.png"
-        element, height = PICTURES[prepare]
         box = await page.locator(element).bounding_box()
         await page.screenshot(path=path, clip={**box, "height": height})
 

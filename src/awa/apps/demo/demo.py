@@ -17,8 +17,8 @@ from awa.apps.demo import accounts
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
 from awa.apps.demo.stage import Stage
-from awa.batch import headline
 from awa.batch.cli.preview import preview_page
+from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Operation
@@ -155,8 +155,7 @@ class Demo:
             await asyncio.sleep(POLL_INTERVAL_S)
             self._children.check()
             row = await self._client.get_batch_operation(row["id"])
-        skipped = f"{row['skipped']:,} were skipped, because a worker reached them first."
-        self._stage.page({"operation": row}, f"{headline(row)}.\n{skipped}")
+        self._stage.page({"operation": row}, result_page(row, None, ()))
         return row
 
     async def _wait(self, label: str, count: Callable[[], Awaitable[int]], wanted: int) -> int:
