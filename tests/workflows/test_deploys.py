@@ -73,13 +73,16 @@ class Shop:
         assert isinstance(error, awa.WorkflowChanged) or self.job.state == "completed", error
         return error
 
-    async def findings(self):
+    async def report(self):
         report = check.Report()
         async for _ in check.check(
             self.client.connection, self.client.tasks, [self.job.id], report
         ):
             pass
-        return {(finding["type"], finding["step"]) for finding in report.findings()}
+        return report
+
+    async def findings(self):
+        return {(one["type"], one["step"]) for one in (await self.report()).findings()}
 
 
 @pytest.fixture
@@ -176,6 +179,17 @@ async def test_stop_allows_calls_behind_a_patch_and_after_the_recorded_ones(shop
     after = "if await awa.patched('late'): await awa.step(ship)"
     assert await shop.finish(f"{line} {PAY}\nelse: {CHARGE}", after) is None
     assert shop.effects == ["ship"]
+
+
+@pytest.mark.parametrize(("new_calls", "finding"), [("run", "undecided"), ("stop", "mismatch")])
+@pytest.mark.parametrize("old", [CHARGE, "await awa.step.options(max_attempts=9)(flaky)"])
+async def test_refusal_names_the_call_that_may_be_replaced(shop, old, new_calls, finding):
+    shop.new_calls, shop.more = new_calls, "async def flaky(): raise OSError"
+    await shop.start(old)
+    shop.deploy(f"if job: {PAY}\nelse: {old}")
+    report = await shop.report()
+    (found,) = [one for one in report.findings() if one["type"] == finding]
+    assert ("charge" if old == CHARGE else "flaky") in found["step"] + found["detail"]
 
 
 async def test_stop_accepts_a_removed_call(shop):

@@ -83,6 +83,9 @@ def _parsed(name: str, value: Any) -> Any:
 
 
 _METAVARS: Final = {datetime: "TIME", Mapping: "JSON"}
+_NoTaskOptions = Annotated[
+    bool, typer.Option("--no-task-options", help="Ignore the task's options, such as its debounce.")
+]
 
 
 @_with_job_options
@@ -110,12 +113,7 @@ def enqueue(
     unique_by: UniqueBy = None,
     unique_state: UniqueStates = None,
     on_conflict: OnConflict = None,
-    no_task_options: Annotated[
-        bool,
-        typer.Option(
-            "--no-task-options", help="Ignore the task's options, such as its queue or debounce."
-        ),
-    ] = False,
+    no_task_options: _NoTaskOptions = False,
     _yes: UnneededYes = False,
     **options: Any,
 ) -> None:

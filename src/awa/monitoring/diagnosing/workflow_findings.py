@@ -41,7 +41,7 @@ def about_workflows(
             f"The deployed code doesn't fit {quantity(count, 'open workflow')} of the kind {kind}",
             "They raise WorkflowChanged, and are retried until they have no attempts left.",
             "Roll back, or deploy code that passes this check.",
-            "awa workflow check MODULE:CLIENT",
+            "awa workflow check MODULE:CLIENT --strict",
             subject=kind,
             kind=kind,
         )

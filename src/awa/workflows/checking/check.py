@@ -179,7 +179,8 @@ def _missed(replay: Replay, *, has_new_calls: bool) -> Iterator[Remark]:
         Remark("not_reached", key) for key in missed if key in overtaken or not has_new_calls
     )
     if has_new_calls and (ahead := [key for key in missed if key not in overtaken]):
-        yield Remark("undecided", ahead[0], hint=patch_hint([*new_calls(replay), "call"][0]))
+        hint = patch_hint(next(iter(new_calls(replay)), "call"))
+        yield Remark("undecided", replay.unreached.first_at_risk(ahead), hint=hint)
 
 
 def _still_called(replay: Replay) -> Iterator[Remark]:

@@ -64,11 +64,12 @@ def refusal_of_new_calls(replay: Replay) -> WorkflowChanged | None:
     ahead = [key for key in replay.unreached.remaining() if not key.startswith(waiting)]
     if not (new and ahead):
         return None
+    old = replay.unreached.first_at_risk(ahead)
     return evident_error(replay) or WorkflowChanged.at(
         new[0],
-        f'is new and may replace the recorded step {ahead[0]}, so new_calls="stop" refuses it',
+        f'is new and may replace the recorded step {old}, so new_calls="stop" refuses it',
         hint=f"{patch_hint(new[0])}; if the recorded call was removed, pass "
-        f"removed=[{name_of(ahead[0])!r}] to @client.workflow",
+        f"removed=[{name_of(old)!r}] to @client.workflow",
     )
 
 

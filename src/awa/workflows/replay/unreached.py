@@ -23,7 +23,7 @@ DROP_ONE: Final = (
     '`if not await awa.patched("…"):` instead of using `removed`'
 )
 NEW_ARGUMENTS: Final = "a named call with other arguments"
-_PART: Final = re.compile(r"(.+?)#\d+(?:/|$)")
+_PART: Final = re.compile(r"(.+?)#\d+(?:/|(?:!\d*)?$)")
 _OUTCOME: Final = re.compile(r"!\d*$")
 _EFFECTS: Final = ("step", "failed_step", "children")
 
@@ -91,6 +91,11 @@ class Unreached:
     def remaining(self) -> list[str]:
         """Return the keys of the calls that the function hasn't made."""
         return [key for key, entry in self.entries.items() if entry.function != PATCHED]
+
+    def first_at_risk(self, keys: Iterable[str]) -> str:
+        """Return the earliest of these calls that has had an effect, or else the earliest."""
+        entries = self.entries
+        return min(keys, key=lambda key: (not _has_effect(entries[key]), entries[key].id))
 
     def suspects(self) -> list[str]:
         """Return the keys of the calls that the function has to reach.
