@@ -5,6 +5,9 @@ import shlex
 
 import pytest
 
+from awa.apps.commands import older
+from awa.batch.cli.spelling import command_name
+from awa.batch.kinds import KINDS
 from tests.docs.commands import check_command, commands
 
 
@@ -45,7 +48,7 @@ def test_examples_are_accepted(awa):
     assert len(examples("awa")) == 3
     for words in examples("awa"):
         check_command(words)
-    for path, command in commands():
-        if path.startswith("awa bulk") and "--filter" in str([p.opts for p in command.params]):
-            for words in examples(path) if command.hidden else [examples(path)[0]]:
-                assert awa(*words[1:], "--preview").code == 0, words
+    for name in map(command_name, KINDS):
+        if f"bulk {name}" not in older.COMMANDS:
+            (words,) = examples(f"awa bulk {name}")
+            assert awa(*words[1:], "--preview").code == 0, words
