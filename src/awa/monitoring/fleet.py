@@ -1,7 +1,8 @@
 """The overview and the metrics of a fleet, combined from those of its databases."""
 
-from collections.abc import Container, Mapping, Sequence
-from typing import Any
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.migrate import check_schema
@@ -16,6 +17,9 @@ from awa.core.units.formatting import STATES, known_sum, quantity, total
 from awa.monitoring import service
 from awa.monitoring.findings import Finding, Severity, by_severity, report
 from awa.toolkit.fleet import Target, takes_target
+
+# These come from the application, which all databases have in common.
+_SHARED_CAUSES: Final = ("jobs_failed", "many_failures", "unserved_queue", "unknown_kind")
 
 _up = Gauge(
     "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"
@@ -82,6 +86,36 @@ def _totals(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> Row
         "databases": dict(databases),
         "unreachable": dict(unreachable),
     }
+
+
+def joined(findings: Iterable[Finding]) -> list[Finding]:
+    """Return findings for people: one for a cause that several databases share.
+
+    Its command covers all databases, and its detail has the figures of each.
+    """
+    alike: dict[object, list[Finding]] = {}
+    for one in findings:
+        is_shared = one.database and one.code in _SHARED_CAUSES
+        key = (one.code, one.severity, one.title, _for_all(one)) if is_shared else object()
+        alike.setdefault(key, []).append(one)
+    return [
+        replace(
+            first,
+            title=f"{', '.join(str(one.database) for one in (first, *others))}: {first.title}",
+            detail=" ".join(f"{one.database}: {one.detail}" for one in (first, *others)),
+            command=_for_all(first),
+            queues=tuple(dict.fromkeys(name for one in (first, *others) for name in one.queues)),
+            database=None,
+            job_id=None,
+        )
+        if others
+        else first
+        for first, *others in alike.values()
+    ]
+
+
+def _for_all(finding: Finding) -> str:
+    return finding.command.replace(f"awa --database {finding.database} ", "awa ")
 
 
 def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[Finding]:
