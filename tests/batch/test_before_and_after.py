@@ -122,7 +122,7 @@ async def test_fleet_compares_the_queues_of_each_database(two):
         seen = await fleet.preview_batch_operation(*change)
     assert [move["databases"] for move in seen["moves"]] == [["eu"], ["us"]]
     assert "eu: This takes 2 jobs out of the limit" in " ".join(seen["warnings"])
-    assert facts(seen)["due"] == ("5 now", None)
+    assert [(period["when"], period["jobs"]) for period in seen["times"]["after"]] == [("now", 5)]
 
 
 async def test_concurrency_key_is_a_warning_where_its_job_cannot_run(conn, client):

@@ -4,6 +4,7 @@ import asyncio
 import shlex
 
 import pytest
+from rich.console import Console
 
 import awa
 from awa.batch import service
@@ -11,6 +12,7 @@ from awa.batch.continuing.rest import preview_rest, submit_rest
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing import undo as undoing
+from awa.toolkit.cli.output import Output
 from tests.batch.kit import (
     WORK,
     add_jobs,
@@ -206,3 +208,24 @@ async def test_retry_of_several_ticks_of_a_schedule_is_a_warning(conn, client, w
         jsonb_build_object('_awa_cron', jsonb_build_object('name', tags[1], 'tick', now()))""")
     assert "5 jobs of 2 schedules" in " ".join((await preview(conn, "retry", WORK, {}))["warnings"])
     assert "ticks" not in " ".join((await preview(conn, "retry", {"tag": "0"}, {}))["warnings"])
+
+
+async def test_console_keeps_the_reason_of_a_cancellation(conn, runner, console):
+    await add_jobs(conn, 2)
+    first = await operate(conn, runner, "cancel", {}, WORK, max_jobs=1, reason="wrong list")
+    await console.submit(await console.get(f"/operations/{first['id']}/continue"), "/continue")
+    assert (await newest(conn))["reason"] == "wrong list"
+    assert "still matched" not in (await console.get(f"/operations/{first['id']}")).text
+
+
+async def test_undo_at_a_terminal_also_asks_about_the_other_operation(
+    conn, runner, begun, command, monkeypatch
+):
+    rest = await continued(conn, runner, begun)
+    at_terminal = property(lambda _: True, lambda *_: None)
+    monkeypatch.setattr(Output, "can_ask", at_terminal, raising=False)
+    monkeypatch.setattr(Console, "input", lambda *_: "y")
+    assert (await command(f"bulk undo {begun['id']} kind:mistyped")).code == 0
+    assert (await command(f"bulk undo {begun['id']} --not-before 1h")).code == 0
+    undos = "SELECT array_agg(undo_of ORDER BY submitted_at) FROM awa.batch_operations"
+    assert await value(conn, undos) == [None, None, begun["id"], rest["id"]]

@@ -208,11 +208,12 @@ def pace(operation: Operation) -> str:
     return f"{rate}, operation priority {operation['priority']}"
 
 
-def continuation(operation_id: object, options: Mapping[str, Any]) -> str:
+def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: bool) -> str:
     """Return the sentence that names the options of a continuation."""
     rate, trial = options.get("max_rows_per_second"), options.get("trial")
+    where = " in each database" if in_fleet else ""
     kept = [
-        f"at most {rate:,} jobs per second" if rate else "no rate limit",
+        f"at most {number_of_jobs(rate)} per second{where}" if rate else "no rate limit",
         trial and f"a trial of {number_of_jobs(int(trial['jobs']))}",
         options.get("hold_jobs") and "a hold on its jobs",
         options.get("reason") and f"the reason “{options['reason']}”",

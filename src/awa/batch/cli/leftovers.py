@@ -1,12 +1,18 @@
 """The commands that continue and undo an operation."""
 
 import shlex
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import Annotated, Any, Final
+from uuid import UUID
 
 import typer
 
+from awa.batch import service
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, SubmitFlags
+from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import NothingToChange
 from awa.batch.cli.spelling import search_words
 from awa.batch.cli.submit import (
@@ -17,12 +23,15 @@ from awa.batch.cli.submit import (
     show_preview,
 )
 from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
 from awa.batch.previewing.preview import with_limit
+from awa.batch.records import story
 from awa.batch.records.parts import has_nothing_to_undo
+from awa.batch.records.short_ids import short
 from awa.batch.rows import Preview
 from awa.batch.undoing import undo as undos
-from awa.core.errors import Conflict
+from awa.core.errors import Conflict, NotConfirmed
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
 from awa.toolkit.cli.search import SearchWords
 from awa.toolkit.cli.session import Session, run
@@ -58,22 +67,14 @@ def rest(
 
     async def work(session: Session) -> None:
         preview = bound(session, preview_rest, operation_id, options)
-
-        async def unless_empty() -> Preview:
-            seen = await preview()
-            if not (jobs_to_change(seen) or seen.get("unreachable")):
-                running = (seen["ineligible"] or {}).get("running")
-                later = f" Running, and may wait again: {running:,}." if running else ""
-                session.out.result({}, _NOTHING + later)
-                raise NothingToChange
-            return seen
-
         if only_preview:
             seen = with_limit(with_fixed_search(await preview()), flags.max_jobs)
             show_preview(session.out, seen, ["bulk", "rest", operation_id, *_spelled(context)])
         else:
             submit = bound(session, submit_rest, operation_id, **options)
-            await confirm_and_submit(session, unless_empty, submit, flags)
+            await confirm_and_submit(
+                session, partial(_unless_empty, session, preview), submit, flags
+            )
 
     run(context, work)
 
@@ -110,17 +111,51 @@ def undo(
         refuse_unattended(context, shlex.join(["awa", *again, "--preview"]))
     which = {"filter": search, "also_ran": also_ran or is_move_back}
 
+    async def undo_one(session: Session, undone: UUID | str) -> None:
+        preview = bound(session, undos.preview_undo, undone, **which)
+        submit = bound(session, undos.undo, undone, **which, **options)
+        if search.given():  # it may be mistyped
+            preview = partial(_unless_empty, session, preview)
+        await confirm_and_submit(session, preview, submit, flags)
+
     async def work(session: Session) -> None:
-        preview = bound(session, undos.preview_undo, operation_id, **which)
         if only_preview:
-            show_preview(session.out, await preview(), again)
+            seen = await bound(session, undos.preview_undo, operation_id, **which)()
+            show_preview(session.out, seen, again)
             return
+        others = [] if flags.yes or flags.plan else await _other_steps(session, operation_id)
         try:
-            submit = bound(session, undos.undo, operation_id, **which, **options)
-            await confirm_and_submit(session, preview, submit, flags)
+            with suppress(NothingToChange):
+                await undo_one(session, operation_id)
         except Conflict as refused:
             if not (is_move_back and has_nothing_to_undo(refused)):
                 raise
             session.out.result({}, _NOTHING)  # scripts repeat it until it says so
+        for other in others:
+            session.out.say(f"\nOperation {short(other)} belongs to the same change.")
+            with suppress(NothingToChange, NotConfirmed):
+                await undo_one(session, other)
 
     run(context, work)
+
+
+async def _other_steps(session: Session, operation_id: str) -> list[UUID]:
+    """Return the other ended operations of a story that have jobs to restore, newest first."""
+    async with undos.located(session.databases, operation_id) as (wanted, _):
+        operation = await session.call(service.get, wanted)
+    if operation["undo_of"]:
+        return []
+    steps = (await session.call(story.of, operation)).still_changed()
+    ended = (step for step in reversed(steps) if step["state"] in FINAL_OPERATION_STATES)
+    return [step["id"] for step in ended if step["id"] != wanted]
+
+
+async def _unless_empty(session: Session, preview: Callable[[], Awaitable[Preview]]) -> Preview:
+    """Return a preview, or end the command if it has no job to change, even with --yes."""
+    seen = await preview()
+    if jobs_to_change(seen) or seen.get("unreachable"):
+        return seen
+    if not session.out.as_json:
+        session.out.show(preview_page(with_fixed_search(seen)))
+    session.out.result({}, _NOTHING)
+    raise NothingToChange

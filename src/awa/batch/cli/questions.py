@@ -76,11 +76,12 @@ def within(planned: Count | None, seen: Preview) -> Preview:
         return seen
     warning = (
         f"{seen['total_matched']:,} jobs match now, and are shown below. The plan leaves out those "
-        "that arrived after its preview."
+        "that arrived after its preview, but not those that were running."
     )
     return seen | {
         "total_matched": planned.jobs,
         "noop": planned.noop,
         "skipped": planned.skipped,
+        "times": {"before": [], "after": []},  # they are those of all matching jobs
         "warnings": [warning, *seen["warnings"]],
     }

@@ -13,6 +13,7 @@ from rich.text import Text
 
 from awa.batch import service, wording
 from awa.batch.gates import approval, trial
+from awa.batch.kinds import KINDS
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
@@ -20,7 +21,7 @@ from awa.batch.operation import (
     throttle_in_words,
     wait_in_words,
 )
-from awa.batch.records import remaining, story
+from awa.batch.records import story
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
 from awa.batch.records.since import Since
@@ -207,8 +208,11 @@ async def show_remaining(session: Session, row: Operation) -> None:
     out, whole = session.out, await session.call(story.of, row)
     if not row["undo_of"] and (summary := whole.summary()):
         out.say(summary)
-    out.warn(remaining.sentences(row) + whole.left_by(row))
+    out.warn(whole.left(row))
     if title := whole.offer(row):
+        keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
+        if keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
+            out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
         out.literally(f"To {title.lower()}: awa bulk rest {short(row['id'])}")
 
 
@@ -370,7 +374,8 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         )
         await show_remaining(session, row)
         if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
-            session.out.literally(f"To undo it: awa bulk undo {short(row['id'])}")
+            what = "it, and then the earlier parts" if row.get("continues") else "it"
+            session.out.literally(f"To undo {what}: awa bulk undo {short(row['id'])}")
     if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(

@@ -258,6 +258,8 @@ async def _submit_confirmed(
     so_far = f"Only operation {short(after['id'])}" if after else "Nothing"
     session.if_interrupted = before = f"Interrupted. {so_far} was submitted."
     declined: list[Consequence] = []
+    if flags.max_rows_per_second and len(session.databases) > 1:
+        out.warn([f"The limit of {flags.max_rows_per_second:,} a second applies in each database."])
 
     async def send(token: str | None) -> Operation:
         session.if_interrupted = _IN_DOUBT

@@ -138,7 +138,8 @@ async def preview_rest(
     rest = await Rest.of(target, given)
     async with located(target, rest.first_id) as (_, databases):
         seen = await with_policy(target, await rest.preview(databases, **limits))
-    said = wording.continuation(rest.operation["id"], rest.kept | (options or {}))
+    options = rest.kept | (options or {})
+    said = wording.continuation(rest.operation["id"], options, in_fleet="databases" in seen)
     return seen | {"warnings": [said, *seen["warnings"]]}
 
 

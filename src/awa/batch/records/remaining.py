@@ -166,11 +166,12 @@ def not_moved_back(
     spec: Mapping[str, Any], filter: Mapping[str, Any], skipped: Mapping[str, int] | None
 ) -> list[str]:
     """Describe the jobs that an undo leaves where a move has put them."""
-    if not (jobs := (skipped or {}).get("changed_since")) or spec["op_kind"] != "move_queue":
+    jobs = sum((skipped or {}).get(reason, 0) for reason in ("changed_since", "claimed"))
+    if not jobs or spec["op_kind"] != "move_queue" or "also_ran" in spec:
         return []
     text = (
         f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a change "
-        "since the move. To return such jobs too"
+        "since the move. To return those that wait again"
     )
     if filter:
         return [f"{text}, repeat it with --also-ran."]

@@ -31,8 +31,16 @@ class Story:
 
     def offer(self, operation: Operation) -> str | None:
         """Return the title of a continuation, unless the operation has one or was undone."""
-        is_last = self.steps and self.steps[-1]["id"] == operation["id"]
-        return remaining.offer(operation) if is_last else None
+        return remaining.offer(operation) if self._ends_with(operation) else None
+
+    def left(self, operation: Operation) -> list[str]:
+        """Describe what an operation has left, unless a continuation has taken that over."""
+        if operation["undo_of"]:
+            return remaining.sentences(operation) + self._left_by(operation)
+        return remaining.sentences(operation) if self._ends_with(operation) else []
+
+    def _ends_with(self, operation: Operation) -> bool:
+        return bool(self.steps) and self.steps[-1]["id"] == operation["id"]
 
     def still_changed(self) -> list[Row]:
         """Return the steps that have jobs to restore, or may still change some."""
@@ -46,7 +54,7 @@ class Story:
         """Name the steps that the undo of one of them leaves, with their commands."""
         return [_other_undo(step) for step in self.still_changed() if step["id"] != undone]
 
-    def left_by(self, undo: Operation) -> list[str]:
+    def _left_by(self, undo: Operation) -> list[str]:
         """Describe what an ended undo hasn't reached: other jobs of its step, and other steps."""
         undone = undo["undo_of"]
         if undone is None or undo["finalized_at"] is None:
