@@ -16,6 +16,7 @@ from awa.core.settings import Settings
 from awa.monitoring.diagnosing.version_findings import about_versions
 from awa.monitoring.doctor import examine
 from awa.monitoring.findings import Finding, Severity, by_severity, report
+from awa.monitoring.fleet import joined
 from awa.monitoring.notifying.receivers import check_receivers
 from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
@@ -88,7 +89,7 @@ def _problem(error: AwaError, name: str = "") -> Finding:
 
 
 def _show(out: Output, findings: list[Finding]) -> None:
-    seen = report(findings)
+    seen = report(findings if out.as_json else joined(findings))
     findings = seen["findings"]
     if out.as_json:
         out.json({**seen, "findings": [asdict(finding) for finding in findings]})

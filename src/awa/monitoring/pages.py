@@ -16,7 +16,8 @@ from awa.monitoring.api import overview
 from awa.monitoring.diagnosing import crash_findings
 from awa.monitoring.diagnosing.failure_findings import FAILURE_SHARE
 from awa.monitoring.figures import kinds
-from awa.monitoring.findings import in_numbers
+from awa.monitoring.findings import in_numbers, report
+from awa.monitoring.fleet import joined
 from awa.toolkit.console import charts, failures
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -85,7 +86,7 @@ async def overview_page(request: Request) -> Response:
         return render(
             request,
             "monitoring/fleet.html",
-            seen=seen,
+            seen=seen | {"diagnosis": report(joined(seen["diagnosis"]["findings"]))},
             in_numbers=in_numbers,
             throughput=failures.attempts_chart(series, marks),
             failed_attempts=failures.failed_attempts,

@@ -54,7 +54,7 @@ async def open_stage(url, conn):
     async with awa.AsyncClient(url) as client, awa.AsyncClient(url) as other:
         app = Application(client)
         await publish_keys(conn, client.tasks)
-        async with _runtime(client, list(QUEUES), None) as (ledger, threads):
+        async with _runtime(client, list(QUEUES)) as (ledger, threads):
             world, runner = await World.on(conn), await new_runner(conn, client.pool)
             (empty,) = await world.fetch(EMPTY_TABLES)
             deletes = [f"DELETE FROM {table}" for table in empty]
