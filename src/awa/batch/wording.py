@@ -87,9 +87,8 @@ def headline(operation: Operation) -> str:
 
 def report(operation: Operation) -> str:
     """Return the result of an ended operation: "Moved 2,045 jobs to slow in 1.2 s."."""
-    changed, began, ended = (
-        operation[name] for name in ("processed", "started_at", "finalized_at")
-    )
+    changed = operation["processed"]
+    began, ended = operation["started_at"], operation["finalized_at"]
     try:
         spec = kinds.parse(operation["op_kind"], operation["spec"])
     except ValidationError:

@@ -10,20 +10,22 @@ from rich.text import Text
 from awa.batch import wording
 from awa.batch.previewing.facts import Fact
 from awa.batch.previewing.outline import Note, Outline, outline
+from awa.batch.previewing.preview import with_limit
 from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 
 
-def preview_page(preview: Preview) -> RenderableType:
+def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
     """Show the preview of an operation or an undo."""
-    lead = outline(preview)
+    lead = outline(with_limit(preview, max_jobs))
     result = wording.prediction(preview["op_kind"], preview["spec"])
     if preview["op_kind"] == "move_queue" and [m["jobs"] for m in preview["moves"]] == [lead.jobs]:
         route, *facts = lead.facts
         result = result.replace(" to ", f" from {route.now} to ", 1)
         lead = replace(lead, facts=facts)
-    headline = Text(f"{quantity(lead.jobs)} would be {result}.", style="bold")
+    share = f"{max_jobs:,} of " if max_jobs and max_jobs < lead.jobs else ""
+    headline = Text(f"{share}{quantity(lead.jobs)} would be {result}.", style="bold")
     return Group(headline, *outline_lines(lead), *_duration(preview["estimate"]))
 
 

@@ -9,7 +9,6 @@ from awa.batch import wording
 from awa.batch.cli.preview import outline_lines, preview_page
 from awa.batch.kinds.base import KINDS, get
 from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
-from awa.batch.previewing.preview import with_limit
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting.plan import Count
 from awa.batch.submitting.drift import offer_rest
@@ -24,7 +23,7 @@ class NothingToChange(typer.Exit):
 
 def ask(out: Output, seen: Preview, planned: Count | None, max_jobs: int | None) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
-    out.show(preview_page(with_limit(seen, max_jobs)))
+    out.show(preview_page(seen, max_jobs))
     _confirm(out, seen, planned, max_jobs)
     return seen["plan_token"]
 
@@ -43,7 +42,7 @@ async def ask_separately(
     more = jobs_to_change(whole) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
         return ask(out, whole, None, max_jobs), []
-    out.show(preview_page(with_limit(others, max_jobs)))
+    out.show(preview_page(others, max_jobs))
     out.warn([f"The search also matches {quantity(more)} that you will be asked about next."])
     _confirm(out, others, None, max_jobs)
     known = outline(others).warnings

@@ -24,7 +24,6 @@ from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
 from awa.batch.previewing import preview as previews
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
-from awa.batch.previewing.preview import with_limit
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
 from awa.batch.selecting.plan import Count, ParsedOperation
@@ -267,7 +266,7 @@ async def _submit_confirmed(
 
     if flags.yes and plan is not None:
         if not out.as_json:
-            out.show(preview_page(with_limit(within(planned, await preview()), max_jobs)))
+            out.show(preview_page(within(planned, await preview()), max_jobs))
         row = await send(plan)
     elif flags.yes:
         row = await _send_previewed(out, preview, send, max_jobs)
@@ -329,7 +328,7 @@ async def _send_previewed(
                 return None
             raise
         if not out.as_json:
-            out.show(preview_page(with_limit(seen, max_jobs)))
+            out.show(preview_page(seen, max_jobs))
         return seen["plan_token"]
 
     for _ in range(PREVIEWS_MAX - 1):
