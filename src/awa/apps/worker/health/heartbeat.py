@@ -31,6 +31,7 @@ from awa.apps.worker.running.workflows import note_unwanted
 from awa.apps.worker.support.pacing import Retry, patiently
 from awa.core.db import run
 from awa.core.db.errors import is_unstorable
+from awa.core.db.pool import first_in_line
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.finish import Ending, finish
@@ -199,7 +200,8 @@ class Heartbeat:
         # The response to a claim may be on its way, with a job that was cancelled meanwhile.
         async with self._worker.gate.emptied() as quiet:
             stopped = awaited - self._positions_in_use(ledger) if quiet else set()
-        async with self._worker.lifeline.connection() as conn:
+        # Not on the lifeline: its session marks this worker as idle, so it would wake nobody.
+        async with first_in_line(self._worker.pool) as conn:
             await run.value(conn, "awa.release_turns", {**own, "seqs": sorted(stopped)})
 
     def _positions_in_use(self, ledger: HeldAttempts) -> set[int]:
