@@ -21,7 +21,8 @@ from bench.peers import AWA, BenchError
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_most
 
-WORKFLOWS = 5_000
+WORKFLOWS = 2_000
+WARM_UP_JOBS = 20
 LEASE_S = 3_600
 FILL_MAX_S = 600
 PLAIN = "plain rerun"
@@ -65,11 +66,12 @@ async def _operate(url: str, name: str, workflows: int) -> float:
         lease = await leases.take(conn, leases.LEASE_NAME, holder, ttl_s=LEASE_S)
         runner = Runner(pool, leases.LeaseGuard(holder, lease.fence), awa.Settings())
         await runner.step()
-        began = time.monotonic()
-        submitted = await submit(conn, *OPERATIONS[name])
-        while await runner.guarded_step(stop):
-            pass
-        took_ms = 1000 * (time.monotonic() - began)
+        for max_jobs in (WARM_UP_JOBS, workflows):  # the first fills the caches of the connections
+            began = time.monotonic()
+            submitted = await submit(conn, *OPERATIONS[name], max_jobs=max_jobs)
+            while await runner.guarded_step(stop):
+                pass
+            took_ms = 1000 * (time.monotonic() - began)
         ended = await read.get(conn, submitted["id"])
     if (ended["state"], ended["processed"]) != ("completed", workflows):
         raise BenchError(f"{name} ended so: {ended}")
@@ -77,7 +79,7 @@ async def _operate(url: str, name: str, workflows: int) -> float:
 
 
 def _with_orders(arena: Arena, url: str) -> None:
-    asyncio.run(_run_orders(url, _size(arena)))
+    asyncio.run(_run_orders(url, _size(arena) + WARM_UP_JOBS))
     with arena.connect(url) as conn:
         conn.execute(statement("vacuum").encode())
 

@@ -41,7 +41,9 @@ async def test_awaits_selects_the_waiting_workflows_and_the_preview_counts_the_o
     assert len(await shop.client.list_jobs("-awaits:approved")) == 3
     warnings = await shop.warnings("signal", WAITING, name="approved")
     assert "leaves out 2 open workflows" in warnings
+    assert "They wait for: paid (1)." in warnings
     assert "can't be undone" in warnings
+    assert "They wait for: approved (1)." in await shop.warnings("signal", WAITING, name="aproved")
     done = await shop.operate("signal", WAITING, name="approved", payload={"by": None})
     assert (done["processed"], await shop.result(waiting)) == (1, {"by": None})
     with pytest.raises(awa.AwaError, match="can't be undone"):

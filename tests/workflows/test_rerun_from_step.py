@@ -1,12 +1,14 @@
 """A rerun from a step: what the copy keeps, what runs again, and which workflows are skipped."""
 
 import asyncio
+import shlex
 
 import pytest
 
 import awa
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import preview_undo
 from awa.testing import drain
 from tests.batch.kit import delete_ended, rows, run_to_end, value
 from tests.workflows.shop import later, open_shop
@@ -141,7 +143,13 @@ async def test_children_of_one_gather_run_again_together(shop, step):
         await shop.pay.run()
         await awa.gather(shop.mail.run(), shop.invoice.run())
 
-    await complete(shop, body)
+    job = await complete(shop, body)
+    other = "mail" if step == "invoice" else "invoice"
+    warnings = await shop.warnings("rerun", FLOW, from_step=step)
+    assert (f"job {job}, the step {other} ran beside" in warnings, warnings.count("beside")) == (
+        True,
+        1,
+    )
     assert await repeated(shop, step) == ["invoice", "mail"]
 
 
@@ -254,6 +262,8 @@ async def test_undo_stops_the_copy_and_compensates_only_its_own_steps(shop):
     await complete(shop, body, ["approved"])
     operation, copy = await rerun(shop)
     await drain(shop.client)
+    seen = await preview_undo(shop.conn, operation["id"])
+    assert "1 job of awa.on_cancel" in " ".join(seen["warnings"])
     assert (await shop.undo(operation))["processed"] == 1
     await shop.lead(now=later(hours=1))
     await drain(shop.client)
@@ -332,4 +342,6 @@ async def test_retry_of_children_names_the_search_for_all_their_failed_workflows
         None: 3,
         "workflow_continued": 1,
     }
-    assert said[None]["text"].endswith("awa bulk retry 'state:failed kind:order,season'")
+    search = shlex.split(said[None]["text"].partition("awa bulk retry ")[2])[0]
+    assert sorted(job.kind for job in await shop.client.list_jobs(search)) == ["order", "season"]
+    assert "id:1,2" in search

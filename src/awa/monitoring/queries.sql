@@ -30,12 +30,12 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 -- Returns the kinds of the jobs that have just failed for good, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
 -- workflow_kind is the kind of the workflows that most of the latest jobs made fail, if any.
--- index: finished_jobs_failed_at, finished_jobs primary key; those of awa.failed_workflow_kind
+-- index: finished_jobs_failed_at, finished_jobs primary key; those of awa.failed_workflow_of
 -- bound: max_rows jobs, and the errors of 20 for each kind
 -- params: window_s, max_rows
 SELECT k.kind, k.jobs, k.queues, k.looked, j.*,
-       (SELECT nullif(mode() WITHIN GROUP (ORDER BY coalesce(awa.failed_workflow_kind(i), '')), '')
-          FROM unnest(k.latest) i) AS workflow_kind
+       (SELECT nullif(mode() WITHIN GROUP (ORDER BY coalesce(w.kind, '')), '')
+          FROM unnest(k.latest) i, awa.failed_workflow_of(i) w) AS workflow_kind
   FROM (SELECT f.kind, count(*) AS jobs, array_agg(DISTINCT f.queue) AS queues,
                (array_agg(f.job_id ORDER BY f.finalized_at DESC))[:20] AS latest,
                sum(count(*)) OVER ()::bigint AS looked

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from shlex import quote
-from typing import Final
+from typing import Any, Final
 
 from awa.batch.consequences.cases import (
     CARRIES,
@@ -17,6 +17,8 @@ from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTO
 from awa.core.query.searching import search_text
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
+
+NAMED_MAX_WORKFLOWS: Final = 10
 
 _OPAQUE: Final = f"({HAS_OPAQUE_BODY}) IS TRUE"
 _HAS_RUN_ERRBACKS: Final = f"""j.state = 'failed' AND strpos({CANVAS}, '"errbacks":') > 0"""
@@ -53,8 +55,14 @@ _COMPENSATED: Final = Case(
 )
 
 
-def _search_of_failed(kinds: str) -> str:
-    failed = {"kinds": sorted(set(kinds.splitlines())), "state": "failed"}
+def _search_of_failed(lines: str) -> str:
+    """Return the search for workflows, each given as its id and kind. A few are named exactly."""
+    workflows = dict(line.split(" ", 1) for line in lines.splitlines())
+    kinds = sorted(set(workflows.values()))
+    failed: dict[str, Any] = {"kinds": kinds} if kinds[1:] else {"kind": min(kinds, default=None)}
+    failed["state"] = "failed"
+    if 0 < len(workflows) <= NAMED_MAX_WORKFLOWS:
+        failed["ids"] = sorted(map(int, workflows))
     return quote(search_text.write(failed))
 
 
@@ -62,7 +70,7 @@ _WORKFLOW_STAYS_FAILED: Final = Case(
     "This includes {jobs} whose workflow has failed, and stays failed unless it is retried too. "
     "Retrying a workflow also retries its children: awa bulk retry {detail}",
     "$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) IS NULL",
-    detail="awa.failed_workflow_kind(j.id)",
+    detail="(SELECT w.id || ' ' || w.kind FROM awa.failed_workflow_of(j.id) w)",
     lists_details=True,
     detail_in_words=_search_of_failed,
     hint=TIES["child"].sql,

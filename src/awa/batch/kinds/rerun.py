@@ -1,7 +1,7 @@
 """The kind `rerun`: run completed jobs again, as new jobs."""
 
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import Field
 
@@ -10,6 +10,7 @@ from awa.batch.kinds.base import (
     Priority,
     QueueName,
     Read,
+    Sentences,
     Spread,
     register,
     spread_field,
@@ -21,6 +22,7 @@ from awa.batch.kinds.sources import COMPLETED, UNDONE_COPIES
 from awa.core.checks import check_kind
 from awa.core.db.run import Row
 from awa.core.pydantic_errors import checked_by
+from awa.core.query.searching.search_words import word
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 
@@ -59,6 +61,10 @@ class Rerun(Kind):
     undo_acts_as = "cancel"
     has_noops = can_hold = undo_moves_jobs = False
     expects_conflicts = True
+    undo_relatives: ClassVar[Sentences] = {
+        "on_cancel": "The open copies have recorded {on_cancel} of awa.on_cancel for their own "
+        "steps. Those of a cancelled copy are enqueued when the time for an undo has passed.",
+    }
 
     from_step: Annotated[str, checked_by(partial(check_kind, field="from_step"))] | None = Field(
         default=None,
@@ -121,13 +127,20 @@ def _about_steps(steps: list[Row]) -> list[str]:
     sentences = [
         f"Steps that are kept: {_names(kept) or 'none'}.",
         f"Steps that run again, with all their effects: {_names(list(repeated.values()))}.",
-        *(
-            f"The copies of {quantity(step['workflows'], 'workflow')} will wait for the signal "
-            f"{step['name'].removeprefix('receive:')}, which the original has consumed. Send it "
-            "again with awa bulk signal."
-            for step in signals[:NAMED_MAX_STEPS]
-        ),
     ]
+    sentences += [
+        f"In {quantity(step['beside'], 'workflow')}, such as job {step['example']}, the step "
+        f"{step['name']} ran beside that step and hadn't ended before it. So it runs again, too."
+        for step in again
+        if step["beside"]
+    ][:NAMED_MAX_STEPS]
+    for step in signals[:NAMED_MAX_STEPS]:
+        name = step["name"].removeprefix("receive:")
+        sentences.append(
+            f"{quantity(step['workflows'], 'new workflow')} will wait for the signal {name}, which "
+            f"the original has consumed. To send it again, use awa bulk signal with "
+            f"{word('awaits', name)}."
+        )
     if steps[0]["examined"] == EXAMINED_MAX_WORKFLOWS:
         sentences.append(f"These are the steps of the first {EXAMINED_MAX_WORKFLOWS:,} workflows.")
     return sentences

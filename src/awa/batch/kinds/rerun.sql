@@ -27,11 +27,13 @@ SELECT r.*
 -- name: steps_at_cut
 -- Returns the names of the steps of the first matching workflows in their order, with what a rerun
 -- from a step does with them: kept, again, or signal if it waits again. Null if it skips them.
+-- `beside` counts the workflows in which the step was under way at the cut.
 -- index: that of {jobs}; those of awa.cut_journal
 -- bound: the journals of max_jobs jobs
 -- params: from_step, max_jobs, and those of the filter
 WITH cuts AS MATERIALIZED (
-    SELECT k.id, c.refusal, c.kept
+    SELECT k.id, c.refusal, c.kept, (c.cut).id AS cut_id, (c.cut).recorded_at AS cut_at,
+           (c.cut).type = 'children' AS is_child
       FROM (SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
              LIMIT %(max_jobs)s) k,
            awa.cut_journal(k.id, %(from_step)s::text) c
@@ -39,11 +41,16 @@ WITH cuts AS MATERIALIZED (
 SELECT awa.step_name(s.key) AS name, count(DISTINCT c.id) AS workflows,
        CASE WHEN c.refusal IS NOT NULL THEN NULL WHEN s.id = ANY (c.kept) THEN 'kept'
             WHEN s.type = 'signal' THEN 'signal' ELSE 'again' END AS fate,
+       count(DISTINCT c.id) FILTER (WHERE b.is_beside) AS beside,
+       min(c.id) FILTER (WHERE b.is_beside) AS example,
        (SELECT count(*) FROM cuts WHERE refusal IS NULL) AS copies,
        (SELECT count(*) FROM cuts) AS examined
   FROM cuts c CROSS JOIN LATERAL (
-       SELECT x.id, x.key, x.type, row_number() OVER (ORDER BY x.id) AS no FROM awa.workflow_steps x
-        WHERE x.workflow_id = c.id AND awa.is_step(x.type, x.function)) s
+       SELECT x.id, x.key, x.type, x.recorded_at, row_number() OVER (ORDER BY x.id) AS no
+         FROM awa.workflow_steps x WHERE x.workflow_id = c.id AND awa.is_step(x.type, x.function)) s
+ CROSS JOIN LATERAL (SELECT s.type = 'children' AND s.id <> c.cut_id
+                            AND (s.id < c.cut_id OR s.recorded_at = c.cut_at AND c.is_child))
+       b(is_beside)
  GROUP BY 1, 3 ORDER BY min(s.no), 1
 
 

@@ -19,6 +19,7 @@ from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import quantity
 
 PAYLOAD_MAX_BYTES: Final = 65_536
+NAMED_MAX_SIGNALS: Final = 5
 
 
 def _check_payload(given: object, info: ValidationInfo) -> object:
@@ -70,13 +71,23 @@ class Signal(Kind):
 
     async def findings(self, read: Read) -> list[str]:
         (row,) = await read("kinds/signal_receivers")
-        sentences = {
-            "not_waiting": "This includes {} not waiting for the signal {} now. A workflow keeps "
-            "a signal until it asks for it.",
-            "unreceived": "This includes {} with an unreceived signal {}. Each gets another.",
-        }
-        return [
-            text.format(quantity(row[name], "workflow"), self.signal)
-            for name, text in sentences.items()
-            if row[name]
-        ]
+        sentences = []
+        if row["not_waiting"]:
+            sentences.append(
+                f"This includes {quantity(row['not_waiting'], 'workflow')} not waiting for the "
+                f"signal {self.signal} now.{await other_signals(read, self.signal)} A workflow "
+                "keeps a signal until it asks for it."
+            )
+        if row["unreceived"]:
+            sentences.append(
+                f"This includes {quantity(row['unreceived'], 'workflow')} with an unreceived "
+                f"signal {self.signal}. Each gets another."
+            )
+        return sentences
+
+
+async def other_signals(read: Read, name: str) -> str:
+    """Return a sentence about the other awaited signals, which shows a misspelt name."""
+    rows = await read("kinds/awaited_signals", max_names=NAMED_MAX_SIGNALS)
+    others = [f"{row['name']} ({row['workflows']:,})" for row in rows if row["name"] != name]
+    return f" They wait for: {', '.join(others)}." if others else ""

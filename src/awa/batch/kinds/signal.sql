@@ -36,3 +36,14 @@ SELECT count(*) FILTER (WHERE (j.metadata -> '_awa_awaits' -> 'signals' ? %(sign
        count((SELECT true FROM awa.kept_signals(j.id) g WHERE g.name = %(signal)s::text LIMIT 1))
            AS unreceived
   FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
+
+
+-- name: awaited_signals
+-- Returns the signals for which most of the matching workflows wait.
+-- index: that of {jobs}
+-- bound: the matching jobs
+-- params: max_names, and those of the filter
+SELECT s.name, count(*) AS workflows
+  FROM (SELECT j.metadata -> '_awa_awaits' -> 'signals' AS names FROM {jobs} j WHERE {filter}) k,
+       jsonb_array_elements_text(CASE jsonb_typeof(k.names) WHEN 'array' THEN k.names END) s(name)
+ GROUP BY 1 ORDER BY 2 DESC, 1 LIMIT %(max_names)s

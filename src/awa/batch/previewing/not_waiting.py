@@ -1,6 +1,9 @@
 """Count the workflows that `awaits:` leaves out, because they may not have reached their wait."""
 
+from functools import partial
+
 from awa.batch.kinds.base import Kind
+from awa.batch.kinds.signal import other_signals
 from awa.batch.selecting.candidates import count_of, matching
 from awa.core.db.run import Connection
 from awa.core.query.filter import JobFilter
@@ -16,9 +19,10 @@ async def warnings(conn: Connection, spec: Kind, given: JobFilter, max_ms: int) 
     jobs = matching(spec, others)
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         count = count_of(await jobs.read(conn, jobs.counts))[0].jobs
+        awaited = await other_signals(partial(jobs.read, conn), given.awaits) if count else ""
     text = (
         f"The term awaits: leaves out {quantity(count, 'open workflow')} not waiting for "
-        f"{given.awaits} now. Some may not have reached that wait yet. To include them, remove "
-        "the term."
+        f"{given.awaits} now.{awaited} Some may not have reached that wait yet. To include them, "
+        "remove the term."
     )
     return [text] if count else []

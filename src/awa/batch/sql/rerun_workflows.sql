@@ -24,7 +24,8 @@ CREATE OR REPLACE FUNCTION awa.rerun_workflows(
     p_total bigint, p_start timestamptz) RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
     WITH cuts AS MATERIALIZED (
-        SELECT u.id, c.* FROM unnest(p_ids) u(id), awa.cut_journal(u.id, p_step) c
+        SELECT u.id, c.refusal, c.kept, c.last_round, c.last_events
+          FROM unnest(p_ids) u(id), awa.cut_journal(u.id, p_step) c
     ), results AS MATERIALIZED (
         SELECT * FROM awa.rerun_jobs(ARRAY(SELECT id FROM cuts WHERE refusal IS NULL ORDER BY id),
                                      p_queue, p_priority, p_spread_s, p_done, p_total, p_start)
@@ -51,8 +52,8 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET j
     ), child_values AS (
         INSERT INTO awa.workflow_values
                (workflow_id, step_id, job_id, bytes, value, error, classes, notes)
-        SELECT k.copy_id, k.new_id, v.* FROM kept k, awa.values_of_step(k.workflow_id, k.id, k.key) v
-         WHERE k.type = 'children'
+        SELECT k.copy_id, k.new_id, v.*
+          FROM kept k, awa.values_of_step(k.workflow_id, k.id, k.key) v WHERE k.type = 'children'
     ), signals AS (
         INSERT INTO awa.workflow_signals (workflow_id, id, sent_at, sent_by, name, payload, classes)
         SELECT k.copy_id, g.id, g.sent_at, g.sent_by, g.name, g.payload, g.classes

@@ -111,7 +111,8 @@ END $$;
 -- A signal is cut by its name if no step has it. Children that were recorded together were started
 -- by one awa.gather, so neither had ended before the other.
 CREATE OR REPLACE FUNCTION awa.cut_journal(p_workflow bigint, p_step text)
-RETURNS TABLE (refusal text, kept bigint[], last_round bigint, last_events json)
+RETURNS TABLE (refusal text, kept bigint[], last_round bigint, last_events json,
+               cut awa.workflow_steps)
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT CASE WHEN (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = p_workflow) > 0
                     THEN 'workflow_child'
@@ -119,7 +120,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                 WHEN EXISTS (SELECT FROM awa.workflow_chores h WHERE h.workflow_id = p_workflow
                                 AND h.action = 'abandon' OFFSET 0) THEN 'children_open'
                 WHEN coalesce(b.is_unclear, j.has_unordered_branches) THEN 'step_overlaps' END,
-           coalesce(b.kept, j.earlier, '{}'), b.last_round, b.last_events
+           coalesce(b.kept, j.earlier, '{}'), b.last_round, b.last_events, c.cut
       FROM (SELECT (SELECT s FROM awa.workflow_steps s
                      WHERE s.workflow_id = p_workflow
                        AND CASE WHEN strpos(s.key, p_step || '#') = 0

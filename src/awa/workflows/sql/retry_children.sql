@@ -153,18 +153,19 @@ BEGIN
                     WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);
 END $$;
 
--- Returns the kind of the workflow to retry instead of a failed or cancelled child: the highest
--- above it that has failed without handling the failure below. Null if there is none.
+-- Returns the workflow to retry instead of a failed or cancelled child: the highest above it that
+-- has failed without handling the failure below. Nulls if there is none.
 -- index: both of workflow_steps; finished_jobs primary key
 -- bound: the failed workflows above the job
-CREATE OR REPLACE FUNCTION awa.failed_workflow_kind(p_id bigint) RETURNS text
+CREATE OR REPLACE FUNCTION awa.failed_workflow_of(p_id bigint, OUT id bigint, OUT kind text)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
-    RETURN (SELECT coalesce(awa.failed_workflow_kind(w.job_id), w.kind)
-              FROM awa.finished_jobs c
-              JOIN awa.workflow_steps s ON s.id = c.parent_step
-              JOIN awa.finished_jobs w ON w.job_id = s.workflow_id
-             WHERE c.job_id = p_id AND nullif(w.state, 'failed') IS NULL
-               AND NOT EXISTS (SELECT FROM awa.workflow_steps h
-                                WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!'));
+    SELECT coalesce(above.id, w.job_id), coalesce(above.kind, w.kind) INTO id, kind
+      FROM awa.finished_jobs c
+      JOIN awa.workflow_steps s ON s.id = c.parent_step
+      JOIN awa.finished_jobs w ON w.job_id = s.workflow_id
+     CROSS JOIN awa.failed_workflow_of(w.job_id) above
+     WHERE c.job_id = p_id AND nullif(w.state, 'failed') IS NULL
+       AND NOT EXISTS (SELECT FROM awa.workflow_steps h
+                        WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!');
 END $$;
