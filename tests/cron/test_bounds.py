@@ -131,5 +131,8 @@ async def test_http_takes_bounds(api):
 
 
 def test_command_shows_that_a_schedule_has_ended(awa):
-    awa("cron", "set", "r", "@daily", "--kind", "report", "--end", START.isoformat())
+    options = "--kind", "report", "--end", START.isoformat(), "--timezone", "Europe/Berlin"
+    ended, zone = awa("--json", "cron", "set", "r", "@every 1d", *options).document["warnings"]
+    assert "no tick left" in ended
+    assert "ignores the time zone" in zone
     assert "ended" in awa("cron", "list").out

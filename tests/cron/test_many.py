@@ -87,7 +87,9 @@ async def test_change_and_remove_leave_declared_schedules(client, schedules):
 
 async def test_change_warns_about_mixed_kinds(client, schedules):
     plan = await client.change_cron_jobs(search="acme", to_kind="mail", preview=True)
-    assert "bill, report" in plan["warnings"][0]
+    kept, mixed = plan["warnings"]
+    assert "keep their arguments, options and queue" in kept
+    assert "bill, report" in mixed
 
 
 @pytest.mark.parametrize(
@@ -133,6 +135,7 @@ async def test_operator_removes_created_schedules_and_chooses_no_kind(new_api, c
 
 async def test_console_previews_and_changes(console, client, schedules):
     page = await console.follow((await console.get("/cron?search=acme")).link("cron/change"))
+    assert (await console.get("/cron/change?action=change&kind=report")).says("New kind")
     assert page.says("Pause 3 schedules")
     assert "3 schedules" in (await console.submit(page, "cron/change")).confirmation
     assert list((await column(client, "state")).values()).count("paused") == 3

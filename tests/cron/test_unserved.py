@@ -35,7 +35,7 @@ async def test_findings_have_the_count_and_the_repair(client, conn, deployed):
         "schedules_without_worker": "awa cron change --kind invoice --to-queue invoices",
     }
     misspelt = await client.change_cron_jobs(kind="invoice", to_queue="invoice", preview=True)
-    assert "No worker" in misspelt["warnings"][-1]
+    assert "Did you mean 'invoices'?" in misspelt["warnings"][-1]
     await client.change_cron_jobs(kind="invoice", to_queue="invoices")
     await client.change_cron_jobs(kind="send_report", to_kind="mail_report")
     assert await findings(conn) == {}

@@ -393,7 +393,8 @@ def _change_many(
         plan = await session.call(many.apply, change, reason=reason, preview=True)
         out.say(wording.selected_words(change, plan))
         if plan["sample"] and not out.as_json:
-            out.listing(plan["sample"], _SAMPLE_COLUMNS, empty="")
+            place = [Column("database", "DATABASE", plain=True)] * session.is_fleet
+            out.listing(plan["sample"], [*place, *_SAMPLE_COLUMNS], empty="")
             if more := plan["count"] - len(plan["sample"]):
                 out.say(f"… and {more:,} more.")
         out.warn(plan.get("warnings", ()))

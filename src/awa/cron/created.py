@@ -60,6 +60,10 @@ async def store_by_kind(conn: Connection, schedule: Schedule, given: Mapping[str
     schedule = replace(schedule, job=job)
     warnings += [f"Check the schedule: {pitfall}." for pitfall in schedule.pitfalls()]
     stored = await store(conn, schedule)
+    if not stored["next_fire_at"]:
+        warnings.append("It has no tick left before its end, so it enqueues no jobs.")
+    if stored["every_s"] and stored["timezone"] != "UTC":
+        warnings.append("An interval ignores the time zone, and shifts when its clocks change.")
     if warnings:
         stored["warnings"] = warnings
     return stored

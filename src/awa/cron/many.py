@@ -16,7 +16,7 @@ from typing import Final, Literal, TypeAlias, TypedDict, cast
 from awa.core.checks import check_actor, check_kind, check_queue, check_reason
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import ValidationError, invalid_field
+from awa.core.errors import ValidationError, invalid_field, nearest
 from awa.core.fleet.gather import Gathered
 from awa.core.fleet.growth import some
 from awa.core.query.advising import remarks
@@ -127,8 +127,9 @@ async def apply(
 
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:
-    """Warn about a selection that is merged, and about targets that no worker runs."""
-    warnings = []
+    """Warn about what stays, a selection that is merged, and targets that no worker runs."""
+    kept = "arguments and options" if change.to_queue else "arguments, options and queue"
+    warnings = [f"They keep their {kept}, whatever the new task declares."] * bool(change.to_kind)
     for noun, new in ("kind", change.to_kind), ("queue", change.to_queue):
         if new and len(old := sorted({group[noun] for group in groups})) > 1:
             warnings.append(f"Schedules with {len(old):,} {noun}s get the same one: {some(old)}.")
@@ -136,8 +137,16 @@ async def _about_targets(conn: Connection, change: Change, groups: list[Row]) ->
     targets = {(change.to_kind or g["kind"], change.to_queue or g["queue"]) for g in groups}
     for kind, queue in sorted(targets) if workers else ():
         if not any(queue in w["queues"] and kind in (w["kinds"] or [kind]) for w in workers):
-            warnings.append(f"No worker runs the kind {kind} in {queue}, so such jobs will wait.")
+            hint = _spelling(change.to_kind, workers, "kinds")
+            hint += _spelling(change.to_queue, workers, "queues")
+            warnings.append(f"No worker runs the kind {kind} in {queue}, so jobs will wait.{hint}")
     return warnings[:WARNINGS_MAX_COUNT]
+
+
+def _spelling(name: str | None, workers: list[Row], column: str) -> str:
+    known = {one for worker in workers for one in worker[column] or ()}
+    close = name and name not in known and nearest(name, known)
+    return f" Did you mean {close!r}?" if close else ""
 
 
 async def _next_ticks(conn: Connection, params: Row) -> dict[str, datetime | None]:

@@ -64,8 +64,10 @@ async def preview_change(
     """Show the form for many schedules, and the preview once some are selected."""
     given = dict(zip(CHANGE_FIELDS, (action, kind, search, to_kind, to_queue), strict=True))
     seen: dict[str, Any] = {"given": given, "problems": {}, "plan": None}
+    # The link of a finding names no target, which is no mistake of the reader.
+    is_filled = action != "change" or {"to_kind", "to_queue"} & request.query_params.keys()
     try:
-        change = _read_change(given) if kind or search else None
+        change = _read_change(given) if is_filled and (kind or search) else None
     except ValidationError as error:
         seen["problems"] = {problem.field: problem.message for problem in error.fields}
         return render(request, "cron/change.html", status=422, **seen)
