@@ -190,6 +190,7 @@ CHANGES = [
     ("POST /api/cron/{name:name}/trigger", {}, "nightly"),
     ("POST /api/cron/{name:name}/backfill", {"since": "2024-01-01"}, "nightly"),
     ("PUT /api/cron/{name:name}", {"cron_expr": "@yearly", "kind": "report"}, "report-42"),
+    ("PATCH /api/cron", {"action": "pause", "search": "report-42"}),
     ("DELETE /api/cron/{name:name}", None, "old"),
 ]
 
