@@ -166,6 +166,7 @@ CHANGES = [
     ("POST /api/batch-ops/release", {}),
     ("POST /api/batch-ops", {"op_kind": "cancel", "spec": {}, "filter": {"kind": "none"}}),
     ("PATCH /api/batch-ops/{id}", {"state": "cancelling"}, "pending"),
+    ("POST /api/batch-ops/{id}/continue", {}, "pending"),
     ("POST /api/batch-ops/{id}/undo", {}, "ended"),
     ("DELETE /api/batch-ops", None),
     ("POST /api/rules", {"action": "hold", "spec": {}, "filter": {"kind": "none"}}),
