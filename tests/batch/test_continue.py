@@ -4,7 +4,6 @@ import asyncio
 import shlex
 
 import pytest
-from rich.console import Console
 
 import awa
 from awa.batch import service
@@ -224,7 +223,7 @@ async def test_undo_at_a_terminal_also_asks_about_the_other_operation(
     rest = await continued(conn, runner, begun)
     at_terminal = property(lambda _: True, lambda *_: None)
     monkeypatch.setattr(Output, "can_ask", at_terminal, raising=False)
-    monkeypatch.setattr(Console, "input", lambda *_: "y")
+    monkeypatch.setattr("awa.batch.cli.questions.confirm", lambda *_: None)
     assert (await command(f"bulk undo {begun['id']} kind:mistyped")).code == 0
     assert (await command(f"bulk undo {begun['id']} --not-before 1h")).code == 0
     undos = "SELECT array_agg(undo_of ORDER BY submitted_at) FROM awa.batch_operations"
