@@ -30,6 +30,10 @@ class Loose(BaseModel):
     count: int = Field(0, gt=0)
 
 
+class Page(BaseModel):
+    limit: int = 10
+
+
 class Either(BaseModel):
     a: int | None = None
     b: int | None = None
@@ -73,6 +77,7 @@ def described(value):
         (Change, Change(Patch())),
         (list[Patch], [Patch(eMail="a@example.org"), Patch(tags=["a"]), Patch()]),
         (Cat | Dog, Dog()),
+        (Page | Loose, Loose(count=1)),
         (Annotated[Cat | Dog, Field(discriminator="kind")], Dog()),
     ],
 )

@@ -15,6 +15,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 import pydantic
 from pydantic_core import from_json, to_json
 
+from awa.core.arguments.arrival import are_equal
 from awa.core.arguments.details import SHAPE_MAX_BYTES
 from awa.core.arguments.schemas import nodes_of
 from awa.core.errors import ValidationError
@@ -53,8 +54,8 @@ class UnsetFields:
         """Return the keys to leave out of a value's JSON, or None if it can be read as it is."""
         if not self._has_validators:
             with suppress(ValueError):  # such as `name: str = None`
-                read(text)
-                return None
+                if are_equal(read(text), value):  # otherwise a union has chosen another class
+                    return None
         if not self._has_positions:
             return None
         complete, given = (from_json(self._write(value, exclude_unset=n)) for n in (False, True))
