@@ -191,4 +191,5 @@ def test_hints_suggest_commands_of_manage_py(jobs, capsys, monkeypatch):
             call_command("awa", *words)
         printed = "".join(capsys.readouterr())
         assert "manage.py awa" in printed
+        assert "--database-url" not in printed
         assert not re.search(r"(?<!manage\.py )\bawa (job|bulk|worker)", printed)

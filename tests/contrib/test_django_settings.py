@@ -37,10 +37,12 @@ TASKS = """
 import logging
 from django.conf import settings
 from awa.contrib.django.worker import client
+from awa.core.logs import Log
 
 @client.task
 def in_thread() -> str:
     logging.getLogger("awa.worker").debug("a detail")
+    Log("awa.worker").error("%(advice)s", {"advice": "run: awa job retry 1"})
     return settings.COMMAND
 
 @client.task(executor="process")
@@ -88,6 +90,7 @@ def test_every_process_of_the_worker_has_the_settings_of_its_command(manage, dat
         log = manage("awa_worker", "--burst", "--roles=worker", "--skip-checks", "-v", "3")
         assert [client.result(job, 0) for job in jobs] == ["awa_worker"] * 2
     assert "a detail" in log
+    assert "run: manage.py awa job retry 1" in log
 
 
 @pytest.mark.long

@@ -24,8 +24,8 @@ class Log(logging.LoggerAdapter[logging.Logger]):
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         """Log a message. If that fails, write it to stderr."""
-        if respellers and isinstance(msg, str):
-            msg = respelled(msg)
+        if respellers:
+            msg, args = _respelled(msg), tuple(map(_respelled, args))
         if "extra" in options:
             options["extra"] = {_FIELDS: options["extra"]}
         if level >= logging.WARNING:
@@ -40,6 +40,12 @@ class Log(logging.LoggerAdapter[logging.Logger]):
                 record.msg = f"{msg} (the application's logging failed with {cause})"
                 with suppress(ValueError):  # the application has closed stderr
                     logging.lastResort.handle(record)
+
+
+def _respelled(part: object) -> object:
+    if isinstance(part, dict):
+        return {name: _respelled(value) for name, value in part.items()}
+    return respelled(part) if type(part) is str else part
 
 
 def _set_fields(record: logging.LogRecord) -> bool:

@@ -7,6 +7,7 @@ from typing import Final
 
 import typer
 
+from awa.core.errors import respellers
 from awa.toolkit.cli.options import URL_VARIABLES, options_of, without_passwords
 
 _PASSWORD: Final = re.compile(r":\*{3}(?=@)|(?:ssl)?password\s*=\s*\*{3}&?")
@@ -17,6 +18,8 @@ def same_database(context: typer.Context) -> list[str]:
 
     `Output` adds the name of a fleet's database by itself.
     """
+    if respellers:  # manage.py chooses the database
+        return []
     options = options_of(context)
     url, default = options.database_url, next(filter(None, map(os.getenv, URL_VARIABLES)), None)
     if options.embedded:

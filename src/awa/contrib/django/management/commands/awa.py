@@ -19,6 +19,7 @@ from awa.apps.commands.table import PANELS
 from awa.apps.supervisor.link import PLACE_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
 from awa.core.errors import respellers
+from awa.toolkit.cli.options import take_options
 
 DEBUG_VERBOSITY: Final = 3
 _COMMANDS: Final = {"--help", "batch-ops", *(name for rows in PANELS.values() for name in rows)}
@@ -90,11 +91,13 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
     # After `call_command`, worker processes don't run manage.py, but must find the same modules.
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
     is_debug = options["traceback"] or options["verbosity"] >= DEBUG_VERBOSITY
-    respellers.append(partial(_respell, "" if alias == main_database() else f" --database {alias}"))
+    if take_options(command)[0].database_url is None:  # otherwise it isn't the project's database
+        option = "" if alias == main_database() else f" --database {alias}"
+        respellers.append(partial(_respell, option))
     try:
         status = main(["--database-url", url, *["--debug"] * is_debug, *command])
     finally:
-        respellers.pop()
+        respellers.clear()
     if status:
         sys.exit(status)
 
