@@ -148,6 +148,9 @@ class Client:
     def complete_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
     ) -> CallbackResult: ...
+    def continue_batch_operation(
+        self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
+    ) -> Operation: ...
     def count_jobs(
         self,
         filter: Mapping[str, Any] | None = None,
@@ -363,6 +366,7 @@ class Client:
     def preview_batch_operation(
         self, op_kind: str, spec: Mapping[str, Any], filter: Filter = None
     ) -> Preview: ...
+    def preview_continue_batch_operation(self, operation_id: UUID | str) -> Preview: ...
     def preview_cron_backfill(
         self,
         name: str,
@@ -379,7 +383,9 @@ class Client:
         filter: JobFilter | Mapping[str, Any] | None = None,
     ) -> RulePreview: ...
     def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview: ...
-    def preview_undo_batch_operation(self, operation_id: UUID | str) -> Preview: ...
+    def preview_undo_batch_operation(
+        self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
+    ) -> Preview: ...
     def purge_batch_operations(self, before: datetime) -> int: ...
     def purge_dlq(
         self,
@@ -544,7 +550,12 @@ class Client:
     def task(self, **options: Unpack[TaskOptions[Any]]) -> TaskDecorator: ...
     def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]: ...
     def undo_batch_operation(
-        self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
+        self,
+        operation_id: UUID | str,
+        filter: Filter = None,
+        *,
+        also_ran: bool = False,
+        **options: Unpack[SubmitOptions],
     ) -> Operation: ...
     def wait_batch_operation(
         self, operation_id: UUID | str, *, timeout: float | None = None
