@@ -106,7 +106,7 @@ site: $(SITE_STAMP) ## Build the documentation as a website in build/site
 	@echo "To read it, run: $(BIN)/python -m http.server -b 127.0.0.1 -d build/site"
 
 .PHONY: schema
-schema: $(STAMP) ## Update the generated SQL of rules, and docs/reference/schema.sql
+schema: $(STAMP) ## Update the generated SQL of rules, and docs/internals/schema.sql
 	$(BIN)/python -c "from awa.rules.defining import derived; derived.write()"
 	AWA_RENEW_SCHEMA=1 $(PYTEST) tests/core/db -k committed_schema
 

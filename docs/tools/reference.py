@@ -316,14 +316,6 @@ def consequence_texts(full: bool) -> str:
     return table(("tie", "effects", "the preview says", "skipped as"), rows)
 
 
-def decisions(_full: bool) -> str:
-    """Return a link to each decision record."""
-    return "\n".join(
-        f"- [{path.read_text().partition(chr(10))[0].removeprefix('# ')}]({path.name})"
-        for path in sorted((ROOT / "docs/adr").glob("[0-9]*.md"))
-    )
-
-
 PARTS: dict[str, Callable[[bool], str]] = {
     part.__name__: part
     for part in (
@@ -339,7 +331,6 @@ PARTS: dict[str, Callable[[bool], str]] = {
         effects,
         consequences,
         consequence_texts,
-        decisions,
     )
 } | python_api.PARTS
 

@@ -36,18 +36,12 @@ DOCSTRINGS = {
 
 def sections() -> dict[str, dict[str, str]]:
     """Return the titles of the pages by topic and path, as docs/README.md lists them."""
-    found = {
+    return {
         section.partition("\n")[0]: {
             os.path.normpath(f"docs/{path}"): title for title, path in ENTRY.findall(section)
         }
         for section in (ROOT / "docs/README.md").read_text().split("\n## ")[1:]
     }
-    records = sorted((ROOT / "docs/adr").glob("[0-9]*.md"))
-    found["Decisions"] |= {
-        f"docs/adr/{path.name}": path.read_text().splitlines()[0].removeprefix("# ")
-        for path in records
-    }
-    return found
 
 
 def configuration() -> dict[str, Any]:
@@ -96,7 +90,8 @@ def copy_pages() -> None:
     shutil.copytree(ROOT / "docs", PAGES / "docs", ignore=shutil.ignore_patterns("*.py", "__*"))
     for path in (*ROOT.glob("*.md"), LOGO):
         shutil.copy(path, PAGES)
-    for path in (ROOT / "bench/README.md", *ROOT.glob("src/awa/**/README.md")):
+    readmes = (ROOT / "bench/README.md", ROOT / "tests/README.md")
+    for path in (*readmes, *ROOT.glob("src/awa/**/README.md")):
         folder = PAGES / path.parent.relative_to(ROOT)
         folder.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, folder)

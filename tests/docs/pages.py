@@ -58,7 +58,8 @@ def pages() -> tuple[Path, ...]:
     """Return all pages of the documentation."""
     top = sorted(ROOT.glob("*.md"))
     source = sorted((ROOT / "src").rglob("README.md"))
-    return (*top, ROOT / "bench/README.md", *sorted((ROOT / "docs").rglob("*.md")), *source)
+    readmes = (ROOT / "bench/README.md", ROOT / "tests/README.md")
+    return (*top, *readmes, *sorted((ROOT / "docs").rglob("*.md")), *source)
 
 
 def name_of(page: Path) -> str:

@@ -63,5 +63,6 @@ def test_all_metrics_are_listed():
 
 def test_all_pages_are_in_the_navigation():
     listed = {path for paths in site.sections().values() for path in paths}
-    wanted = {name_of(page) for page in pages() if "src" not in page.parts}
+    outside = ("src/", "docs/internals/")
+    wanted = {name for name in map(name_of, pages()) if not name.startswith(outside)}
     assert listed == wanted - {"README.md", "docs/README.md"}, "list each page in docs/README.md"

@@ -43,11 +43,21 @@ def test_mentioned_tests_exist(page: Path) -> None:
     assert missing == []
 
 
-@pytest.mark.parametrize(
-    "record", sorted((ROOT / "docs/adr").glob("[0-9]*.md")), ids=lambda record: record.name
-)
-def test_decisions_name_their_alternatives(record: Path) -> None:
-    assert "Alternatives" in record.read_text()
+def test_decisions_name_their_alternatives() -> None:
+    decisions = [
+        section
+        for page in (ROOT / "docs/internals").glob("*.md")
+        if page.name not in ("README.md", "schema.md")
+        for section in page.read_text().split("\n## ")[1:]
+    ]
+    assert decisions
+    assert [one.partition("\n")[0] for one in decisions if "Rejected alternatives" not in one] == []
+
+
+def test_map_of_the_tests_names_every_folder() -> None:
+    folders = {path.relative_to(ROOT).parts[1] for path in ROOT.glob("tests/*/**/*.py")}
+    rows = re.findall(r"^\| `tests/(\w+)` \|", (ROOT / "tests/README.md").read_text(), re.M)
+    assert sorted(rows) == sorted(folders)
 
 
 def test_all_pages_can_be_reached_from_the_readme() -> None:

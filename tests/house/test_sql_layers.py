@@ -1,4 +1,4 @@
-"""The SQL keeps to its layers, and docs/explain/schema.md lists all that is hidden in it."""
+"""The SQL keeps to its layers, and docs/internals/schema.md lists all that is hidden in it."""
 
 import re
 from collections import defaultdict
@@ -20,7 +20,7 @@ FUNCTION_MAX_LINES = 60
 
 def table(heading):
     """Return the rows of the table under a heading, each cell as a list of its names."""
-    section = (ROOT / "docs/explain/schema.md").read_text().split(f"## {heading}\n")[1]
+    section = (ROOT / "docs/internals/schema.md").read_text().split(f"## {heading}\n")[1]
     rows = re.findall(r"^\|(.*)\|$", section.split("\n## ")[0], re.M)[2:]
     return [[re.findall(r"`([\w.]+)`", cell) for cell in row.split("|")] for row in rows]
 

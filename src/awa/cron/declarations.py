@@ -1,6 +1,6 @@
 """Store what workers declare, and keep the declarations of live workers in force.
 
-See docs/adr/0048-schedules-follow-live-workers.md.
+See docs/internals/tasks.md#declared-schedules.
 """
 
 from collections.abc import Iterable, Mapping

@@ -2,7 +2,7 @@
 
 The leader records a tick together with its job. A time that the expression names and that has no
 record was missed. That holds only from `recorded_since` on, so nothing is said about earlier times.
-See docs/adr/0070-ticks.md.
+See docs/internals/tasks.md#ticks.
 """
 
 from __future__ import annotations

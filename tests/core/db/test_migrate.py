@@ -17,7 +17,7 @@ from awa.core.db.pool import connect
 from awa.core.errors import DatabaseError, SchemaNotMigrated, ValidationError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 
-REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
+REFERENCE = Path(__file__).parents[3] / "docs" / "internals"
 
 
 async def _open(url: str) -> AsyncConnection[Any]:

@@ -1,4 +1,6 @@
-"""`Fleet`: several databases behind the methods of one client (docs/adr/0046-fleet.md).
+"""`Fleet`: several databases behind the methods of one client.
+
+See docs/internals/deployment.md#fleets.
 
 This class has only what differs from a client: its databases, and where new jobs go. The methods of
 the features pass its databases to their services, see `awa.toolkit.fleet`.

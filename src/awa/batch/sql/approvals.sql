@@ -1,4 +1,5 @@
--- A second person approves the operations that the policy names. See docs/adr/0056-approvals.md.
+-- A second person approves the operations that the policy names.
+-- See docs/internals/operations.md#approvals.
 --
 -- While a policy is in force, each new operation gets a document in `approval`, which only the
 -- owner and these functions can change:

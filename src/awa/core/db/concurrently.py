@@ -7,7 +7,8 @@ Such a migration starts with the line `-- concurrently`. Each statement runs on 
 - Any other statement is a short transaction.
 
 After an interruption, the migration starts again, so its statements must be repeatable. Nothing
-relies on the session, so it also works behind a pooler. See docs/adr/0050-upgrades.md.
+relies on the session, so it also works behind a pooler.
+See docs/internals/deployment.md#migrations.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Node numbers, which make job ids unique across a fleet (docs/adr/0046-fleet.md)."""
+"""Node numbers, which make job ids unique across a fleet (docs/internals/deployment.md#fleets)."""
 
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial

@@ -1,7 +1,7 @@
 """The filter fields that select jobs by a list: `args_in` and `ids_in`.
 
 A long list is stored once, in `awa.lists`, and filters refer to it by its name. See
-docs/adr/0057-lists.md.
+docs/internals/operations.md#lists.
 """
 
 import re

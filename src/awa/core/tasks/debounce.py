@@ -1,7 +1,7 @@
 """Debouncing: of many calls with the same key, only the last one runs.
 
 A unique key lets each call replace the waiting job, and a concurrency key keeps the next job from
-starting beside the running one. See docs/adr/0069-debounce.md.
+starting beside the running one. See docs/internals/tasks.md#debouncing.
 """
 
 from __future__ import annotations

@@ -34,11 +34,11 @@ _RIGHTS: Final = {
 _DRIFT: Final = {
     "missing": (
         "The schema lacks objects",
-        "Create them again as in docs/reference/schema.sql.",
+        "Create them again as in docs/internals/schema.sql.",
     ),
     "changed": (
         "The schema was changed",
-        "Change the objects back as in docs/reference/schema.sql.",
+        "Change the objects back as in docs/internals/schema.sql.",
     ),
     "foreign": (
         "The schema has objects that Awa didn't create",

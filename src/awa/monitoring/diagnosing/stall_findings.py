@@ -1,4 +1,7 @@
-"""The finding about a queue whose jobs wait while none ends. See docs/adr/0086-alarms.md."""
+"""The finding about a queue whose jobs wait while none ends.
+
+See docs/internals/monitoring.md#alarms.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -2,7 +2,7 @@
 
 The leader compares the findings with those in the database, and stores the notices in the same
 transaction. A task for each receiver delivers them outside of any transaction, so a slow receiver
-delays nothing else. See docs/adr/0063-notices.md.
+delays nothing else. See docs/internals/monitoring.md#notices.
 """
 
 import asyncio

@@ -1,5 +1,5 @@
 -- How the watcher decides from the evidence that a service is down. See
--- docs/adr/0085-breakers-open-on-missing-successes.md.
+-- docs/internals/rules.md#breakers.
 
 -- Merges the tallies that workers have added into one row, and returns it.
 -- Attempts from a time without a leader count as undecided, because they may describe an outage

@@ -1,5 +1,5 @@
 -- Functions that record crashes, and find the kinds that cause them. See
--- docs/adr/0084-crashing-kinds.md.
+-- docs/internals/workers.md#crashing-kinds.
 
 -- Returns the crash of a runtime that is gone. No row if it ran no job, or was shutting down.
 -- index: those of awa.open_attempts, ready_entries (lane_id, lane_seq)

@@ -1,5 +1,6 @@
 -- Functions that choose the part of a journal that a rerun from a step keeps. The cut is the first
--- entry of that step. See docs/adr/0058-workflows.md for the entries and their rounds.
+-- entry of that step. See docs/internals/workflows.md#journal-and-replay for the entries and their
+-- rounds.
 
 -- Returns the name in the key of a call, without its branches and its count.
 CREATE OR REPLACE FUNCTION awa.step_name(p_key text) RETURNS text

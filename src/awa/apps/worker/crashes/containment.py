@@ -1,4 +1,4 @@
-"""Keep a kind that crashes away from the other kinds. See docs/adr/0084-crashing-kinds.md.
+"""Keep a kind that crashes away from the other kinds. See docs/internals/workers.md#crashing-kinds.
 
 Its jobs run in a process of their own if they can. Otherwise its first job runs alone, on trial,
 and the kind is held back if that crashes the worker too.

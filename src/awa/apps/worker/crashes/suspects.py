@@ -2,7 +2,7 @@
 
 After two crashes, suspects start one after the other, beside ordinary jobs. After three, a job runs
 alone. Unless it gets a process of its own (see `containment`), the worker then claims nothing, and
-first lets its other jobs end. See docs/adr/0061-crashes.md.
+first lets its other jobs end. See docs/internals/workers.md#crashing-jobs.
 """
 
 from __future__ import annotations

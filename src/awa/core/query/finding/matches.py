@@ -1,7 +1,7 @@
 """Evaluate a statement for the jobs that match a filter: for all of them, or for a sample.
 
 A sample is accurate if many jobs match, and reading all matches is quick if few do. So the sample
-comes first, and decides whether to read all. See docs/adr/0039-estimates.md.
+comes first, and decides whether to read all. See docs/internals/monitoring.md#estimates.
 """
 
 from collections.abc import Mapping

@@ -2,7 +2,7 @@
 
 The API, the console, exports, webhooks and the commands of viewers call `shown` on whatever they
 send, so a new route or field is covered without knowing about secrets. Code that turns values into
-a sentence has to call it first. See docs/adr/0020-hidden-values.md.
+a sentence has to call it first. See docs/internals/deployment.md#hidden-values.
 """
 
 from collections.abc import Mapping

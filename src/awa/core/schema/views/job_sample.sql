@@ -1,4 +1,5 @@
--- Samples of jobs, for numbers that would take too long to count (docs/adr/0039-estimates.md).
+-- Samples of jobs, for numbers that would take too long to count
+-- (docs/internals/monitoring.md#estimates).
 
 -- Returns position ranges that sample about p_rows waiting jobs from these lanes. Each range has a
 -- weight: the number of jobs that one sampled job represents. A short lane is returned whole.

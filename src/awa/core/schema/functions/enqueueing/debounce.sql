@@ -1,6 +1,6 @@
 -- Functions for debounced jobs. Such a job holds a unique key while it waits, so that the next call
 -- finds and replaces it. The claim releases the key, so that a call during the run adds one more
--- job, which a concurrency key keeps waiting. See docs/adr/0069-debounce.md.
+-- job, which a concurrency key keeps waiting. See docs/internals/tasks.md#debouncing.
 
 -- Adds a debounced job, or replaces the waiting one. Returns the same columns as awa.enqueue_many.
 -- moves: nothing -> scheduled; those of awa.replace_holder and awa.cancel_superseded

@@ -1,4 +1,5 @@
--- Selection by a list: the filter fields args_in and ids_in. See docs/adr/0057-lists.md.
+-- Selection by a list: the filter fields args_in and ids_in.
+-- See docs/internals/operations.md#lists.
 
 -- Returns the text that is compared: 17 for 17, "17", 17.0 and "17.0". Null for other types than
 -- numbers and strings. As key_of in core/query/listed.py.

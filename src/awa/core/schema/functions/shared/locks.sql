@@ -1,5 +1,5 @@
 -- Advisory locks need no rights, so any role can take those of Awa. See
--- docs/adr/0042-foreign-locks.md.
+-- docs/internals/storage.md#foreign-locks.
 
 -- Takes the lock of a lane (class 4712) or a limited queue (4717) until the transaction ends, and
 -- returns whether it did.

@@ -1,6 +1,7 @@
 -- Functions that decide what happens to each job of a lost worker. A job's errors record the
 -- crashes that occurred while it was running. After two crashes the job is a suspect. After three,
--- its worker runs it alone, and another crash fails it. See docs/adr/0061-crashes.md.
+-- its worker runs it alone, and another crash fails it.
+-- See docs/internals/workers.md#crashing-jobs.
 
 -- Records a crash that a supervisor has seen, and returns whether this database knows the runtime.
 -- moves: runtimes alive -> dead

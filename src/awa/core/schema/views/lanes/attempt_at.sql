@@ -1,7 +1,7 @@
 -- What awa.jobs has to know about claimed positions. As functions, they keep their plans whatever
 -- the reader's settings are, and don't make PostgreSQL compile the reader's query (JIT). They are
 -- STABLE, so they read in its snapshot, and they run as the owner, as a view would. See
--- docs/adr/0051-jobs-view.md.
+-- docs/internals/storage.md#the-jobs-view.
 
 -- The row type of awa.attempt_at. The state is `running`, or the attempt's outcome.
 CREATE OR REPLACE VIEW awa.attempt_facts AS

@@ -1,6 +1,6 @@
 -- The jobs in lanes for awa.jobs, which has to be fast for any condition and with any settings. See
--- docs/adr/0051-jobs-view.md. Waiting and claimed jobs are separate parts, so that a condition on
--- the state removes one of them from the plan.
+-- docs/internals/storage.md#the-jobs-view. Waiting and claimed jobs are separate parts, so that a
+-- condition on the state removes one of them from the plan.
 
 -- index: those of awa.lane_spans; ready_entries (lane_id, lane_seq) or (job_id)
 -- bound: the backlog, without history
