@@ -83,6 +83,14 @@ def _parsed(name: str, value: Any) -> Any:
 
 
 _METAVARS: Final = {datetime: "TIME", Mapping: "JSON"}
+_Files = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="PATH",
+        help="A file with one JSON job per line, an array of jobs, or the JSON of job export, "
+        "list or show; plain or gzipped. - reads standard input. Repeatable.",
+    ),
+]
 _NoTaskOptions = Annotated[
     bool, typer.Option("--no-task-options", help="Ignore the task's options, such as its debounce.")
 ]
@@ -92,14 +100,7 @@ _NoTaskOptions = Annotated[
 def enqueue(
     context: typer.Context,
     *,
-    file: Annotated[
-        list[str] | None,
-        typer.Option(
-            metavar="PATH",
-            help="A file with one JSON job per line, an array of jobs, or the JSON of job export, "
-            "list or show; plain or gzipped. - reads standard input. Repeatable.",
-        ),
-    ] = None,
+    file: _Files = None,
     times: Annotated[
         int, typer.Option("--repeat", metavar="N", help="Enqueue everything N times.", min=1)
     ] = 1,
