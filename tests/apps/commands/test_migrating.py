@@ -50,6 +50,7 @@ def test_migration_prints_its_result_in_one_line(bare: Awa, empty_database_url: 
         "Error: Awa's schema hasn't been created in this database.",
         "Hint: Run: awa migrate",
     ]
+    assert "hasn't been created" in bare(*there, "doctor").out
     assert "would apply 0001_common" in bare(*there, "migrate", "--pending").out
     last = bare(*there, "migrate").out.splitlines()[-1:]  # a busy machine also reports progress
     assert last == [f"Created Awa's schema (version {migrate.SCHEMA_VERSION})."]

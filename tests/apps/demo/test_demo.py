@@ -106,7 +106,7 @@ def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
     settings = {"AWA_DATA_DIR": str(place / "dev")}
     with program("--json", "dev", "--no-api", **settings) as process:
         running = next(lines(process))
-        assert running["seeded"] == 600
+        assert running["seeded"] == running["stuck"] == 600
         _wait_for_completed(running["url"])
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=TIMEOUT_S)

@@ -1,6 +1,8 @@
 """`awa demo` and `awa dev`."""
 
 import asyncio
+import os
+import shlex
 from dataclasses import asdict
 from functools import partial
 from importlib.util import find_spec
@@ -38,7 +40,7 @@ def demo(
     rounds: Annotated[
         int,
         typer.Option(metavar="N", help="How often to enqueue the 255 webhooks.", min=1, max=4000),
-    ] = 20,
+    ] = 12,
 ) -> None:
     """Run a demo: move a flood of jobs while a worker runs, kill the worker, undo the move, and
     check that no job is lost.
@@ -154,15 +156,17 @@ def _announce(out: Output, running: Running) -> None:
     if running.console:
         out.literally(f"Console   {running.login_url or running.console}", style="bold")
     out.literally(f"Database  {running.url}")
-    if running.seeded:
+    folder = os.getenv("AWA_DATA_DIR")
+    awa = (f"AWA_DATA_DIR={shlex.quote(folder)} " if folder else "") + "awa --embedded"
+    if running.stuck:
         out.say(
-            f"\n{quantity(running.seeded)} are stuck in the misspelled queue {MISSPELLED_QUEUE}. "
+            f"\nThe misspelled queue {MISSPELLED_QUEUE} holds {quantity(running.stuck)}. "
             "Move them in the console, and then undo the move. Or use another terminal:"
         )
-        move = f"awa --embedded bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
+        move = f"{awa} bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
         out.literally(f"  {move}", style="cyan")
     out.say("\nA workflow prepares a release, and will ask for your approval:")
-    out.literally(f"  awa --embedded workflow show {running.workflow_id}", style="cyan")
+    out.literally(f"  {awa} workflow show {running.workflow_id}", style="cyan")
     out.say("\nTo see Awa contain a crash, an outage and two floods, run: awa dev --night")
     out.say("Ctrl-C stops everything and keeps the data.")
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -33,6 +34,8 @@ from awa.toolkit.cli.session import (
     whole_fleet,
 )
 
+_fleet_option = partial(typer.Option, rich_help_panel="In a fleet")
+
 
 def migrate(
     context: typer.Context,
@@ -52,21 +55,21 @@ def migrate(
         bool, typer.Option("--pending", help="List the pending migrations without applying them.")
     ] = False,
     preview: Annotated[
-        bool, typer.Option("--preview", help="Only show the effects of a change of members.")
+        bool, _fleet_option("--preview", help="Only show the effects of a change of members.")
     ] = False,
     yes: Annotated[
-        bool, typer.Option("--yes", help="Add databases to a fleet without confirmation.")
+        bool, _fleet_option("--yes", help="Add databases to a fleet without confirmation.")
     ] = False,
     drain: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="Send new jobs to the other databases of the fleet."),
+        _fleet_option(metavar="NAME", help="Send new jobs to the other databases of the fleet."),
     ] = None,
     undrain: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Send new jobs to this database again.")
+        str | None, _fleet_option(metavar="NAME", help="Send new jobs to this database again.")
     ] = None,
     remove: Annotated[
         str | None,
-        typer.Option(
+        _fleet_option(
             metavar="NAME", help="Take a database out of the fleet, unless it has open jobs."
         ),
     ] = None,

@@ -99,7 +99,7 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
             done + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
         ),
         (
-            f"{attempts:,} attempts: {final.retried:,} retried, each ended exactly once",
+            f"{attempts:,} attempts: {final.retried:,} retried, {final.rescued:,} rescued",
             ended + failed + final.retried + final.rescued == attempts and ended == done,
         ),
         (

@@ -160,12 +160,11 @@ class Demo:
 
     async def _wait(self, label: str, count: Callable[[], Awaitable[int]], wanted: int) -> int:
         """Show progress until the count has reached this number of jobs, and return the count."""
-        with progress(self._stage.out, label, wanted, "jobs") as meter:
+        with progress(self._stage.out, label, wanted, "jobs", is_transient=True) as meter:
             while (done := await count()) < wanted:
                 meter.at(done)
                 self._children.check()
                 await asyncio.sleep(POLL_INTERVAL_S)
-            meter.at(wanted)
         return done
 
     async def _ended(self) -> int:

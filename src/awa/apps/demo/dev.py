@@ -53,6 +53,7 @@ class Running:
     seeded: int
     worker_pid: int
     workflow_id: int
+    stuck: int
 
 
 async def run_dev(
@@ -75,7 +76,9 @@ async def run_dev(
             options: Any = {"queue": QUEUE, "priority": 1, "metadata": {WORKFLOW_KEY: True}}
             workflow = await client.insert({"version": "2.4.0"}, kind="release", **options)
             address, token, link = map(server.get, ("url", "token", "login_url"))
-            announce(Running(url, address, address, token, link, seeded, pid, workflow.id))
+            queue = {row["queue"]: row for row in await client.queue_stats()}.get(MISSPELLED_QUEUE)
+            stuck = queue["available"] if queue else 0
+            announce(Running(url, address, address, token, link, seeded, pid, workflow.id, stuck))
             faultless = (number for number in count() if trouble(number) is Trouble.NONE)
             endless = jobs(SECRET.encode(), QUEUE, faultless)
             while True:

@@ -221,22 +221,23 @@ async def storage_of(conn: Connection) -> Storage | None:
 
 async def check_schema(conn: Connection) -> None:
     """Raise SchemaNotMigrated unless this program can work with the schema."""
-    missing = await required(conn)
-    if not missing:
-        return
+    if missing := await required(conn):
+        error = SchemaNotMigrated(await why_outdated(conn, missing), hint="run: awa migrate")
+        await citus.explain(conn, error)
+        raise error
+
+
+async def why_outdated(conn: Connection, missing: list[str]) -> str:
+    """Return what is wrong with a schema that lacks these migrations."""
     if not await run.value(conn, "db/schema_exists"):
-        found = "Awa's schema hasn't been created in this database"
-    elif FORMAT_2 in missing:
-        found = "the database's schema has the format of an earlier release of Awa"
-    elif (version := await _version(conn)) < SCHEMA_VERSION:
-        found = f"the schema has version {version}, and this program needs version {SCHEMA_VERSION}"
-    elif missing == [DEFINITIONS]:
-        found = "the database's functions and views belong to another version of Awa"
-    else:
-        found = f"the database's schema lacks {missing[0]}"
-    error = SchemaNotMigrated(found, hint="run: awa migrate")
-    await citus.explain(conn, error)
-    raise error
+        return "Awa's schema hasn't been created in this database"
+    if FORMAT_2 in missing:
+        return "the database's schema has the format of an earlier release of Awa"
+    if (version := await _version(conn)) < SCHEMA_VERSION:
+        return f"the schema has version {version}, and this program needs version {SCHEMA_VERSION}"
+    if missing == [DEFINITIONS]:
+        return "the database's functions and views belong to another version of Awa"
+    return f"the database's schema lacks {missing[0]}"
 
 
 async def wait_for_migration(

@@ -11,7 +11,7 @@ from importlib.metadata import version
 from typing import Final
 
 from awa.core.db import disk, run, schema_name
-from awa.core.db.migrate import is_newer, pending, required
+from awa.core.db.migrate import is_newer, pending, required, why_outdated
 from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
 from awa.core.units.formatting import format_span
@@ -76,7 +76,8 @@ async def examine(conn: Connection) -> list[Finding]:
     found += map(_flaw, await schema_name.flaws(conn))
     if missing:
         title = "The schema is not up to date"
-        detail = f"Missing: {some(missing)}."
+        why = await why_outdated(conn, missing)
+        detail = f"{why[0].upper()}{why[1:]}."
         step = "Apply the missing migrations."
         return [*found, Finding(OUTDATED, Severity.PROBLEM, title, detail, step, "awa migrate")]
     title = "The schema is up to date"
