@@ -122,7 +122,7 @@ async def test_invalid_spec_is_refused_without_its_payload(conn, spec):
     assert "s3cret" not in str(refused.value)
 
 
-async def test_operators_rerun_from_a_step_but_only_admins_signal(new_api):
+async def test_operators_rerun_from_a_step_and_signal(new_api):
     async def status(role, op_kind, **spec):
         body = {"op_kind": op_kind, "filter": ASKING, "spec": spec}
         return (
@@ -131,7 +131,7 @@ async def test_operators_rerun_from_a_step_but_only_admins_signal(new_api):
 
     roles = ("viewer", "operator", "admin")
     assert [await status(role, "rerun", from_step="a") for role in roles] == [403, 201, 201]
-    assert [await status(role, "signal", name="a") for role in roles] == [403, 403, 201]
+    assert [await status(role, "signal", name="a") for role in roles] == [403, 201, 201]
 
 
 def test_command_takes_the_name_after_the_search(awa):

@@ -138,7 +138,7 @@ class Kind(BaseModel):
     """What it changes of a job. Without it, the runner assumes that it can change anything."""
     source: ClassVar[JobSource] = WAITING
     undoable: ClassVar[bool] = True
-    """If false, every confirmation warns about it, and the server requires the role admin."""
+    """If false, every confirmation warns about it, and by default it needs the role admin."""
     erases_records: ClassVar[bool] = False
     """True if it also removes what is stored about the jobs, even if they no longer exist."""
     undo_summary: ClassVar[str] = "Restores all jobs that have not changed since."

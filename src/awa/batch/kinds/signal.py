@@ -63,6 +63,11 @@ class Signal(Kind):
         examples=[{"by": "ada"}],
     )
 
+    @classmethod
+    def is_for_admins(cls) -> bool:
+        """Return False, because it deletes nothing, and operators may send single signals."""
+        return False
+
     def params(self) -> dict[str, Any]:
         return {"signal": self.signal, "payload": Jsonb(self.payload)}
 
