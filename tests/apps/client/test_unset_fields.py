@@ -91,7 +91,7 @@ async def test_partial_model_arrives_as_it_is(hint, value):
     assert (await run_job(client, update.draft(value, iter([1])))).outcome == "completed"
 
 
-@pytest.mark.parametrize("args", [Patch(name="Ada"), Loose(), Event(), Change(Patch())], ids=repr)
+@pytest.mark.parametrize("args", [Patch(name="Ada"), Loose(), Event(), Change(Patch())])
 async def test_partial_argument_object_arrives_as_it_is(client, args):
     client.task(type(args))(lambda job: None)
     await client.insert_many([args] * 2)
