@@ -21,11 +21,16 @@ def for_database(text: str, name: str | None) -> str:
     """Return the text with `--database NAME` in its commands. Searches in quotes don't change."""
     if name is None:
         return text
+    text = with_option(text, f"--database {name}")
+    variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
+    return text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
+
+
+def with_option(text: str, option: str) -> str:
+    """Return the text with an option that chooses the database in its commands."""
 
     def limited(match: re.Match[str]) -> str:
         is_limited = match["command"] in PER_DATABASE and not text.startswith(_EXCEPT, match.end())
-        return f"awa --database {name} " if is_limited else match[0]
+        return f"awa {option} " if is_limited else match[0]
 
-    text = _QUOTED_OR_AWA.sub(limited, text)
-    variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
-    return text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
+    return _QUOTED_OR_AWA.sub(limited, text)

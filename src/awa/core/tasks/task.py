@@ -184,7 +184,8 @@ class Task(Generic[A]):
     def read(self, text: bytes | str, metadata: object) -> A:
         """Return the arguments of a stored job. Raises ValueError."""
         write: Callable[[Any], bytes] = encode if self.signature is None else self.signature.write
-        return read_stored(self.decode, write, text, metadata)
+        args: A = read_stored(self.decode, write, text, metadata)
+        return args
 
     @property
     def in_process(self) -> bool:

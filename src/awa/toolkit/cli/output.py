@@ -29,7 +29,7 @@ from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import for_database
+from awa.toolkit.hints import for_database, with_option
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
@@ -72,6 +72,7 @@ class Output:
     def __init__(self, *, as_json: bool = False, database: str | None = None) -> None:
         """`database` is the name of the fleet's database that the output is about."""
         self.database = database
+        self.is_embedded = False
         self.as_json = as_json
         self.is_terminal = sys.stdout.isatty() and not as_json
         self.can_ask = self.is_terminal and sys.stdin.isatty()
@@ -100,6 +101,7 @@ class Output:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
         if not self.as_json:
             words = respelled(for_database(words, self.database))
+            words = with_option(words, "--embedded") if self.is_embedded else words
             self.console.print(Text(words, style or ""), soft_wrap=True)
 
     def show(self, renderable: RenderableType) -> None:
