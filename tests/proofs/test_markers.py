@@ -166,7 +166,7 @@ CHANGES = [
     ("POST /api/batch-ops/release", {}),
     ("POST /api/batch-ops", {"op_kind": "cancel", "spec": {}, "filter": {"kind": "none"}}),
     ("PATCH /api/batch-ops/{id}", {"state": "cancelling"}, "pending"),
-    ("POST /api/batch-ops/{id}/continue", {}, "pending"),
+    ("POST /api/batch-ops/{id}/continue", {}, "first"),
     ("POST /api/batch-ops/{id}/undo", {}, "ended"),
     ("DELETE /api/batch-ops", None),
     ("POST /api/rules", {"action": "hold", "spec": {}, "filter": {"kind": "none"}}),
@@ -199,7 +199,7 @@ CHANGES = [
 async def test_each_change_has_an_event_with_its_actor(database_url, planted, conn):
     ids = {row["kind"]: row["id"] for row in await rows(conn, "SELECT kind, id FROM awa.jobs")}
     ids |= {"ended": planted.operations[-2], "pending": planted.operations[-1]}
-    ids |= {"rule": planted.rules[0]}
+    ids |= {"rule": planted.rules[0], "first": planted.operations[0]}
     await worker_of(conn, "1.5")
     await conn.execute("UPDATE awa.cron_jobs SET created_at = '2024-01-01Z'")  # for a missed tick
     newest = "SELECT max(id) FROM awa.events"

@@ -240,7 +240,8 @@ class Episode:
             spec = {}
             for name, field in kind.model_fields.items():
                 if field.is_required() or (name in SPEC_VALUES and self.random.random() < 0.4):
-                    spec[name] = self.random.choice(SPEC_VALUES.get(name) or field.examples)
+                    value = self.random.choice(SPEC_VALUES.get(name) or field.examples)
+                    spec[field.alias or name] = value
             with suppress(awa.ValidationError):
                 kind.parse(spec)
                 return spec
