@@ -22,6 +22,8 @@ EXEMPT = (
     "apps/commands/table.py",
     "toolkit/hints.py",
     "dead_letters/cli.py",
+    "management/commands/awa.py",
+    "schedule_findings.py",  # --to-queue is the current spelling for schedules
     "migrations/",
     "kinds/coverage.py",
     "kind_traits.sql",

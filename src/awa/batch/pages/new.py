@@ -259,8 +259,10 @@ class MatchCounts:
 
     @property
     def alternatives(self) -> list[type[Kind]]:
-        """The kinds that could change some of the other jobs. Erasing them is no alternative."""
-        kinds = (kind for kind in KINDS.values() if not kind.erases_records)
+        """The kinds that could change some of the other jobs. Erasing them is no alternative, and
+        only workflows take a signal.
+        """
+        kinds = (k for k in KINDS.values() if not k.erases_records and k.name != "signal")
         return [kind for kind in kinds if not _groups(kind).isdisjoint(self.rest)]
 
 

@@ -42,7 +42,7 @@ _LOSSY_CONVERSIONS: Final = frozenset(
     {(bytes, str), (bytearray, str), (str, bytes), (str, Decimal)}
 )
 _COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
-_LOOKUPS: Final = ("__getitem__", "__missing__", "_fields")
+_LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
 _DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
