@@ -25,9 +25,15 @@ HERE := $(shell $(PYTHON) -c 'import pathlib; print(pathlib.Path.cwd().as_uri())
 export PIP_CONSTRAINT := $(HERE)/constraints.txt
 export PIP_BUILD_CONSTRAINT := $(HERE)/constraints.txt
 
+EVERYDAY := demo dev unit format wording schema test ci
+AS_TABLE := awk -F':.*\#\# ' '{printf "  %-14s %s\n", $$1, $$2}'
+
 .PHONY: help
 help: ## List all targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'
+	@echo "To try Awa and to change it:"
+	@for name in $(EVERYDAY); do grep -hE "^$$name:.*## " $(MAKEFILE_LIST); done | $(AS_TABLE)
+	@printf '\nOther targets:\n'
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | grep -v $(EVERYDAY:%=-e ^%:) | $(AS_TABLE)
 
 $(BIN)/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "awa needs Python 3.11 or newer; name one: make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1; }
