@@ -100,7 +100,7 @@ async def test_releases_growing_waves_wakes_the_sleepers_and_sums_up(world):
     events = await story(world)
     assert [one["action"] for one in events] == ["rule.opened", "rule.recovering", "rule.closed"]
     line = (
-        r"Held k from .*\d\d:\d\d to .*\d\d:\d\d UTC: 70 jobs delayed, none failed\. "
+        r"Held k from .*\d\d:\d\d UTC to .*\d\d:\d\d UTC: 70 jobs delayed, none failed\. "
         r"Of the delayed jobs, 36 had completed and 34 were still waiting or running"
     )
     assert re.fullmatch(line, events[-1]["description"])

@@ -160,5 +160,5 @@ async def test_sql_cant_store_a_rule_that_a_claim_cant_apply(world, action, spec
 
 async def test_hold_on_arguments_doesnt_claim_to_leave_large_ones_out(client):
     rule = await client.create_rule("hold", {}, {"args_contains": {"customer": 7}})
-    (about_large,) = [text for text in rule["warnings"] if "1 MiB" in text]
+    (about_large,) = [text for text in rule["warnings"] if "very large" in text]
     assert "are held" in about_large

@@ -168,7 +168,7 @@ async def test_chart_has_a_mark_for_each_minute_with_events():
     ]
     chart = charts.area(minutes, [charts.Series("", [1, 2, 3])], label="", marks=marks)
     assert chart.count('class="mark"') == 1
-    assert '09:01 a: &lt;61&gt;\n09:01 a: &lt;119&gt;</title><path d="M300 0V100"' in chart
+    assert '09:01 UTC a: &lt;61&gt;\n09:01 UTC a: &lt;119&gt;</title><path d="M300 0V100"' in chart
 
 
 def test_command_merges_the_databases_of_a_fleet(bare, two):
