@@ -101,7 +101,6 @@ def shop(client, monkeypatch):
         "await awa.step(globals()['CHARGE'.lower()])",
         "from deployed import checkout as imported\nawait imported()",
         "if await awa.patched('new'): await awa.step(charge)",
-        "if await awa.patched(f'v{1 + 1}'): await awa.step(charge)",
     ],
 )
 async def test_added_guard_only_sees_its_real_result(shop, old):

@@ -43,7 +43,6 @@ class Workflow:
     # The descriptions of functions that are the same in each replay; see `identity.step_function`.
     functions: dict[object, Any] = field(default_factory=dict, repr=False)
     warned: set[str] = field(default_factory=set, repr=False)  # names of steps; see `lost_changes`
-    literal_patches: set[str] = field(default_factory=set, repr=False)  # their names
 
     is_workflow: ClassVar[bool] = True
 

@@ -31,17 +31,9 @@ class _Patched(Call[bool]):
         if (entry := replay.find(key, "step")) is None:
             has_passed = replay.events.is_replaying or replay.unreached.remaining()
             entry = Entry(key, "step", value="false" if has_passed else "true", function=PATCHED)
-            is_computed = not has_passed and _is_computed(self.name.partition(":")[2], replay)
-            entry.notes = as_notes(branch=f"/{replay.branch.path}", is_computed=is_computed)
+            entry.notes = as_notes(branch=f"/{replay.branch.path}")
             replay.add(entry)
         return entry.value == "true"
-
-
-def _is_computed(name: str, replay: Replay) -> bool:
-    """Return whether the code lacks this text. If later code lacks it too, that proves nothing."""
-    if name not in replay.workflow.literal_patches and name in replay.names.texts:
-        replay.workflow.literal_patches.add(name)
-    return name not in replay.workflow.literal_patches
 
 
 def patched(name: str) -> Coroutine[None, None, bool]:

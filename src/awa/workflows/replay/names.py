@@ -18,8 +18,7 @@ def is_named(entry: Entry, names: Names, tasks: Tasks, own_module: str) -> bool:
     """
     name = name_of(entry.key)
     if entry.function == PATCHED:
-        has_text = name.removeprefix("patched:") in names.texts
-        return "patched" in names.identifiers and (has_text or bool(entry.noted("is_computed")))
+        return "patched" in names.identifiers and name.removeprefix("patched:") in names.texts
     if entry.function is None or entry.function in MARKERS or name in names.definitions:
         return True
     if "options" in names.identifiers and name in names.texts:
