@@ -243,6 +243,8 @@ CREATE TABLE awa.batch_operations (
     left_before_scan bigint,
     remaining jsonb,
     remaining_detail jsonb,
+    continues uuid,
+    first_operation uuid,
     CONSTRAINT batch_operations_max_jobs_check CHECK ((max_jobs > 0)),
     CONSTRAINT batch_operations_max_rows_per_second_check CHECK ((max_rows_per_second > 0)),
     CONSTRAINT batch_operations_paused_check CHECK (((state = 'paused'::text) = (paused_from IS NOT NULL))),
@@ -500,6 +502,8 @@ CREATE TABLE awa.runtimes (
     connection_budget integer,
     supervisor_pid integer,
     connected_as text,
+    task_version text,
+    releases_turns boolean,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');
@@ -520,6 +524,47 @@ CREATE TABLE awa.concurrency_admissions (
     CONSTRAINT concurrency_admissions_place_check CHECK ((place >= 1))
 )
 WITH (fillfactor='70', autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
+CREATE TABLE awa.finished_jobs (
+    job_id bigint NOT NULL,
+    created_at timestamp with time zone NOT NULL,
+    run_at timestamp with time zone,
+    attempted_at timestamp with time zone,
+    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    priority smallint NOT NULL,
+    attempt smallint NOT NULL,
+    max_attempts smallint NOT NULL,
+    route_shard smallint,
+    state text NOT NULL,
+    queue text NOT NULL,
+    kind text NOT NULL,
+    args json NOT NULL,
+    tags text[],
+    metadata jsonb,
+    errors jsonb,
+    unique_key bytea,
+    route_key bytea,
+    concurrency_key text,
+    concurrency_limit smallint,
+    parent_step bigint,
+    replaced_at timestamp with time zone,
+    runtime_id uuid,
+    kept_until timestamp with time zone,
+    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
+);
+CREATE TABLE awa.workflow_chores (
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    workflow_id bigint NOT NULL,
+    step_id bigint DEFAULT 0 NOT NULL,
+    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    due_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    after bigint DEFAULT 0 NOT NULL,
+    action text NOT NULL,
+    children int8multirange,
+    run_at timestamp with time zone,
+    is_undoable boolean,
+    runtime_id uuid
+)
+WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.rule_values (
     rule_id uuid NOT NULL,
     value_key bigint NOT NULL,
@@ -567,6 +612,8 @@ CREATE TABLE awa.cron_jobs (
     jitter_s integer DEFAULT 0 NOT NULL,
     offset_s integer DEFAULT 0 NOT NULL,
     due_at timestamp with time zone GENERATED ALWAYS AS (timezone('UTC'::text, (timezone('UTC'::text, next_fire_at) + ((offset_s)::double precision * '00:00:01'::interval)))) STORED,
+    start_at timestamp with time zone,
+    end_at timestamp with time zone,
     CONSTRAINT cron_jobs_every_s_check CHECK ((every_s > 0)),
     CONSTRAINT cron_jobs_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text]))),
     CONSTRAINT cron_jobs_name_check CHECK (((length(name) >= 1) AND (length(name) <= 200))),
@@ -584,47 +631,6 @@ CREATE TABLE awa.cancelled_children (
     cancelled_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     before jsonb
 );
-CREATE TABLE awa.finished_jobs (
-    job_id bigint NOT NULL,
-    created_at timestamp with time zone NOT NULL,
-    run_at timestamp with time zone,
-    attempted_at timestamp with time zone,
-    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    priority smallint NOT NULL,
-    attempt smallint NOT NULL,
-    max_attempts smallint NOT NULL,
-    route_shard smallint,
-    state text NOT NULL,
-    queue text NOT NULL,
-    kind text NOT NULL,
-    args json NOT NULL,
-    tags text[],
-    metadata jsonb,
-    errors jsonb,
-    unique_key bytea,
-    route_key bytea,
-    concurrency_key text,
-    concurrency_limit smallint,
-    parent_step bigint,
-    replaced_at timestamp with time zone,
-    runtime_id uuid,
-    kept_until timestamp with time zone,
-    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
-);
-CREATE TABLE awa.workflow_chores (
-    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
-    workflow_id bigint NOT NULL,
-    step_id bigint DEFAULT 0 NOT NULL,
-    added_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    due_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    after bigint DEFAULT 0 NOT NULL,
-    action text NOT NULL,
-    children int8multirange,
-    run_at timestamp with time zone,
-    is_undoable boolean,
-    runtime_id uuid
-)
-WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.rule_failures (
     rule_id uuid NOT NULL,
     value_key bigint NOT NULL,
@@ -940,6 +946,16 @@ UNION ALL
     p.started_at,
     p.ended_at
    FROM awa.past_runtimes p;
+CREATE TABLE awa.workflow_values (
+    workflow_id bigint NOT NULL,
+    step_id bigint NOT NULL,
+    job_id bigint NOT NULL,
+    bytes integer DEFAULT 0 NOT NULL,
+    value json,
+    error jsonb,
+    classes text,
+    notes text
+);
 CREATE VIEW awa.active_rules AS
  SELECT id,
     action,
@@ -1014,6 +1030,23 @@ ALTER TABLE awa.approval_policies ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTI
     NO MAXVALUE
     CACHE 1
 );
+CREATE TABLE awa.stopping_handlers (
+    key_hash bigint NOT NULL,
+    lane_seq bigint NOT NULL,
+    job_id bigint NOT NULL,
+    runtime_id uuid NOT NULL,
+    ended_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
+);
+CREATE VIEW awa.awaited_handlers AS
+ SELECT key_hash,
+    lane_seq,
+    job_id,
+    runtime_id,
+    ended_at
+   FROM awa.stopping_handlers h
+  WHERE ( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
+           FROM awa.runtimes r
+          WHERE (r.id = h.runtime_id));
 CREATE TABLE awa.batch_operation_events (
     id bigint NOT NULL,
     operation_id uuid NOT NULL,
@@ -1163,6 +1196,8 @@ CREATE TABLE awa.cron_declarations (
     options jsonb NOT NULL,
     first_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     last_declared_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    start_at timestamp with time zone,
+    end_at timestamp with time zone,
     CONSTRAINT cron_declarations_every_s_check CHECK ((every_s > 0)),
     CONSTRAINT cron_declarations_missed_check CHECK ((missed = ANY (ARRAY['coalesce'::text, 'catch_up'::text])))
 );
@@ -1465,6 +1500,127 @@ CREATE TABLE awa.kept_unique_keys (
     state text NOT NULL,
     kept_until timestamp with time zone NOT NULL
 );
+CREATE VIEW awa.running_jobs AS
+ SELECT r.job_id AS id,
+    r.kind,
+    l.queue,
+    'running'::text AS state,
+    l.priority,
+    ((r.attempt + 1))::smallint AS attempt,
+    r.max_attempts,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    (COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) || COALESCE(( SELECT a.metadata
+           FROM awa.attempts a
+          WHERE (a.lane_seq = r.lane_seq)), '{}'::jsonb)) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.ready_at,
+    o.claimed_at AS attempted_at,
+    NULL::timestamp with time zone AS finalized_at,
+    o.deadline_at,
+    t.id AS runtime_id,
+    l.enqueue_shard,
+    COALESCE(( SELECT a.progress
+           FROM awa.attempts a
+          WHERE (a.lane_seq = r.lane_seq)), (r.metadata -> '_awa_progress'::text)) AS progress
+   FROM (((awa.runtimes t
+     CROSS JOIN LATERAL awa.open_attempts(t.id, (t.open_since - '00:00:01'::interval)) o(lane_id, claim_no, lane_seq, claimed_at, deadline_at))
+     JOIN awa.lanes l ON ((l.lane_id = o.lane_id)))
+     CROSS JOIN LATERAL ( SELECT e.lane_seq,
+            e.job_id,
+            e.txid,
+            e.ready_at,
+            e.created_at,
+            e.run_at,
+            e.lane_id,
+            e.slot,
+            e.attempt,
+            e.max_attempts,
+            e.route_shard,
+            e.kind,
+            e.args,
+            e.tags,
+            e.metadata,
+            e.errors,
+            e.unique_key,
+            e.route_key,
+            e.claim_id,
+            e.attempted_at,
+            e.deadline_at,
+            e.runtime_id,
+            e.closed_at,
+            e.concurrency_key,
+            e.concurrency_limit,
+            e.parent_step,
+            e.replaced_at
+           FROM awa.ready_entries e
+          WHERE ((e.lane_id = o.lane_id) AND (e.lane_seq = o.lane_seq))
+         OFFSET 0) r)
+  WHERE (NOT t.settled);
+CREATE VIEW awa.key_blockers AS
+ SELECT 'halted'::text AS reason,
+    f.concurrency_key AS key,
+    f.job_id,
+    f.kind,
+    f.queue,
+    (f.attempt)::integer AS failures,
+    f.finalized_at AS since,
+    f.errors
+   FROM awa.finished_jobs f
+  WHERE awa.halts_key(f.concurrency_key, f.state, f.metadata)
+UNION ALL
+ SELECT 'retried'::text AS reason,
+    d.concurrency_key AS key,
+    d.job_id,
+    d.kind,
+    d.queue,
+    d.attempt AS failures,
+    d.deferred_at AS since,
+    d.errors
+   FROM awa.deferred_jobs d
+  WHERE (d.has_turn AND ((d.state = 'retryable'::text) IS TRUE))
+UNION ALL
+ SELECT 'retried'::text AS reason,
+    ( SELECT e.concurrency_key
+           FROM awa.ready_entries e
+          WHERE (e.job_id = r.id)
+          ORDER BY (e.lane_seq + 0) DESC
+         LIMIT 1) AS key,
+    r.id AS job_id,
+    r.kind,
+    r.queue,
+    (r.attempt - 1) AS failures,
+    r.attempted_at AS since,
+    r.errors
+   FROM awa.running_jobs r
+  WHERE ((r.attempt > 3) AND (r.metadata ? '_awa_sequential'::text) AND (((r.errors -> '-1'::integer) -> 'attempt'::text) = to_jsonb((r.attempt - 1))))
+UNION ALL
+ SELECT 'handler'::text AS reason,
+    j.concurrency_key AS key,
+    h.job_id,
+    j.kind,
+    j.queue,
+    j.attempt AS failures,
+    h.ended_at AS since,
+    NULL::jsonb AS errors
+   FROM (awa.awaited_handlers h
+     CROSS JOIN LATERAL ( SELECT d.concurrency_key,
+            d.kind,
+            d.queue,
+            d.attempt
+           FROM awa.deferred_jobs d
+          WHERE (d.job_id = h.job_id)
+        UNION ALL
+         SELECT f.concurrency_key,
+            f.kind,
+            f.queue,
+            f.attempt
+           FROM awa.finished_jobs f
+          WHERE (f.job_id = h.job_id)
+ OFFSET 0) j)
+  WHERE (h.ended_at < (now() - '00:01:00'::interval));
 CREATE TABLE awa.kind_paces (
     kind text NOT NULL,
     ended_at timestamp with time zone NOT NULL,
@@ -1828,65 +1984,6 @@ CREATE TABLE awa.rule_totals (
     unevaluated bigint NOT NULL,
     conflicts bigint NOT NULL
 );
-CREATE VIEW awa.running_jobs AS
- SELECT r.job_id AS id,
-    r.kind,
-    l.queue,
-    'running'::text AS state,
-    l.priority,
-    ((r.attempt + 1))::smallint AS attempt,
-    r.max_attempts,
-    r.args,
-    COALESCE(r.tags, '{}'::text[]) AS tags,
-    (COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) || COALESCE(( SELECT a.metadata
-           FROM awa.attempts a
-          WHERE (a.lane_seq = r.lane_seq)), '{}'::jsonb)) AS metadata,
-    COALESCE(r.errors, '[]'::jsonb) AS errors,
-    COALESCE(r.run_at, r.created_at) AS run_at,
-    r.created_at,
-    r.ready_at,
-    o.claimed_at AS attempted_at,
-    NULL::timestamp with time zone AS finalized_at,
-    o.deadline_at,
-    t.id AS runtime_id,
-    l.enqueue_shard,
-    COALESCE(( SELECT a.progress
-           FROM awa.attempts a
-          WHERE (a.lane_seq = r.lane_seq)), (r.metadata -> '_awa_progress'::text)) AS progress
-   FROM (((awa.runtimes t
-     CROSS JOIN LATERAL awa.open_attempts(t.id, (t.open_since - '00:00:01'::interval)) o(lane_id, claim_no, lane_seq, claimed_at, deadline_at))
-     JOIN awa.lanes l ON ((l.lane_id = o.lane_id)))
-     CROSS JOIN LATERAL ( SELECT e.lane_seq,
-            e.job_id,
-            e.txid,
-            e.ready_at,
-            e.created_at,
-            e.run_at,
-            e.lane_id,
-            e.slot,
-            e.attempt,
-            e.max_attempts,
-            e.route_shard,
-            e.kind,
-            e.args,
-            e.tags,
-            e.metadata,
-            e.errors,
-            e.unique_key,
-            e.route_key,
-            e.claim_id,
-            e.attempted_at,
-            e.deadline_at,
-            e.runtime_id,
-            e.closed_at,
-            e.concurrency_key,
-            e.concurrency_limit,
-            e.parent_step,
-            e.replaced_at
-           FROM awa.ready_entries e
-          WHERE ((e.lane_id = o.lane_id) AND (e.lane_seq = o.lane_seq))
-         OFFSET 0) r)
-  WHERE (NOT t.settled);
 CREATE TABLE awa.schema_migrations (
     name text NOT NULL,
     checksum text NOT NULL,
@@ -1910,6 +2007,13 @@ CREATE TABLE awa.stranded_attempts (
     open_since timestamp with time zone,
     job_id bigint,
     rescued_at timestamp with time zone
+);
+CREATE TABLE awa.task_declarations (
+    kind text NOT NULL,
+    version text NOT NULL,
+    keys jsonb NOT NULL,
+    first_declared_at timestamp with time zone DEFAULT now() NOT NULL,
+    last_declared_at timestamp with time zone DEFAULT now() NOT NULL
 );
 CREATE TABLE awa.task_keys (
     kind text NOT NULL,
@@ -2115,16 +2219,6 @@ CREATE TABLE awa.workflow_signal_keys (
     name text NOT NULL COLLATE pg_catalog."C",
     key text NOT NULL COLLATE pg_catalog."C"
 );
-CREATE TABLE awa.workflow_values (
-    workflow_id bigint NOT NULL,
-    step_id bigint NOT NULL,
-    job_id bigint NOT NULL,
-    bytes integer DEFAULT 0 NOT NULL,
-    value json,
-    error jsonb,
-    classes text,
-    notes text
-);
 ALTER TABLE ONLY awa.job_results ATTACH PARTITION awa.job_results_kept FOR VALUES IN ('-1');
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
@@ -2292,8 +2386,12 @@ ALTER TABLE ONLY awa.schema_objects
     ADD CONSTRAINT schema_objects_pkey PRIMARY KEY (kind, name);
 ALTER TABLE ONLY awa.standby_waits
     ADD CONSTRAINT standby_waits_pkey PRIMARY KEY (duty);
+ALTER TABLE ONLY awa.stopping_handlers
+    ADD CONSTRAINT stopping_handlers_pkey PRIMARY KEY (key_hash, lane_seq);
 ALTER TABLE ONLY awa.stranded_attempts
     ADD CONSTRAINT stranded_attempts_pkey PRIMARY KEY (lane_seq);
+ALTER TABLE ONLY awa.task_declarations
+    ADD CONSTRAINT task_declarations_pkey PRIMARY KEY (kind, version);
 ALTER TABLE ONLY awa.task_keys
     ADD CONSTRAINT task_keys_pkey PRIMARY KEY (kind);
 ALTER TABLE ONLY awa.unchecked_jobs
@@ -2325,6 +2423,7 @@ CREATE INDEX batch_operation_events_of_gates ON awa.batch_operation_events USING
 CREATE INDEX batch_operation_events_operation_id_id_idx ON awa.batch_operation_events USING btree (operation_id, id);
 CREATE UNIQUE INDEX batch_operation_holds_expr_idx ON awa.batch_operation_holds USING btree (((released_at IS NULL))) WHERE (released_at IS NULL);
 CREATE INDEX batch_operations_finalized_at_idx ON awa.batch_operations USING btree (finalized_at) WHERE (finalized_at IS NOT NULL);
+CREATE INDEX batch_operations_first_operation_idx ON awa.batch_operations USING btree (first_operation) WHERE (first_operation IS NOT NULL);
 CREATE UNIQUE INDEX batch_operations_idempotency_key_idx ON awa.batch_operations USING btree (idempotency_key) WHERE (idempotency_key IS NOT NULL);
 CREATE INDEX batch_operations_priority_submitted_at_id_idx ON awa.batch_operations USING btree (priority, submitted_at, id) WHERE (state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text]));
 CREATE INDEX batch_operations_renames ON awa.batch_operations USING btree (submitted_at) WHERE ((op_kind = 'set_kind'::text) OR ((spec ->> 'op_kind'::text) = 'set_kind'::text));
@@ -2348,6 +2447,7 @@ CREATE INDEX cron_jobs_due ON awa.cron_jobs USING btree (due_at) WHERE ((paused_
 CREATE INDEX cron_jobs_latest ON awa.cron_jobs USING btree (GREATEST(last_tick_at, declared_at));
 CREATE INDEX cron_jobs_paused ON awa.cron_jobs USING btree (paused_at) WHERE (paused_at IS NOT NULL);
 CREATE INDEX cron_jobs_stopped ON awa.cron_jobs USING btree (name) WHERE (last_error IS NOT NULL);
+CREATE INDEX cron_jobs_targets ON awa.cron_jobs USING btree (((options ->> 'kind'::text)), COALESCE((options ->> 'queue'::text), 'default'::text)) WHERE ((app = ''::text) AND (paused_at IS NULL) AND (next_fire_at IS NOT NULL));
 CREATE INDEX cron_ticks_check_at_idx ON awa.cron_ticks USING btree (check_at) WHERE (check_at IS NOT NULL);
 CREATE INDEX cron_ticks_name_tick_idx ON awa.cron_ticks USING btree (name, tick) WHERE (state = 'queued'::text);
 CREATE INDEX deferred_jobs_held ON awa.deferred_jobs USING btree (held_by, queue, priority, run_at, job_id) WHERE (held_by IS NOT NULL);
@@ -2359,6 +2459,7 @@ CREATE INDEX deferred_jobs_queue_kind_job_id_idx ON awa.deferred_jobs USING btre
 CREATE INDEX deferred_jobs_run_at_job_id_idx ON awa.deferred_jobs USING btree (run_at, job_id) WHERE (state = ANY (ARRAY['scheduled'::text, 'retryable'::text]));
 CREATE INDEX deferred_jobs_sequential ON awa.deferred_jobs USING btree (concurrency_key, has_turn, job_id) WHERE ((concurrency_key IS NOT NULL) AND (metadata ? '_awa_sequential'::text));
 CREATE INDEX deferred_jobs_state_queue_idx ON awa.deferred_jobs USING btree (state, queue) WHERE (NULLIF(state, 'scheduled'::text) IS NOT NULL);
+CREATE INDEX deferred_jobs_with_turn ON awa.deferred_jobs USING btree (job_id) WHERE has_turn;
 CREATE INDEX dlq_entries_by_time ON awa.dlq_entries USING btree (dlq_at);
 CREATE INDEX dlq_entries_kind_fingerprint_idx ON awa.dlq_entries USING btree (kind, fingerprint);
 CREATE INDEX dlq_entries_queue_dlq_at_idx ON awa.dlq_entries USING btree (queue, dlq_at);
@@ -2414,7 +2515,7 @@ CREATE TRIGGER add_to_timeline AFTER INSERT ON awa.batch_operations FOR EACH ROW
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
-CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs, continues, first_operation OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF operation_id, max_jobs OR TRUNCATE ON awa.fleet_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.job_changes FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
@@ -2466,7 +2567,7 @@ CREATE TRIGGER release_list AFTER DELETE ON awa.batch_operations FOR EACH ROW WH
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER report_failed_children AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.report_failed_children();
 CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
-CREATE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone ON awa.cron_jobs FOR EACH ROW WHEN (((old.cron_expr <> new.cron_expr) OR (old.timezone <> new.timezone))) EXECUTE FUNCTION awa.restart_tick_records();
+CREATE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone, start_at, end_at ON awa.cron_jobs FOR EACH ROW WHEN (((((old.cron_expr IS DISTINCT FROM new.cron_expr) OR (old.timezone IS DISTINCT FROM new.timezone)) OR (old.start_at IS DISTINCT FROM new.start_at)) OR ((old.next_fire_at IS NULL) AND (old.end_at < COALESCE(new.end_at, 'infinity'::timestamp with time zone)) AND (old.end_at < clock_timestamp())))) EXECUTE FUNCTION awa.restart_tick_records();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
@@ -2477,7 +2578,7 @@ CREATE TRIGGER take_list BEFORE INSERT ON awa.batch_operations FOR EACH ROW WHEN
 CREATE TRIGGER timeline AFTER INSERT ON awa.approval_policies FOR EACH ROW EXECUTE FUNCTION awa.add_policy_event();
 CREATE TRIGGER timeline AFTER INSERT ON awa.batch_operation_events FOR EACH ROW EXECUTE FUNCTION awa.add_operation_event();
 CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF released_at ON awa.batch_operation_holds FOR EACH ROW EXECUTE FUNCTION awa.add_hold_event();
-CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF cron_expr, timezone, args, options, paused_at, retired_at ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.add_schedule_events();
+CREATE TRIGGER timeline AFTER INSERT OR UPDATE OF cron_expr, timezone, args, options, paused_at, retired_at ON awa.cron_jobs FOR EACH ROW WHEN ((current_setting('awa.many_schedules'::text, true) IS DISTINCT FROM 'on'::text)) EXECUTE FUNCTION awa.add_schedule_events();
 CREATE TRIGGER timeline AFTER INSERT ON awa.job_changes FOR EACH ROW EXECUTE FUNCTION awa.add_job_event();
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE ON awa.queue_meta FOR EACH ROW EXECUTE FUNCTION awa.add_queue_events();
 CREATE TRIGGER timeline AFTER INSERT OR DELETE OR UPDATE OF paused_at ON awa.releases FOR EACH ROW EXECUTE FUNCTION awa.add_release_event();
