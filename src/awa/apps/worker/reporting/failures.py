@@ -14,6 +14,7 @@ from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+from awa.apps.worker.attempts.crash_records import WORKER_KILLED
 from awa.apps.worker.support.exceptions import NO_TRACEBACK, RemoteTraceback
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
@@ -220,9 +221,10 @@ def _why_no_retry(failure: Failure) -> str:
         return ""
     if isinstance(failure.ending.exception, TerminalError):
         return ", because a TerminalError is never retried"
-    if "celery" in (failure.attempt.row.metadata or ()):
+    is_killer = (failure.ending.error or {}).get("kind") == WORKER_KILLED  # which says why
+    if "celery" in (failure.attempt.row.metadata or ()) and not is_killer:
         return ", because the task didn't ask for a retry"
-    return ", because a retry wouldn't help"
+    return "" if is_killer else ", because a retry wouldn't help"
 
 
 def _has_traceback(failure: Failure) -> bool:
