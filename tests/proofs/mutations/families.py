@@ -26,7 +26,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a child whose failure was handled isn't retried",
-        (Rewrite(RETRY, "h.key = s.key || '!'", "false"),),
+        (Rewrite(RETRY, "h.key = s.key || '!' OFFSET 0", "false OFFSET 0"),),
         proofs.test_retry_sees_that_the_failure_was_handled_meanwhile,
     ),
     Mutation(
