@@ -65,5 +65,5 @@ async def test_mail_of_last_week_is_found_by_its_address(page, step, client, wor
     await shoot(page, "empty-search")
     await step(page.locator("#similar a"))
     await step(page.locator(JOB_LINKS))
-    assert page.url.endswith(f"/jobs/{job_id}")
+    assert page.url.partition("?")[0].endswith(f"/jobs/{job_id}")
     await expect(page.locator("main")).to_contain_text("m-15")
