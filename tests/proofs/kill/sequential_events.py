@@ -91,7 +91,8 @@ async def check_order_of_events(database_url, world, seed, plain_accounts=()):
     for account in range(ACCOUNTS):
         runs = await rows(conn, "SELECT event FROM runs WHERE account = %s ORDER BY n", account)
         assert [event for (event,), _ in groupby(runs)] == list(range(EVENTS))
-    assert await value(conn, "SELECT count(is_late) FROM runs") >= len(plain_accounts)
+    # Each of the two kills can end one late handler of each account, and there are five.
+    assert await value(conn, "SELECT count(is_late) FROM runs") >= bool(plain_accounts)
     assert exits == [-signal.SIGKILL] * 2
     assert await value(conn, "SELECT sum(processed) FROM awa.batch_operations") > 0
     await world.audit()

@@ -189,7 +189,8 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
     parts = row.get("databases", {}).items()
     shares = ", ".join(f"{name} {part['processed']:,}" for name, part in parts)
     undone = row["undo_of"] and f"It is the undo of operation {row['undo_of']}."
-    details = (shares and f"By database: {shares}.", trial.of_operation(row), undone)
+    gates = approval.in_words(row.get("approval")), trial.of_operation(row)
+    details = (shares and f"By database: {shares}.", *gates, undone)
     return Group(
         Text(wording.report(row), "bold"),
         *(Text(sentence) for sentence in details if sentence),
