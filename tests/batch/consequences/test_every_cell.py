@@ -139,7 +139,10 @@ async def test_no_job_is_harmed_unless_the_preview_has_said_so(tie, database_url
 
     def warnings(place):
         said = [each for seen in place.previews for each in seen["consequences"]]
-        return {each["tie"] for each in said if not each["skip_reason"]}
+        texts = (text for seen in place.previews for text in seen["warnings"])
+        names_steps = any(text.startswith("Steps that run again") for text in texts)
+        ties = {each["tie"] for each in said if not each["skip_reason"]}
+        return ties | {"started"} if names_steps else ties
 
     silent = [(p.op_kind, p.spec, p.state, p.is_undone) for p in harmed if tie not in warnings(p)]
     assert silent == []

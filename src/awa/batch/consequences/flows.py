@@ -19,6 +19,7 @@ from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
 
 NAMED_MAX_WORKFLOWS: Final = 10
+CUT_REFUSAL: Final = "(SELECT c.refusal FROM awa.cut_journal(j.id, %(from_step)s::text) c)"
 
 _OPAQUE: Final = f"({HAS_OPAQUE_BODY}) IS TRUE"
 _HAS_RUN_ERRBACKS: Final = f"""j.state = 'failed' AND strpos({CANVAS}, '"errbacks":') > 0"""
@@ -80,7 +81,7 @@ _WORKFLOW_STAYS_FAILED: Final = Case(
 def _not_cut(reason: str, text: str, noun: str = "workflow") -> Case:
     return Case(
         text,
-        f"(SELECT c.refusal FROM awa.cut_journal(j.id, %(from_step)s::text) c) = '{reason}'",
+        f"{CUT_REFUSAL} = '{reason}'",
         skips=reason,
         is_checked_by_kind=True,
         noun=noun,

@@ -18,7 +18,7 @@ from awa.batch.consequences.cases import (
     Stop,
     irreplaceable,
 )
-from awa.batch.consequences.flows import FLOWS
+from awa.batch.consequences.flows import CUT_REFUSAL, FLOWS
 from awa.batch.consequences.sequential import SEQUENTIAL
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
 from awa.core.query.ties import TIES, columns_of
@@ -114,6 +114,14 @@ _CONFLICT: Final = Case(
     skips="unique_conflict",
     is_checked_by_kind=True,
     in_rules=False,
+    without_field="from_step",
+)
+# A job that can't be rerun from the step is skipped before its key matters.
+_CONFLICT_FROM_STEP: Final = replace(
+    _CONFLICT,
+    when=f"{_CONFLICT.when} AND {CUT_REFUSAL} IS NULL",
+    with_field="from_step",
+    without_field=None,
 )
 _RESHARDED: Final = Case(
     "The new queue has a different number of shards, so newer jobs with the same ordering key may "
@@ -324,7 +332,7 @@ TABLE: Final[dict[str, Row]] = {
     },
     "unique": {
         MERGES: (_differs("unique_key", "unique key"),),
-        RERUNS | RESTORES | EDITS | MOVES: (_CONFLICT,),
+        RERUNS | RESTORES | EDITS | MOVES: (_CONFLICT, _CONFLICT_FROM_STEP),
         STOPS | DELETES | TIMES: CARRIES,
     },
     "limited": {
