@@ -14,6 +14,7 @@ from awa.apps.worker.reporting.finisher import Finisher
 from awa.batch.kinds.base import KINDS
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
+from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.working.claim import claim
 from awa.rules.defining.actions import ACTIONS
 from awa.testing.running import attempted
@@ -348,6 +349,8 @@ class Episode:
             self.has_rate = False
         for _ in range(SETTLE_MAX_ROUNDS):
             await self.conn.execute(BECOME_DUE)
+            # An undo that ends the delay of a sequential job leaves its admission to the leader.
+            await admit_waiting(self.conn, after=None, max_keys=100)
             await self._lead()
             unended = [job for job in self.memory.jobs.values() if job.state not in ENDED]
             if not unended:
