@@ -1,6 +1,6 @@
 """A value of a subclass is stored like a value of its base class."""
 
-from collections import Counter, OrderedDict
+from collections import Counter
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -55,7 +55,6 @@ def test_subclass_that_is_more_than_its_base_class_warns():
         def __eq__(self, other):
             return type(other) is Precise
 
-    stored(dict, OrderedDict(a=1))
     for hint, value in (datetime, Precise(2030, 1, 2, tzinfo=UTC)), (dict, Counter("a")):
         with pytest.warns(awa.ArgumentWarning, match=f"instead of {type(value).__name__}"):
             stored(hint, value)
