@@ -42,7 +42,7 @@ SPOKEN = ("aria-label", "title", "placeholder")
 VARYING = (
     (r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f-]{22}|\b(?=[a-f]*\d)([0-9a-f]{8}|[0-9a-f]{12})\b", "<id>"),
     (r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d)?(\.\d+)?( UTC|Z|[+-]\d\d:\d\d)?", "<time>"),
-    (r"\b\d+:\d\d(:\d\d)?\b", "<time>"),
+    (r"\b\d+:\d\d(:\d\d)?\b( UTC|[+-]\d\d:\d\d)?", "<time>"),
     (r"[<~]?[\d.,]+(/s| jobs/s)", "<rate>"),
     (r"\b[\d.,]+\s(µs|ms|s|min|h|d)\b(\s\d+\s(s|min|h)\b)?", "<time>"),
     (r"\b[\d.,]+\s(B|kB|MB|GB|KiB|MiB|GiB)\b", "<size>"),
