@@ -54,7 +54,8 @@ def _panels(rows: list[tuple[Any, str, str, str]]) -> list[list[str]]:
     panels: dict[str, list[str]] = {}
     for thing, default, name, text in rows:
         first, *others = [""] * (len(name) > width) + _wrapped(text, indent=width + 4)
-        lines = panels.setdefault(thing.rich_help_panel or default, [])
+        # In Typer 0.19, --help is a plain option of Click, without a panel.
+        lines = panels.setdefault(getattr(thing, "rich_help_panel", None) or default, [])
         lines.append(f"{typer.style(name.ljust(width), fg='cyan')}  {first}")
         lines += [" " * (width + 2) + line for line in others]
     return [_section(title, lines) for title, lines in panels.items()]
