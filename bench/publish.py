@@ -24,7 +24,7 @@ from bench.rows import LINES
 from bench.wanted import Figure, Verdict
 
 ROOT = Path(__file__).parents[1]
-BUDGETS, NUMBERS = "docs/explain/budgets.md", "docs/explain/numbers.md"
+BUDGETS, NUMBERS = "bench/budgets.md", "docs/explain/numbers.md"
 CHART, README = "docs/images/drain.svg", "README.md"
 RESULTS = re.compile(r"(?<=<!-- results -->\n\n).*(?=\n\n<!-- end of results -->)", re.S)
 SPEED = re.compile(rf"^{re.escape(summary.README_OPENING)}.*(?:\n.+)*(?:\n(?:\n\|.*)+)?", re.M)

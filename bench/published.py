@@ -1,4 +1,4 @@
-"""The results as docs/explain/budgets.md shows them.
+"""The results as bench/budgets.md shows them.
 
 The page is their only store. It is read back, so that a run replaces just the rows it has measured.
 """

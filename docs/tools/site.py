@@ -90,7 +90,7 @@ def copy_pages() -> None:
     shutil.copytree(ROOT / "docs", PAGES / "docs", ignore=shutil.ignore_patterns("*.py", "__*"))
     for path in (*ROOT.glob("*.md"), LOGO):
         shutil.copy(path, PAGES)
-    readmes = (ROOT / "bench/README.md", ROOT / "tests/README.md")
+    readmes = (*ROOT.glob("bench/*.md"), ROOT / "tests/README.md")
     for path in (*readmes, *ROOT.glob("src/awa/**/README.md")):
         folder = PAGES / path.parent.relative_to(ROOT)
         folder.mkdir(parents=True, exist_ok=True)

@@ -58,7 +58,7 @@ def pages() -> tuple[Path, ...]:
     """Return all pages of the documentation."""
     top = sorted(ROOT.glob("*.md"))
     source = sorted((ROOT / "src").rglob("README.md"))
-    readmes = (ROOT / "bench/README.md", ROOT / "tests/README.md")
+    readmes = (*sorted(ROOT.glob("bench/*.md")), ROOT / "tests/README.md")
     return (*top, *readmes, *sorted((ROOT / "docs").rglob("*.md")), *source)
 
 
