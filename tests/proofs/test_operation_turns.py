@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from awa.batch.running import pace, turns
+from awa.batch.running import pace, time_shares
 from awa.batch.selecting.candidates import Candidates
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
@@ -30,10 +30,12 @@ async def two_long_scans(stage, places=2):
 
     Each step counts as the time of one chunk, and every count of the runner is too slow.
     """
-    took = turns.Turns.took
+    took = time_shares.TimeShares.took
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(turns, "SMALL_MAX_JOBS", SMALL_JOBS)
-        patch.setattr(turns.Turns, "took", lambda self, key, _, **how: took(self, key, 0.1, **how))
+        patch.setattr(time_shares, "SMALL_MAX_JOBS", SMALL_JOBS)
+        patch.setattr(
+            time_shares.TimeShares, "took", lambda self, key, _, **how: took(self, key, 0.1, **how)
+        )
         patch.setattr(pace, "PAGE_AIM", 0.0)  # one page per step
         for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS", "CHUNK_MAX_ROWS"):
             patch.setattr(pace, name, PAGE_ROWS)

@@ -123,7 +123,7 @@ SELECT o.processed / extract(epoch FROM o.finalized_at - o.started_at)::float8 A
 -- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
 -- bound: the active operations
 -- params: only (an id, which waits neither for not_before nor for others; null: any), stepping (ids
---         whose step is still running), now (null: the clock), and those of turns.py: side_by_side
+--         whose step is still running), now (null: the clock), and time_shares.py's: side_by_side
 --         (the number of places), may_pass, small_jobs, used_ids and used (their times)
 -- Only the highest priority runs. Operations in progress get the places first, and the one that
 -- waited longest has its turn. Waiting and paused operations don't count. Cancelled ones are ended

@@ -1,8 +1,8 @@
 """Run the active operations, step by step.
 
 The runner belongs to the maintenance leader. After each step it chooses the next operation: by
-priority, and then as `turns` describes. `order` keeps an operation behind earlier ones where that
-matters. The operations' state is in the database, so another leader can continue.
+priority, and then as `time_shares` describes. `order` keeps an operation behind earlier ones
+where that matters. The state of operations is in the database, so another leader can continue.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from awa.batch.running.order import Order
 from awa.batch.running.pace import CHUNK_START_ROWS, chunk_pace, page_pace
 from awa.batch.running.slow_steps import SlowSteps
 from awa.batch.running.steps import StepContext, Turn
-from awa.batch.running.turns import Turns
+from awa.batch.running.time_shares import TimeShares
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.pool import Pool, connection
@@ -85,7 +85,7 @@ class Runner:
         self._busy: dict[UUID, int] = defaultdict(int)
         self._only = only
         self._dispatch = DispatchGuard(settings)
-        self._turns = Turns(settings)
+        self._shares = TimeShares(settings)
         self._order = Order()
         self._stepping: set[UUID] = set()
         self._check_at_s = self._judge_at_s = 0.0
@@ -163,7 +163,7 @@ class Runner:
         # The block commits a transaction that is still open, or rolls it back after an error.
         async with self._borrow() as conn:
             began_s = time.monotonic()
-            turn = await steps.enter(conn, context, self._turns, self._only, self._stepping)
+            turn = await steps.enter(conn, context, self._shares, self._only, self._stepping)
             if turn is None:
                 return False
             operation, travel_s = turn.operation, STEP_ROUND_TRIPS * (time.monotonic() - began_s)
@@ -176,7 +176,7 @@ class Runner:
             finally:
                 self._stepping.discard(operation.id)
                 took_s = time.monotonic() - began_s
-                self._turns.took(operation.id, took_s, has_passed=turn.has_passed)
+                self._shares.took(operation.id, took_s, has_passed=turn.has_passed)
         await self._judge_parts(operation, context)
         return True
 
@@ -256,7 +256,7 @@ class Runner:
             await self._reduce_load(conn, operation_id, context, error)
             return
         async with conn.transaction():
-            turn = await steps.enter(conn, context, self._turns, operation_id)
+            turn = await steps.enter(conn, context, self._shares, operation_id)
             if turn is None:
                 return
             operation, pace = turn.operation, self._chunks[operation_id]

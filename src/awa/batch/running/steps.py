@@ -26,7 +26,7 @@ from awa.batch.records import remaining
 from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_chunk
 from awa.batch.running.order import Earlier
 from awa.batch.running.scan import Scan
-from awa.batch.running.turns import Turns
+from awa.batch.running.time_shares import TimeShares
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting.submission import apply_policy
@@ -96,12 +96,12 @@ class Turn:
 async def enter(
     conn: Connection,
     context: StepContext,
-    turns: Turns,
+    shares: TimeShares,
     only: UUID | None,
     stepping: Collection[UUID] = (),
 ) -> Turn | None:
     """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
-    params = turns.params() | {"only": only, "stepping": list(stepping), "now": context.now}
+    params = shares.params() | {"only": only, "stepping": list(stepping), "now": context.now}
     *_, chosen = await context.guard.enter(
         conn,
         (run.statement("running/by_index"), None),

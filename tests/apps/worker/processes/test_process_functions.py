@@ -12,7 +12,7 @@ import pytest
 
 import awa
 from awa import testing
-from awa.apps.worker.processes.turns import Turns
+from awa.apps.worker.processes.permits import Permits
 from tests.apps.worker.processes.pids import gone, is_alive, pids_of
 from tests.fixtures import process_app as app
 from tests.fixtures.waiting import eventually
@@ -72,14 +72,14 @@ async def test_handler_that_waits_makes_room_for_the_awaited_job(
 
 
 async def test_awaited_job_goes_first_and_others_keep_to_the_size():
-    turns, order = Turns(1), []
+    permits, order = Permits(1), []
 
     async def work(job_id):
-        async with turns.take(job_id):
+        async with permits.take(job_id):
             order.append(job_id)
 
     async with AsyncExitStack() as stack:
-        parent = await stack.enter_async_context(turns.take(1))
+        parent = await stack.enter_async_context(permits.take(1))
         other, child = asyncio.create_task(work(2)), asyncio.create_task(work(3))
         await asyncio.sleep(0)
         parent.note_wait(3, True)

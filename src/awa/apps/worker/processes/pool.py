@@ -27,8 +27,8 @@ from awa.apps.worker.processes.channel import (
 )
 from awa.apps.worker.processes.deaths import Deaths
 from awa.apps.worker.processes.kind import KindProcesses
+from awa.apps.worker.processes.permits import Permit, Permits
 from awa.apps.worker.processes.replies import Reply, reply_of, unpack
-from awa.apps.worker.processes.turns import Turn, Turns
 from awa.apps.worker.support.exceptions import ProcessDied
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.tasks.task import Task, Tasks
@@ -42,12 +42,12 @@ class Processes:
     def __init__(self, tasks: Tasks, size: int) -> None:
         child.refuse_while_importing()
         self._tasks = tasks
-        self._turns = Turns(size or _cores())
+        self._permits = Permits(size or _cores())
         self._idle: list[_Process] = []
         self._all: set[_Process] = set()
         self.waiting: set[Attempt] = set()
         self.deaths = Deaths()
-        self.kinds = KindProcesses(self._turns.size, self.waiting, self.deaths)
+        self.kinds = KindProcesses(self._permits.size, self.waiting, self.deaths)
         # Celery's worker forks its keepers instead.
         self.start_keeper: StartKeeper = spawn_keeper
 
@@ -91,7 +91,7 @@ class Processes:
         job: Job[Any],
         on_begin: Callable[[], Awaitable[object]] | None,
     ) -> object:
-        async with self._turns.take(job.id) as turn:
+        async with self._permits.take(job.id) as permit:
             if job.should_stop():  # since it began to wait for a process
                 attempt.refuse_start()
             refuse_expired(attempt)
@@ -107,7 +107,7 @@ class Processes:
                     await on_begin()
                 if attempt.is_open():
                     attempt.ledger.note_start(attempt)
-                reply = await process.run(attempt, task, job, turn)
+                reply = await process.run(attempt, task, job, permit)
             except BaseException as problem:
                 process.kill()
                 if isinstance(problem, ProcessDied) and problem.exit_reason and not attempt.why:
@@ -115,7 +115,7 @@ class Processes:
                 raise
             self.deaths.clear(attempt.row.kind)
             is_last = isinstance(reply.value, child.Verbatim) and reply.value.is_last
-            if len(self._idle) < self._turns.size and not is_last:
+            if len(self._idle) < self._permits.size and not is_last:
                 self._idle.append(process)
             else:  # it is used up, or was started while other handlers waited
                 process.disconnect()
@@ -165,7 +165,7 @@ class _Process(Child):
         self.pid = unpack(reply)
         self._loaded.add(task.kind)
 
-    async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any], turn: Turn) -> Reply:
+    async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any], permit: Permit) -> Reply:
         """Run the handler, and the methods that it calls on its job."""
         fields = {name: getattr(job, name) for name in (*JOB_COLUMNS, "parent_id")}
         self.send("run", fields, attempt.secrets())
@@ -185,12 +185,12 @@ class _Process(Child):
                         case "follow_up", prepared:
                             attempt.add_follower(prepared)
                         case "waits", job_id, begins:
-                            turn.note_wait(job_id, begins)
+                            permit.note_wait(job_id, begins)
                         case "call", question, name, args, kwargs:
-                            turn.note_wait(job.id, name == "wait_for_callback")
+                            permit.note_wait(job.id, name == "wait_for_callback")
                             reply = await reply_of(getattr(job, name), args, kwargs)
                             self.send("reply", question, reply)
-                            turn.note_wait(job.id, False)
+                            permit.note_wait(job.id, False)
         except ProcessDied as died:
             died.exit_reason = self.exit_reason
             raise

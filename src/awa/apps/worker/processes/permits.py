@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 
-class Turn:
+class Permit:
     """A job that has or wants a process."""
 
     def __init__(self, job_id: int, on_wait: Callable[[], None]) -> None:
@@ -30,32 +30,32 @@ class Turn:
             self.awaited -= Counter([job_id])
 
 
-class Turns:
+class Permits:
     """Lets `size` jobs work at once. One that has waited continues even if that makes more."""
 
     def __init__(self, size: int) -> None:
         self.size = size
-        self._queued: list[Turn] = []
-        self._begun: set[Turn] = set()
+        self._queued: list[Permit] = []
+        self._begun: set[Permit] = set()
 
     @asynccontextmanager
-    async def take(self, job_id: int) -> AsyncIterator[Turn]:
-        """Wait for the turn of a job, which lasts until the end of the block."""
-        turn = Turn(job_id, self._admit)
-        self._queued.append(turn)
+    async def take(self, job_id: int) -> AsyncIterator[Permit]:
+        """Wait until a job may work. Its permit lasts until the end of the block."""
+        permit = Permit(job_id, self._admit)
+        self._queued.append(permit)
         try:
             self._admit()
-            await turn.begun.wait()
-            yield turn
+            await permit.begun.wait()
+            yield permit
         finally:
-            (self._begun if turn.begun.is_set() else self._queued).remove(turn)
+            (self._begun if permit.begun.is_set() else self._queued).remove(permit)
             self._admit()
 
     def _admit(self) -> None:
         while self._queued and sum(not one.awaited for one in self._begun) < self.size:
             awaited = {job_id for one in self._begun for job_id in one.awaited}
             urgent = (one for one in self._queued if one.job_id in awaited)
-            turn = next(urgent, self._queued[0])
-            self._queued.remove(turn)
-            self._begun.add(turn)
-            turn.begun.set()
+            permit = next(urgent, self._queued[0])
+            self._queued.remove(permit)
+            self._begun.add(permit)
+            permit.begun.set()

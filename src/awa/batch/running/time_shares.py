@@ -22,7 +22,7 @@ CREDIT_MAX_CHUNKS: Final = 100.0
 REMEMBERED_MAX_OPERATIONS: Final = 200
 
 
-class Turns:
+class TimeShares:
     """The time that each operation has used, and the time that is left for passing."""
 
     def __init__(self, settings: Settings) -> None:
