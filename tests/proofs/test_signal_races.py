@@ -68,13 +68,13 @@ async def test_sender_during_a_look_is_refused_if_it_is_the_last(stage: Stage, e
     await stage.lift_lock_timeout("look_for_signals")
     async with (
         stage.until_end() as go_on,
-        worker.stopped_at("look.after_gate", look(worker, flow, ends=ends)),
+        worker.stopped_at("look.after_barrier", look(worker, flow, ends=ends)),
     ):
         sent = await go_on.enter_async_context(sender.blocked(send(sender, flow)))
     assert sent.result() == ("ending" if ends else "accepted")
 
 
-async def test_signal_before_the_last_look_is_returned_and_keeps_the_gate_open(
+async def test_signal_before_the_last_look_is_returned_and_keeps_the_barrier_open(
     stage: Stage,
 ) -> None:
     worker, sender = await stage.actors(2)
@@ -85,7 +85,7 @@ async def test_signal_before_the_last_look_is_returned_and_keeps_the_gate_open(
 
 
 @pytest.mark.parametrize(("outcome", "sent"), [("completed", "completed"), ("retried", "accepted")])
-async def test_gate_opens_again_unless_the_attempt_ends_the_workflow(
+async def test_barrier_opens_again_unless_the_attempt_ends_the_workflow(
     stage: Stage, outcome: str, sent: str
 ) -> None:
     worker, sender = await stage.actors(2)

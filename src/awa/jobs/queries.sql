@@ -39,6 +39,7 @@ SELECT pg_notify('awa_ended', %(message)s)
 -- Changes the locks that awa.is_awaited probes. Returns the new locks that were granted, a
 -- transaction id assigned after that, and the id of the oldest open transaction.
 -- params: lock, unlock
+-- 4721 is awa.awaited_lock(), which an older schema doesn't have.
 SELECT k.locked, k.unlocked, pg_current_xact_id()::text::bigint AS txid,
        pg_snapshot_xmin(pg_current_snapshot())::text::bigint AS oldest_txid
   FROM (SELECT ARRAY(SELECT b FROM pg_catalog.unnest(%(lock)s::int[]) b

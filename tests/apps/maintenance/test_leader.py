@@ -38,7 +38,7 @@ async def expiry(conn: AsyncConnection[Any]) -> datetime:
 
 
 def anybody() -> dict[str, Any]:
-    """Parameters of close_gate for an unknown candidate."""
+    """Parameters of close_barrier for an unknown candidate."""
     return {"name": LEASE_NAME, "holder": uuid4()}
 
 
@@ -171,9 +171,9 @@ async def test_no_new_leader_is_elected_during_a_duty_of_the_old_one(
 async def test_duty_that_waits_during_an_election_is_rejected_afterwards(
     term: Term, conn: AsyncConnection[Any], connect: Connect
 ) -> None:
-    gate, duty = await connect(), await connect()
-    async with gate.transaction():
-        assert await run.value(gate, "maintenance/close_gate", anybody())
+    barrier, duty = await connect(), await connect()
+    async with barrier.transaction():
+        assert await run.value(barrier, "maintenance/close_barrier", anybody())
 
         async def act() -> None:
             async with duty.transaction():
@@ -181,7 +181,7 @@ async def test_duty_that_waits_during_an_election_is_rejected_afterwards(
 
         acting = asyncio.create_task(act())
         await until_it_waits_for_a_lock(conn, duty.info.backend_pid)
-        await gate.execute("UPDATE awa.leases SET holder = gen_random_uuid(), fence = fence + 1")
+        await barrier.execute("UPDATE awa.leases SET holder = gen_random_uuid(), fence = fence + 1")
     with pytest.raises(LeaseLost):
         await acting
 
@@ -241,7 +241,7 @@ async def test_server_ends_a_duty_that_idles_in_its_transaction(
     with pytest.raises(psycopg.OperationalError):
         await enter_and_hang(sleeper, term)
     async with watcher.transaction():
-        assert await run.value(watcher, "maintenance/close_gate", anybody())
+        assert await run.value(watcher, "maintenance/close_barrier", anybody())
 
 
 async def test_duty_of_a_former_leader_is_not_called(

@@ -33,7 +33,7 @@ async def test_plans_are_not_compiled(database_url: str) -> None:
     async with await psycopg.AsyncConnection.connect(database_url) as pooled:
         assert await setting(pooled, "jit") == "on"
         limits = dict.fromkeys(("statement_ms", "lock_ms", "idle_ms"), 60_000)
-        await run.row(pooled, "engine/enter_gate", {"name": "maintenance", **limits})
+        await run.row(pooled, "engine/enter_barrier", {"name": "maintenance", **limits})
         assert await setting(pooled, "jit") == "off"
 
 

@@ -51,7 +51,7 @@ async def test_jobs_run_after_the_leader_has_named_the_holder(
 
 
 @pytest.mark.parametrize("leads", [True, False])
-async def test_maintenance_and_operations_bypass_the_holder_of_their_gates(
+async def test_maintenance_and_operations_bypass_the_holder_of_their_barriers(
     world: World, pool: Pool, caplog: pytest.LogCaptureFixture, leads: bool
 ) -> None:
     leader = Leader(pool, lambda: world.runtime_id, Timing(600, 1, 1, 1))
@@ -65,9 +65,9 @@ async def test_maintenance_and_operations_bypass_the_holder_of_their_gates(
     async with pool.connection() as step, step.transaction(), pool.connection() as other:
         await LeaseGuard(term.holder, term.fence).enter(step)
         await run.row(step, "running/switch_shared")
-        # The gates still exclude a new leader and a hold.
+        # The barriers still exclude a new leader and a hold.
         candidate = {"name": "maintenance", "holder": term.holder}
-        assert not await run.value(other, "maintenance/close_gate", candidate)
+        assert not await run.value(other, "maintenance/close_barrier", candidate)
         await other.execute("SET lock_timeout = 10")
         with pytest.raises(awa.DatabaseError, match="lock timeout"):
             await run.row(other, "controlling/switch_alone")

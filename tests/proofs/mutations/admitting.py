@@ -49,8 +49,8 @@ MUTATIONS = (
         (
             Rewrite(
                 FILE,
-                "CONTINUE WHEN NOT pg_try_advisory_xact_lock(4718, hashtext(format('%s %s', free, "
-                "p_key)));",
+                "CONTINUE WHEN NOT pg_try_advisory_xact_lock(awa.key_place_lock(), "
+                "hashtext(format('%s %s', free, p_key)));",
                 "",
             ),
         ),

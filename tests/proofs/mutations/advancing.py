@@ -12,7 +12,7 @@ MUTATIONS = (
         (
             Rewrite(
                 FILE,
-                "IF NOT awa.take_lock(4712, p_lane) THEN RETURN false; END IF;",
+                "IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN false; END IF;",
                 "",
             ),
         ),
@@ -23,9 +23,9 @@ MUTATIONS = (
         (
             Rewrite(
                 FILE,
-                "IF NOT awa.take_lock(4712, p_lane) THEN RETURN false; END IF;",
-                "IF NOT pg_try_advisory_lock(4712, p_lane) THEN RETURN false; END IF;"
-                " PERFORM pg_advisory_unlock(4712, p_lane);",
+                "IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN false; END IF;",
+                "IF NOT pg_try_advisory_lock(awa.lane_lock(), p_lane) THEN RETURN false; END IF;"
+                " PERFORM pg_advisory_unlock(awa.lane_lock(), p_lane);",
             ),
         ),
         test_advance.test_claimers_skip_a_lane_while_its_cursor_is_moved,

@@ -9,7 +9,7 @@ from tests.proofs.stage import Rewrite
 
 READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
 
-TRY_LANE = "IF NOT awa.take_lock(4712, p_lane) THEN RETURN NULL; END IF;"
+TRY_LANE = "IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN NULL; END IF;"
 
 READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
@@ -155,7 +155,7 @@ MUTATIONS = (
                 HEAD_INTO,
                 "ids_until, head.open_slot, head.snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
                 " length(awa.pause_point('claim.before_snapshot')::text),"
-                " awa.take_lock(4712, p_lane) AS lane OFFSET 0) free\n",
+                " awa.take_lock(awa.lane_lock(), p_lane) AS lane OFFSET 0) free\n",
             ),
             Rewrite(
                 "lanes/claim_lane",
@@ -170,8 +170,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/prune",
-                "PERFORM awa.take_lock(4712, u.lane_id, true) FROM unnest(lanes[:heads_limit]) "
-                "u(lane_id);",
+                "PERFORM awa.take_lock(awa.lane_lock(), u.lane_id, true) "
+                "FROM unnest(lanes[:heads_limit]) u(lane_id);",
                 "",
             ),
         ),

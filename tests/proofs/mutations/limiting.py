@@ -10,7 +10,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "claiming/queue_limits",
-                "IF NOT awa.take_lock(4717, hashtext(p_queue)) THEN",
+                "IF NOT awa.take_lock(awa.queue_limit_lock(), hashtext(p_queue)) THEN",
                 "IF false THEN",
             ),
         ),
@@ -21,7 +21,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "claiming/queue_limits",
-                "IF NOT awa.take_lock(4717, hashtext(p_queue)) THEN",
+                "IF NOT awa.take_lock(awa.queue_limit_lock(), hashtext(p_queue)) THEN",
                 "IF false THEN",
             ),
         ),

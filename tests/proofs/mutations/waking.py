@@ -126,18 +126,18 @@ MUTATIONS = (
         races.test_snooze_after_a_wake_up_is_not_a_wait,
     ),
     Mutation(
-        "a sender passes the gate of its signal",
+        "a sender passes the barrier of its signal",
         (Rewrite("workflows/signals", "awa.pass_signal_gate(p_job_id, p_name)", "NULL"),),
         signals.test_workflow_does_not_give_up_while_a_sender_is_open,
     ),
     Mutation(
-        "the gate stays closed while the workflow ends",
-        (Rewrite("workflows/signal_gates", "IF NOT stays_closed THEN", "IF true THEN"),),
+        "the barrier stays closed while the workflow ends",
+        (Rewrite("workflows/signal_barriers", "IF NOT stays_closed THEN", "IF true THEN"),),
         partial(signals.test_sender_during_a_look_is_refused_if_it_is_the_last, ends=True),
     ),
     Mutation(
-        "a signal that comes before the last look keeps the gate open",
-        (Rewrite("workflows/signal_gates", "AND sent_at_s > p_ends_after_s", ""),),
-        signals.test_signal_before_the_last_look_is_returned_and_keeps_the_gate_open,
+        "a signal that comes before the last look keeps the barrier open",
+        (Rewrite("workflows/signal_barriers", "AND sent_at_s > p_ends_after_s", ""),),
+        signals.test_signal_before_the_last_look_is_returned_and_keeps_the_barrier_open,
     ),
 )

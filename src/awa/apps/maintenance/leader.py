@@ -4,8 +4,8 @@ The leader holds a lease in `awa.leases`, renews it every few seconds, and runs 
 dies, the lease expires, and another process takes it with the next fence number.
 
 A leader that was suspended may continue after its lease has expired. So each transaction of a duty
-first takes a shared lock, the gate, and then checks the lease in a new statement. A new leader
-needs the gate exclusively: it waits for running duties of the old one, and later ones are rejected.
+first takes a shared lock, the barrier, and then checks the lease in a new statement. A new leader
+needs it exclusively: it waits for running duties of the old one, and later ones are rejected.
 No lock outlives a transaction, so this works behind a pooler.
 
 While the database is down, nobody can send a heartbeat. So a candidate that has lost contact gives
@@ -58,8 +58,8 @@ class Term:
         self.ended.set()
 
     async def enter(self, conn: Connection, *then: Statement) -> list[list[Row]]:
-        """Set the limits of a duty's transaction, and enter the gate. Raises LeaseLost if the term
-        is over.
+        """Set the limits of a duty's transaction, and enter the barrier. Raises LeaseLost if the
+        term is over.
 
         Must be the first call of the transaction.
         """
@@ -139,7 +139,7 @@ class Leader:
                 return None
             async with conn.transaction():
                 candidate = {"name": LEASE_NAME, "holder": holder}
-                if await run.value(conn, "maintenance/close_gate", candidate):
+                if await run.value(conn, "maintenance/close_barrier", candidate):
                     if seen and not seen["is_released"]:  # its holder may have lost contact
                         await self._extend_heartbeats(conn)
                     ttl_s = self._timing.lease_ttl_s

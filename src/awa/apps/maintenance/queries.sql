@@ -48,12 +48,12 @@ SELECT extract(epoch FROM (
   FROM (SELECT clock_timestamp() AS now OFFSET 0) k
 
 
--- name: close_gate
--- Locks the gate of a lease for a new leader, if no duty of the old one is running and the new one
--- is alive.
+-- name: close_barrier
+-- Locks the barrier of a lease for a new leader, if no duty of the old one is running and the new
+-- one is alive.
 -- params: name, holder (the new leader)
--- 4715 is the class of these locks. They belong to the transaction, so they work behind a pooler.
-SELECT awa.lock_gate(4715, hashtext(%(name)s), 'try')
+-- The lock belongs to the transaction, so it works behind a pooler.
+SELECT awa.lock_gate(awa.maintenance_lock(), hashtext(%(name)s), 'try')
    AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(holder)s::uuid
                       AND r.state <> 'alive') AS closed
 
@@ -75,7 +75,7 @@ SELECT holder, fence, expires_at = '-infinity' AS is_released,
 -- Extends a lease. No row if another runtime has or had it, or the runtime was declared dead.
 -- index: leases and runtimes primary keys
 -- params: name, holder, fence, ttl_s
--- Not awa.take_lease, which would also take another runtime's expired lease, bypassing the gate.
+-- Not awa.take_lease, which would also take another runtime's expired lease, bypassing the barrier.
 -- Returns whether foreign locks need attention, which saves an idle leader a statement.
 UPDATE awa.leases
    SET expires_at = clock_timestamp() + make_interval(secs => %(ttl_s)s)

@@ -241,7 +241,7 @@ async def _run_shared(plan: Plan, conn: Connection) -> bool:
 
 
 async def run_bounded(duty: Duty, term: Term, pool: Pool) -> int:
-    """Run a duty once, in its own transaction, inside the gate and with a time limit."""
+    """Run a duty once, in its own transaction, inside the barrier and with a time limit."""
     began_s = time.monotonic()
     async with asyncio.timeout(duty.statement_max_ms / 1000 + HANGING_EXTRA_S):
         async with connection(pool) as conn, conn.transaction():

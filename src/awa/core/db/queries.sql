@@ -171,7 +171,7 @@ SET LOCAL citus.enable_ddl_propagation = off;
 SET LOCAL citus.use_citus_managed_tables = off;
 SELECT set_config(s.name, '0', true) FROM pg_settings s WHERE s.name = 'transaction_timeout';
 -- The lock comes first, because even CREATE SCHEMA IF NOT EXISTS can fail in two transactions at
--- once.
+-- once. 4711 is awa.migration_lock(), which may not exist yet.
 SELECT pg_advisory_xact_lock(4711, 0);
 -- IF NOT EXISTS alone would need the right to create schemas, also if this one was prepared.
 DO $$

@@ -1,15 +1,15 @@
--- name: enter_gate
--- Enters the gate of a lease, and sets the limits of a duty's transaction. Compiling a plan (jit)
--- would take many times as long as running it.
+-- name: enter_barrier
+-- Enters the barrier of a lease, and sets the limits of a duty's transaction. Compiling a plan
+-- (jit) would take many times as long as running it.
 -- bound: waits at most for one take-over
 -- params: name, statement_ms, lock_ms, idle_ms
--- Duties share the gate. A new leader (close_gate) waits until none is inside. still_leads then
--- checks the lease in a new statement, because this one's snapshot is older than its wait.
+-- Duties share the barrier. A new leader (close_barrier) waits until none is inside. still_leads
+-- then checks the lease in a new statement, because this one's snapshot is older than its wait.
 SELECT set_config('statement_timeout', %(statement_ms)s::text, true),
        set_config('lock_timeout', %(lock_ms)s::text, true),
        set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true),
        set_config('jit', 'off', true), set_config('search_path', 'pg_catalog, pg_temp', true),
-       awa.lock_gate(4715, hashtext(%(name)s), 'shared')
+       awa.lock_gate(awa.maintenance_lock(), hashtext(%(name)s), 'shared')
 
 
 -- name: lock_holders

@@ -46,6 +46,7 @@ SELECT t.logicalrelid::text AS table, a.attname AS column,
 
 -- name: citus_begin_set_up
 -- Lets the following statements reach all nodes, and waits for another set-up or migration.
+-- 4711 is awa.migration_lock(), which may not exist yet.
 SET LOCAL citus.enable_ddl_propagation = on;
 SET LOCAL citus.multi_shard_modify_mode = sequential;
 SELECT pg_catalog.pg_advisory_xact_lock(4711, 0)

@@ -33,7 +33,7 @@ DECLARE
     stored awa.rule_declarations;
 BEGIN
     PERFORM awa.require_read_committed();
-    PERFORM pg_advisory_xact_lock(4732, 0);
+    PERFORM pg_advisory_xact_lock(awa.declaration_lock(), 0);
     PERFORM awa.check_predicate(p_filter ->> 'args_match', true);
     INSERT INTO awa.rule_declarations (app, name, version, action, spec, filter)
     VALUES (p_app, p_name, p_version, p_action, p_spec, p_filter)
@@ -111,7 +111,7 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     IF NOT EXISTS (SELECT FROM awa.rule_declarations) THEN RETURN 0; END IF;
-    PERFORM pg_advisory_xact_lock(4732, 0);
+    PERFORM pg_advisory_xact_lock(awa.declaration_lock(), 0);
     FOR rule IN
         SELECT r.id, w.version, w.spec, w.filter, a.admits AND (r.action, r.spec -> 'per')
                IS NOT DISTINCT FROM (w.action, w.spec -> 'per') AS is_adjusted

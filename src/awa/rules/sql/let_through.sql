@@ -16,7 +16,7 @@ DECLARE
 BEGIN
     IF lane IS NOT NULL THEN RETURN lane; END IF;
     ordinary := awa.lane_for(p_queue, p_priority, 0);  -- or producers would find the turn lane
-    IF pg_try_advisory_xact_lock(4731, hashtext(p_queue)) THEN
+    IF pg_try_advisory_xact_lock(awa.turn_lane_lock(), hashtext(p_queue)) THEN
         INSERT INTO awa.lanes (queue, priority, enqueue_shard, copy, effective_priority)
         VALUES (p_queue, p_priority, 0, awa.turn_copy(), p_priority)
         ON CONFLICT DO NOTHING RETURNING lane_id INTO lane;

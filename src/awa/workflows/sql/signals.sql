@@ -85,7 +85,7 @@ BEGIN
 END $$;
 
 -- As awa.send_signal, for waiting jobs that the caller has locked. They can't start meanwhile, so
--- they need no gate.
+-- they need no barrier.
 -- index: workflow_signals primary key
 -- bound: 10,000 signals of each job
 CREATE OR REPLACE FUNCTION awa.signal_waiting(

@@ -54,7 +54,7 @@ class LeaseGuard:
     fence: int | None
 
     async def enter(self, conn: Connection, *then: Statement) -> list[list[Row]]:
-        """Lock the lease's gate, then check the lease in a new statement."""
+        """Lock the lease's barrier, then check the lease in a new statement."""
         bounds = {
             "name": LEASE_NAME,
             "statement_ms": STATEMENT_MAX_MS,
@@ -64,7 +64,7 @@ class LeaseGuard:
         mine = {"name": LEASE_NAME, "holder": self.holder, "fence": self.fence}
         own = [
             *([] if run.in_transaction(conn) else [run.BEGIN]),
-            (run.statement("engine/enter_gate"), bounds),
+            (run.statement("engine/enter_barrier"), bounds),
             (run.statement("engine/still_leads"), mine),
         ]
         lease, *results = (await run.together(conn, [*own, *then]))[len(own) - 1 :]

@@ -13,7 +13,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     present int;
 BEGIN
-    PERFORM pg_advisory_xact_lock(4711, 0);  -- the lock of migrations
+    PERFORM pg_advisory_xact_lock(awa.migration_lock(), 0);
     present := awa.node_number();
     IF (node BETWEEN coalesce(present, 0) AND 31) IS NOT TRUE THEN
         RAISE EXCEPTION 'the node number must be between % and 31, got %',

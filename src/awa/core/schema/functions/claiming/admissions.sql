@@ -94,7 +94,8 @@ BEGIN
                  WHERE NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = p_key
                                       AND a.place = g) ORDER BY g LOOP
         PERFORM awa.pause_point('admit.before_lock');
-        CONTINUE WHEN NOT pg_try_advisory_xact_lock(4718, hashtext(format('%s %s', free, p_key)));
+        CONTINUE WHEN NOT pg_try_advisory_xact_lock(awa.key_place_lock(),
+                                                    hashtext(format('%s %s', free, p_key)));
         -- A new statement: the previous holder of the lock has committed and may have taken the
         -- place.
         INSERT INTO awa.concurrency_admissions (key, place, job_id)

@@ -18,7 +18,7 @@ DECLARE
 BEGIN
     allowed := 0;
     PERFORM awa.pause_point('limit.before_lock');
-    IF NOT awa.take_lock(4717, hashtext(p_queue)) THEN
+    IF NOT awa.take_lock(awa.queue_limit_lock(), hashtext(p_queue)) THEN
         held := 'busy'; again_s := 0.005 * (1 + random());
         RETURN;
     END IF;

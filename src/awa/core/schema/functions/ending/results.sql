@@ -67,8 +67,8 @@ END $$;
 -- The client's listener holds shared locks, which this function probes like awa.notify_if_idle.
 CREATE OR REPLACE FUNCTION awa.is_awaited(p_bucket int DEFAULT -1) RETURNS boolean
 LANGUAGE sql VOLATILE
-    RETURN CASE WHEN pg_try_advisory_lock(4721, p_bucket)
-                THEN NOT pg_advisory_unlock(4721, p_bucket) ELSE true END;
+    RETURN CASE WHEN pg_try_advisory_lock(awa.awaited_lock(), p_bucket)
+                THEN NOT pg_advisory_unlock(awa.awaited_lock(), p_bucket) ELSE true END;
 
 -- Notifies the clients that may wait for these jobs. NOTIFY allows 8,000 bytes.
 -- bound: the given rows

@@ -44,7 +44,7 @@ DECLARE
     cursor_ bigint;
     owed int8multirange;
 BEGIN
-    IF NOT awa.take_lock(4712, p_lane) THEN RETURN false; END IF;
+    IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN false; END IF;
     PERFORM awa.pause_point('advance.before_snapshot');
     SELECT coalesce(h.claim_no, 0) AS claim_no, coalesce(h.cursor, 0) AS cursor, h.seen,
            coalesce(h.owed, '{}') AS owed,

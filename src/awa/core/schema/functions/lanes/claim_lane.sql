@@ -101,7 +101,7 @@ DECLARE
     ids_until xid8;  -- the newest transaction id recorded in the ring
     pauses constant boolean := current_setting('awa.pause_points', true) <> '';
 BEGIN
-    IF NOT awa.take_lock(4712, p_lane) THEN RETURN NULL; END IF;
+    IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN NULL; END IF;
     -- Read before the snapshot. The owner of any position up to `high` already has its transaction
     -- id, so a row up to there that the snapshot doesn't show will be recognized as late.
     SELECT CASE WHEN p.is_called THEN p.last_value ELSE p.last_value - 1 END INTO head.high

@@ -106,7 +106,8 @@ BEGIN
     -- a claim, lanes are locked before tables. Busy lanes have their heads in newer slots, so this
     -- doesn't wait for them.
     lanes := awa.lanes_headed_in(p_slot, heads_limit + 1);
-    PERFORM awa.take_lock(4712, u.lane_id, true) FROM unnest(lanes[:heads_limit]) u(lane_id);
+    PERFORM awa.take_lock(awa.lane_lock(), u.lane_id, true)
+       FROM unnest(lanes[:heads_limit]) u(lane_id);
     IF cardinality(lanes) > heads_limit THEN
         lanes := lanes[:heads_limit];
         IF NOT lanes <@ awa.lanes_headed_in(p_slot, NULL) THEN RETURN 'busy'; END IF;

@@ -19,8 +19,8 @@ LANGUAGE sql VOLATILE
 CREATE OR REPLACE FUNCTION awa.wait_at_pause_point(place text) RETURNS void
 LANGUAGE plpgsql VOLATILE SET lock_timeout = 0 AS $$
 BEGIN
-    PERFORM pg_advisory_lock(4714, hashtext(place));
-    PERFORM pg_advisory_unlock(4714, hashtext(place));
+    PERFORM pg_advisory_lock(awa.pause_point_lock(), hashtext(place));
+    PERFORM pg_advisory_unlock(awa.pause_point_lock(), hashtext(place));
 END $$;
 
 -- Waits at a named pause point while a test holds its lock. Only tests enable pause points.

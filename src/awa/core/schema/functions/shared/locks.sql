@@ -1,8 +1,8 @@
 -- Advisory locks need no rights, so any role can take those of Awa. See
 -- docs/internals/storage.md#foreign-locks.
 
--- Takes the lock of a lane (class 4712) or a limited queue (4717) until the transaction ends, and
--- returns whether it did.
+-- Takes the lock of a lane or a limited queue until the transaction ends, and returns whether it
+-- did.
 -- index: bypassed_locks primary key; the table is normally empty
 -- The table lock keeps awa.bypass_foreign_locks from changing the kind of lock while one is held.
 CREATE OR REPLACE FUNCTION awa.take_lock(p_class int, p_key int, p_wait boolean DEFAULT false)
@@ -23,15 +23,16 @@ BEGIN
     RETURN FOUND;
 END $$;
 
--- Locks the gate of maintenance (class 4715) or of operations (4719) until the transaction ends,
--- and returns whether it did.
+-- Locks the barrier of maintenance or of operations until the transaction ends, and returns whether
+-- it did. Older programs call this function, so it keeps its name, like its tables.
 -- params: mode: shared, alone, or try (alone, without waiting)
 -- The table lock excludes other transactions. The advisory lock is only for the previous release.
 CREATE OR REPLACE FUNCTION awa.lock_gate(p_class int, p_key int, p_mode text) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     EXECUTE format('LOCK TABLE awa.%s_gate IN %s',
-                   CASE p_class WHEN 4715 THEN 'maintenance' WHEN 4719 THEN 'operations' END,
+                   CASE p_class WHEN awa.maintenance_lock() THEN 'maintenance'
+                                WHEN awa.operations_lock() THEN 'operations' END,
                    CASE p_mode WHEN 'shared' THEN 'ROW SHARE MODE'
                                WHEN 'alone' THEN 'EXCLUSIVE MODE'
                                WHEN 'try' THEN 'EXCLUSIVE MODE NOWAIT' END);
@@ -49,7 +50,7 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 
 -- Returns the advisory locks of Awa that other programs hold. Awa holds these only in transactions
--- that also have a lock on one of its tables, and viewers and producers hold only class 4718. Locks
+-- that also have a lock on one of its tables, and viewers and producers hold only key places. Locks
 -- that only cause notifications are left out.
 -- bound: reads pg_locks once, or three times if it finds one: the view isn't a consistent snapshot
 CREATE OR REPLACE FUNCTION awa.foreign_locks() RETURNS TABLE (pid int, class int, key int)
@@ -67,9 +68,12 @@ BEGIN
             SELECT lock_id FROM held h,
                  jsonb_build_array(h.pid, h.classid::int, h.objid::int) lock_id
              WHERE h.locktype = 'advisory' AND h.objsubid = 2 AND h.granted
-               AND h.classid IN (4711, 4712, 4715, 4717, 4718, 4719)
+               AND h.classid IN (awa.migration_lock(), awa.lane_lock(), awa.maintenance_lock(),
+                                 awa.queue_limit_lock(), awa.key_place_lock(),
+                                 awa.operations_lock())
                AND (reading = 1 OR lock_id IN (SELECT unnest(candidates)))
-               AND ((h.virtualtransaction, h.classid IN (4712, 4717)) NOT IN (
+               AND ((h.virtualtransaction,
+                     h.classid IN (awa.lane_lock(), awa.queue_limit_lock())) NOT IN (
                    SELECT t.virtualtransaction,
                           c.relname = 'bypassed_locks' AND t.mode = 'RowShareLock'
                      FROM held t JOIN pg_class c ON c.oid = t.relation
@@ -78,7 +82,8 @@ BEGIN
                    SELECT FROM pg_stat_get_activity(h.pid) a WHERE a.pid = h.pid AND NOT EXISTS (
                        SELECT FROM pg_roles r WHERE pg_has_role(a.usesysid, r.oid, 'MEMBER')
                           AND CASE h.classid
-                              WHEN 4718 THEN has_schema_privilege(r.oid, 'awa', 'USAGE')
+                              WHEN awa.key_place_lock()
+                              THEN has_schema_privilege(r.oid, 'awa', 'USAGE')
                               ELSE has_table_privilege(r.oid, 'awa.bypassed_locks', 'UPDATE')
                               END))));
         EXIT WHEN candidates = '{}' OR reading = 3;
@@ -87,7 +92,7 @@ BEGIN
     RETURN QUERY SELECT (s ->> 0)::int, (s ->> 1)::int, (s ->> 2)::int FROM unnest(candidates) s;
 END $$;
 
--- Stops using the advisory lock of a lane, queue or gate if another program holds it. It is used
+-- Stops using the advisory lock of a lane, queue or barrier if another program holds it. It is used
 -- again after an hour if it is free, because a row lock makes even an idle claim write.
 -- bound: delays claims for at most the lock_timeout, and only if there is something to switch
 CREATE OR REPLACE FUNCTION awa.bypass_foreign_locks() RETURNS void
@@ -96,9 +101,11 @@ DECLARE
     changes constant awa.bypassed_locks[] := ARRAY(
         SELECT ROW(class, key, b.since)::awa.bypassed_locks
           FROM (SELECT l.class, l.key FROM awa.foreign_locks() l
-                INTERSECT (SELECT 4712, l.lane_id FROM awa.lanes l
-                           UNION ALL SELECT 4717, hashtext(m.queue) FROM awa.queue_meta m
-                           UNION ALL VALUES (4715, hashtext('maintenance')), (4719, 0))) f
+                INTERSECT (SELECT awa.lane_lock(), l.lane_id FROM awa.lanes l
+                           UNION ALL SELECT awa.queue_limit_lock(), hashtext(m.queue)
+                                       FROM awa.queue_meta m
+                           UNION ALL VALUES (awa.maintenance_lock(), hashtext('maintenance')),
+                                            (awa.operations_lock(), 0))) f
           FULL JOIN awa.bypassed_locks b USING (class, key)
          WHERE b.since IS NULL OR (f.key IS NULL AND b.since < now() - interval '1 hour'));
 BEGIN

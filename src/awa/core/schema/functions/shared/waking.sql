@@ -7,8 +7,8 @@ CREATE OR REPLACE FUNCTION awa.notify_if_idle(p_queue text) RETURNS void
 LANGUAGE sql VOLATILE
     -- Lock and unlock in one expression. If the call were cancelled between two statements, the
     -- session would keep the lock.
-    RETURN CASE WHEN pg_try_advisory_lock(4713, hashtext(p_queue))
-                THEN pg_advisory_unlock(4713, hashtext(p_queue))::text::void
+    RETURN CASE WHEN pg_try_advisory_lock(awa.idle_lock(), hashtext(p_queue))
+                THEN pg_advisory_unlock(awa.idle_lock(), hashtext(p_queue))::text::void
                 WHEN current_setting('awa.wake', true) = 'never' THEN ''::void
                 WHEN current_setting('awa.wake', true) = 'later'
                 THEN set_config('awa.wake', 'wanted', true)::void
@@ -17,26 +17,28 @@ LANGUAGE sql VOLATILE
 -- Marks the worker's listener as idle and returns whether that worked. It never waits: while a
 -- producer probes the lock, the worker continues to poll and tries again.
 CREATE OR REPLACE FUNCTION awa.mark_idle(p_queue text) RETURNS boolean
-LANGUAGE sql VOLATILE RETURN pg_try_advisory_lock_shared(4713, hashtext(p_queue));
+LANGUAGE sql VOLATILE RETURN pg_try_advisory_lock_shared(awa.idle_lock(), hashtext(p_queue));
 
 CREATE OR REPLACE FUNCTION awa.mark_busy(p_queue text) RETURNS boolean
-LANGUAGE sql VOLATILE RETURN pg_advisory_unlock_shared(4713, hashtext(p_queue));
+LANGUAGE sql VOLATILE RETURN pg_advisory_unlock_shared(awa.idle_lock(), hashtext(p_queue));
 
 -- Sends the line of a queue: the listeners of its idle workers, in the order of their next turns.
 -- Returns the caller's process id. See apps/worker/claiming/turns.py.
 -- bound: reads pg_locks once; lists p_limit listeners, because NOTIFY allows 8,000 bytes
 -- params: queue, limit, wake (whom the message wakes, or null)
--- Workers of 0.6 claim for every job. They don't hold the lock 4716, and are left out.
+-- Workers of 0.6 claim for every job. They don't hold the line's lock, and are left out.
 CREATE OR REPLACE FUNCTION awa.announce_line(p_queue text, p_limit int, p_wake text) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    IF has_table_privilege('pg_locks', 'SELECT') AND pg_try_advisory_lock_shared(4716, 0) THEN
+    IF has_table_privilege('pg_locks', 'SELECT')
+       AND pg_try_advisory_lock_shared(awa.line_lock(), 0) THEN
         PERFORM awa.notify_line(p_queue, jsonb_build_object(
             'id', gen_random_uuid(), 'wake', p_wake, 'line', ARRAY(
                 SELECT l.pid FROM pg_locks l JOIN pg_database d ON d.oid = l.database
                  WHERE d.datname = current_database() AND l.locktype = 'advisory' AND l.granted
                    AND l.objsubid = 2
-                   AND (l.classid, l.objid) IN ((4713, hashtext(p_queue)::oid), (4716, 0))
+                   AND (l.classid, l.objid)
+                       IN ((awa.idle_lock(), hashtext(p_queue)::oid), (awa.line_lock(), 0))
                  GROUP BY l.pid HAVING count(*) = 2
                  ORDER BY l.pid <= pg_backend_pid(), l.pid LIMIT p_limit)));
     END IF;

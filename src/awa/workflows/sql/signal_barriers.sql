@@ -1,3 +1,6 @@
+-- A workflow's barrier keeps senders of signals out while the workflow ends. Its table,
+-- workflow_signal_gates, keeps the name that an earlier release gave it.
+
 -- Announces that this transaction sends a signal. Returns null, or the reason why the workflow
 -- accepts no signals: its state, missing, or ending.
 -- index: both of workflow_signal_gates; those of awa.running_attempts and awa.find_job
@@ -56,7 +59,7 @@ BEGIN
     DELETE FROM awa.workflow_signal_gates g WHERE g.workflow_id = p_job_id;
     INSERT INTO awa.workflow_signal_gates (workflow_id, lane_seq, name)
     SELECT DISTINCT ON (hashtext(n)) p_job_id, p_lane_seq, n FROM unnest(p_names) n;
-    PERFORM awa.pause_point('look.after_gate');
+    PERFORM awa.pause_point('look.after_barrier');
     -- A new statement, so that it sees the signals of the senders that it has waited for.
     FOR id, name, payload, sent_at_s, classes, was_skipped IN
         SELECT g.id, g.name, g.payload::text, date_part('epoch', g.sent_at), g.classes,
