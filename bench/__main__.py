@@ -1,12 +1,14 @@
 """`make bench`: run measurements, print their table, and compare them with the last release.
 
-ROWS=drain,wal selects rows, and ROWS=headline those of the README. QUICK=1 uses small sizes, and
-ROUNDS=5 repeats more often. LZ4_PG_BIN is the bin folder of a PostgreSQL with lz4.
+ROWS=drain,wal selects rows. ROWS=headline selects those of the README, and ROWS=backlogs the same
+without `steady`. QUICK=1 uses small sizes, and ROUNDS=7 repeats more often. LZ4_PG_BIN is the bin
+folder of a PostgreSQL with lz4.
 
 AGAINST is the commit to compare with, or `none`. Quick and published runs compare only if it is set.
 
-PUBLISH=1 replaces these rows in the documentation. FROM="a.json b.json" adds the rows of runs that
-were kept in bench/results, and measures only the rows in ROWS.
+PUBLISH=1 replaces these rows in the documentation, and runs five rounds instead of three.
+FROM="a.json b.json" adds the rows of runs that were kept in bench/results, and measures only the
+rows in ROWS.
 """
 
 import argparse
@@ -24,16 +26,17 @@ from awa.embedded.temporary import temporary_server
 from bench import table
 from bench.arena import LZ4_PG_BIN, SERVER_SETTINGS, Arena, lz4_binaries
 from bench.peers import BenchError, compile_source, node_systems, released
-from bench.publish import BUDGETS, ROOT, check_headline, publish, read_runs
-from bench.published import HEADLINE, STEADY
+from bench.publish import BUDGETS, NUMBERS, ROOT, check_run, publish, read_runs
+from bench.published import BACKLOGS, STEADY
 from bench.regressions import Figures, measure_with, regressions
-from bench.rows import LINES, ROWS
+from bench.rows import LINES, PUBLISHED_ROUNDS, ROWS, all_rounds
 from bench.wanted import Figure, Verdict
 from tests.upgrades.releases import OLDER_COMMIT
 
 PIPED_COLUMNS = 190
 ROUNDS = 3
 NO_RELEASE = "none"
+GROUPS = {"headline": (STEADY, *BACKLOGS), "backlogs": BACKLOGS}
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -49,7 +52,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         status = _run(asked, console) if asked.rows else 0
         if asked.publish:
             publish([*asked.kept, *([asked.keep] if asked.rows else [])])
-            console.print(f"published in {ROOT / BUDGETS}", soft_wrap=True)
+            console.print(f"published in {ROOT / NUMBERS} and {ROOT / BUDGETS}", soft_wrap=True)
     except BenchError as problem:
         print(problem, file=sys.stderr)
         return 2
@@ -59,8 +62,8 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _check_before_publishing(asked: argparse.Namespace) -> None:
     """Raise BenchError now, instead of after a long run."""
     read_runs(asked.kept)
-    check_headline(asked.rows, asked.rounds)
-    if set(HEADLINE) <= set(asked.rows) and not (lz4_binaries() and node_systems()):
+    check_run(asked.rows, asked.rounds)
+    if set(BACKLOGS) <= set(asked.rows) and not (lz4_binaries() and node_systems()):
         raise BenchError(f"publishing the headline rows needs {LZ4_PG_BIN} and Node.js 22.18")
 
 
@@ -127,7 +130,7 @@ def measure(
     gets the results after each row, so that an interrupted run loses only one.
     """
     figures: dict[str, Figure] = {}
-    problems = dict.fromkeys(rows, "the run has ended before this row did")
+    problems = dict.fromkeys(rows, table.UNFINISHED)
     lines = [line for line in LINES if line.row in rows]
     verdicts: list[Verdict] = []
     with temporary_server(settings=SERVER_SETTINGS, base=base) as server:
@@ -138,7 +141,7 @@ def measure(
             began = time.monotonic()
             console.print(row, style="bold")
             try:
-                figures |= ROWS[row](arena)
+                figures |= all_rounds(row, arena)
                 problems[row] = ""
             except Exception as error:  # reported, and the other rows still run
                 problems[row] = str(error) if isinstance(error, BenchError) else repr(error)
@@ -153,7 +156,7 @@ def measure(
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument("--rows", type=_rows, default=os.environ.get("ROWS", ""))
-    parser.add_argument("--rounds", type=int, default=int(os.environ.get("ROUNDS") or ROUNDS))
+    parser.add_argument("--rounds", type=int, default=os.environ.get("ROUNDS") or None)
     parser.add_argument("--quick", action="store_true", default=bool(os.environ.get("QUICK")))
     parser.add_argument("--publish", action="store_true", default=bool(os.environ.get("PUBLISH")))
     parser.add_argument("--against", default=os.environ.get("AGAINST"))
@@ -167,6 +170,8 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
         parser.error("FROM needs PUBLISH=1")
     if not asked.rows and not asked.kept:
         asked.rows = list(ROWS)
+    if asked.rounds is None:
+        asked.rounds = PUBLISHED_ROUNDS if asked.publish else ROUNDS
     asked.against = asked.against or (NO_RELEASE if asked.publish or asked.quick else OLDER_COMMIT)
     return asked
 
@@ -175,10 +180,10 @@ def _rows(names: str) -> list[str]:
     """Return the selected rows."""
     rows: list[str] = []
     for name in filter(None, map(str.strip, names.split(","))):
-        if name != "headline" and name not in ROWS:
-            known = ", ".join(("headline", *ROWS))
+        if name not in GROUPS and name not in ROWS:
+            known = ", ".join((*GROUPS, *ROWS))
             raise argparse.ArgumentTypeError(f"unknown row {name!r}; there are: {known}")
-        rows += [STEADY, *HEADLINE] if name == "headline" else [name]
+        rows += GROUPS.get(name, [name])
     return list(dict.fromkeys(rows))
 
 

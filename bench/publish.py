@@ -1,7 +1,6 @@
 """Write the results that runs have kept into the documentation."""
 
 import re
-import textwrap
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -10,17 +9,8 @@ from typing import Any
 from bench import summary, table
 from bench.kind_cells import ARGUMENTS
 from bench.peers import BenchError
-from bench.published import (
-    CELL,
-    CELLS_ROW,
-    HEADLINE,
-    HEADLINE_RUN,
-    MISSED,
-    Published,
-    Shown,
-    markdown_table,
-)
-from bench.rows import LINES
+from bench.published import BACKLOGS, CELL, CELLS_ROW, MISSED, Published, Shown, markdown_table
+from bench.rows import LINES, PUBLISHED_ROUNDS
 from bench.wanted import Figure, Verdict
 
 ROOT = Path(__file__).parents[1]
@@ -28,72 +18,69 @@ BUDGETS, NUMBERS = "bench/budgets.md", "docs/explain/numbers.md"
 CHART, README = "docs/images/drain.svg", "README.md"
 RESULTS = re.compile(r"(?<=<!-- results -->\n\n).*(?=\n\n<!-- end of results -->)", re.S)
 SPEED = re.compile(rf"^{re.escape(summary.README_OPENING)}.*(?:\n.+)*(?:\n(?:\n\|.*)+)?", re.M)
-HEADLINE_MIN_ROUNDS = 5
 
 
 def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     """Replace the rows that these runs have measured. If several have, the newest counts.
 
-    Other rows stay, unless they are from another machine. A row that has failed is removed, so
-    headline figures of different runs never stand side by side.
+    Other rows stay, also if they are from another machine. A row that has failed is removed, so
+    figures about backlogs from different runs never stand side by side.
     """
     runs = read_runs(paths)
     if not any(table.figures_of(run) for run in runs):
         raise BenchError("these runs have measured nothing")
-    published = Published.read((root / BUDGETS).read_text("utf-8"), _machine(runs[0]["machine"]))
-    run_of = {line["row"]: run for run in runs for line in run["lines"]}
-    if published.rounds.keys() <= run_of.keys():
-        published.days.clear()
+    published = read_published(root)
+    run_of = {row: run for run in runs for row in _rows_of(run)}
     for row, run in run_of.items():
         _replace(published, row, run)
-    if run := run_of.get(HEADLINE[0], {}):
-        published.headline_run = _headline_run(run)
     for name, text in pages(published, root).items():
         (root / name).write_text(text, encoding="utf-8")
+
+
+def read_published(root: Path) -> Published:
+    """Return the results that the pages show now."""
+    texts = ((root / name).read_text("utf-8") for name in (NUMBERS, BUDGETS))
+    return Published.read("\n".join(texts))
 
 
 def pages(published: Published, root: Path) -> dict[str, str]:
     """Return the text of each file that shows results."""
     return {
-        BUDGETS: _with(root / BUDGETS, RESULTS, published.write()),
-        NUMBERS: _with(root / NUMBERS, RESULTS, summary.figures(published)),
+        BUDGETS: _with(root / BUDGETS, RESULTS, published.budgets()),
+        NUMBERS: _with(root / NUMBERS, RESULTS, published.headline()),
         README: _with(root / README, SPEED, summary.readme_table(published)),
         CHART: summary.chart(published),
     }
 
 
 def read_runs(paths: Sequence[Path]) -> list[dict[str, Any]]:
-    """Return kept runs, oldest first. Raises BenchError unless they can be published together."""
-    runs: list[dict[str, Any]] = []
-    for path in paths:
-        run = table.read(path)
+    """Return kept runs, oldest first. Raises BenchError unless they can be published."""
+    runs = [table.read(path) for path in paths]
+    for path, run in zip(paths, runs, strict=True):
         if run["quick"]:
             raise BenchError(f"{path} is a quick run, whose sizes are too small to publish")
-        if runs and run["machine"] != runs[0]["machine"]:
-            raise BenchError(f"{path} is from another machine or server than {paths[0]}")
-        check_headline({line["row"] for line in run["lines"]}, run["rounds"])
-        runs.append(run)
+        check_run({line["row"] for line in run["lines"]}, run["rounds"], str(path))
     return sorted(runs, key=lambda run: run["at"])
 
 
-def check_headline(rows: Collection[str], rounds: int) -> None:
-    """Raise BenchError unless a run has no headline row, or all of them with enough rounds."""
-    chosen = [row for row in HEADLINE if row in rows]
-    if chosen and (len(chosen) < len(HEADLINE) or rounds < HEADLINE_MIN_ROUNDS):
+def check_run(rows: Collection[str], rounds: int, name: str = "this run") -> None:
+    """Raise BenchError if a run has too few rounds, or only some of the rows about backlogs."""
+    if rounds < PUBLISHED_ROUNDS:
         raise BenchError(
-            f"the headline rows are published only together, with at least {HEADLINE_MIN_ROUNDS} "
-            f"rounds, but this run has {','.join(chosen)} with {rounds}; "
-            f"use ROWS=headline ROUNDS={HEADLINE_MIN_ROUNDS}"
+            f"publishing needs at least {PUBLISHED_ROUNDS} rounds, but {name} has {rounds}"
+        )
+    chosen = [row for row in BACKLOGS if row in rows]
+    if 0 < len(chosen) < len(BACKLOGS):
+        raise BenchError(
+            f"the headline rows about backlogs are published only together, but {name} has only "
+            f"{','.join(chosen)}; use ROWS=backlogs"
         )
 
 
-def _headline_run(run: dict[str, Any]) -> str:
-    lz4 = f" The server with lz4 is PostgreSQL {run['lz4_server']}." if run["lz4_server"] else ""
-    return textwrap.fill(
-        f"{HEADLINE_RUN} on {run['at'][:10]}. Each is the median of {run['rounds']} rounds, with "
-        f"the lowest and the highest round in parentheses.{lz4}",
-        summary.COLUMNS,
-    )
+def _rows_of(run: dict[str, Any]) -> set[str]:
+    """Return the rows that a run replaces: not those that it was interrupted before."""
+    ended = {line["row"] for line in run["lines"] if line["problem"] != table.UNFINISHED}
+    return ended if ended.isdisjoint(BACKLOGS) else ended.union(BACKLOGS)
 
 
 def _with(page: Path, place: re.Pattern[str], results: str) -> str:
@@ -103,19 +90,22 @@ def _with(page: Path, place: re.Pattern[str], results: str) -> str:
     return text
 
 
-def _machine(machine: dict[str, Any]) -> str:
+def _description(row: str, run: dict[str, Any]) -> str:
+    """Return the rounds, the day and the machine of a row."""
+    machine, lz4 = run["machine"], run["lz4_server"]
+    has_other_server = row in BACKLOGS and lz4 not in (None, machine["server"])
     return (
-        f"PostgreSQL {machine['server']} and Python {machine['python']}.\n"
-        f"Machine: {machine['cores']} cores of {machine['processor']}, {machine['memory_gib']} GiB "
-        f"of memory, {machine['system']}."
+        f"{run['rounds']} rounds on {run['at'][:10]}. {machine['cores']} cores of "
+        f"{machine['processor']}, {machine['memory_gib']} GiB, {machine['system']}, "
+        f"Python {machine['python']}, PostgreSQL {machine['server']}"
+        + (f" ({lz4} with lz4)." if has_other_server else ".")
     )
 
 
 def _replace(published: Published, row: str, run: dict[str, Any]) -> None:
     figures = table.figures_of(run)
     verdicts = [Verdict(line, figures.get(line.key)) for line in LINES if line.row == row]
-    published.rounds[row] = run["rounds"]
-    published.days.add(run["at"][:10])
+    published.runs[row] = _description(row, run)
     if row == CELLS_ROW:
         published.cells = floor_table(_all_cells(verdicts))
     for verdict in verdicts:
@@ -125,10 +115,11 @@ def _replace(published: Published, row: str, run: dict[str, Any]) -> None:
 
 
 def _shown(verdict: Verdict) -> Shown:
-    budget = " or ".join(re.sub(r"(?<=×) .*", "", str(one)) for one in verdict.line.limits)  # noqa: RUF001
+    line = verdict.line
+    budget = " or ".join(re.sub(r"(?<=×) .*", "", str(one)) for one in line.limits)  # noqa: RUF001
     return Shown(
-        "" if verdict.line.ratio_only else table.amount(verdict.figure),
-        verdict.line.reference if verdict.line.ratio_only else table.reference(verdict),
+        "" if line.ratio_only else table.amount(verdict.figure),
+        line.reference if line.ratio_only or line.repeats_reference else table.reference(verdict),
         table.ratio(verdict.figure),
         budget + (MISSED if verdict.word == "missed" else ""),
     )

@@ -1,11 +1,13 @@
-"""The results as bench/budgets.md shows them.
+"""The results as docs/explain/numbers.md and bench/budgets.md show them.
 
-The page is their only store. It is read back, so that a run replaces just the rows it has measured.
+Each figure is on one of the two pages, and they are its only store. They are read back, so that a
+run replaces just the rows it has measured.
 """
 
 import re
+import textwrap
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import NamedTuple, Self
@@ -13,17 +15,17 @@ from typing import NamedTuple, Self
 from bench.rows import LINES, SECTION_OF
 from bench.wanted import Line
 
-# The rows that the README and numbers.md quote. They are published only together, from one run.
-HEADLINE = ("payloads", "payloads-lz4", "drain", "cancel", "why")
-# They also quote this row. It shares no measurement with the others, so it can be published alone.
+# The headline rows about backlogs. They are published only together, from one run.
+BACKLOGS = ("payloads", "payloads-lz4", "drain", "cancel", "why")
+# The other headline row. It shares no measurement with them, so it can be published alone.
 STEADY = "steady"
+HEADLINE_SECTIONS = {"Ordinary traffic": (STEADY,), "Backlogs": BACKLOGS}
 SECTIONS = {
-    "Ordinary traffic": (STEADY,),
-    "Headline figures": HEADLINE,
+    **HEADLINE_SECTIONS,
     "Running jobs": ("latency", "idle", "wal", "profile", "startup"),
     "Enqueueing jobs": ("enqueue", "singles", "defaults"),
     "Difficult conditions": ("open-writer", "idle-poll", "dead-rows", "reader", "backlog"),
-    "Batch operations": ("move", "far", "wait", "export"),
+    "Batch operations": ("operations", "move", "far", "wait", "export"),
     "Operations by kind and state": ("sequence", "kinds"),
     "Rules": ("rules",),
     "Queries and the console": ("pages", "lived"),
@@ -31,6 +33,13 @@ SECTIONS = {
     "Workflows": ("workflows", "workflow-growth"),
     "Celery": ("celery",),
 }
+# Keys of the lines in numbers.md. All lines with the same figure of Awa must be on one page.
+HEADLINE_LINES = (
+    *("steady-cpu-[0-9]*", "steady-cpu-ring-*", "steady-p50-[14]-*"),
+    *("real-graphile-*", "real-pgqueuer-*", "real-limit-*", "real-async-*", "real-enqueue-pglz"),
+    *("drain-graphile", "drain-pgqueuer", "drain-awa-pg", "drain-defaults"),
+    *("defaults-async", "bulk-pgqueuer", "cancel", "why"),
+)
 # Keys of lines that vary or break down another line. They are published only if they miss a budget.
 DETAILS = (
     *("steady-p99-ring-*", "steady-*-ring-pgqueuer", "real-limit-lz4", "real-memory-lz4"),
@@ -47,8 +56,9 @@ MISSED = " **missed**"
 # The lines of the row `kinds`, which share a table of their own.
 CELL = re.compile(r"(?P<operation>.+) of (?P<state>[\w ]+) jobs, (?P<args>small|real)")
 CELLS_ROW = "kinds"
-HEADLINE_RUN = "These figures come from one run"
+CAPTION = re.compile(r"^`make bench ROWS=(?P<rows>[^`]+)`:\s(?P<run>.+(?:\n.+)*)", re.M)
 HEAD = ("measurement", "Awa", "compared with", "ratio", "budget")
+COLUMNS = 100
 
 
 class Shown(NamedTuple):
@@ -62,22 +72,19 @@ class Shown(NamedTuple):
 
 @dataclass(slots=True)
 class Published:
-    """The results of one machine."""
+    """The latest result of each row."""
 
-    machine: str
-    days: set[str] = field(default_factory=set)
-    rounds: dict[str, int] = field(default_factory=dict)  # by row
+    runs: dict[str, str] = field(default_factory=dict)  # by row: its rounds, day and machine
     lines: dict[str, Shown] = field(default_factory=dict)  # by key
     cells: str = ""
-    headline_run: str = ""  # a paragraph that describes it
 
     @classmethod
-    def read(cls, text: str, machine: str) -> Self:
-        """Return the results in a text of `write`, or none if they are from another machine."""
-        found = cls(machine)
-        if not (days := re.search(rf"Measured (?:on|from) (.+) with {re.escape(machine)}", text)):
-            return found
-        found.days = set(days[1].split(" to "))
+    def read(cls, text: str) -> Self:
+        """Return the results in the text of both pages."""
+        found = cls()
+        for caption in CAPTION.finditer(text):
+            run = " ".join(caption["run"].split())
+            found.runs |= dict.fromkeys(caption["rows"].split(","), run)
         by_name = {(line.what, line.reference): line for line in LINES}
         what = amount = ""
         for row in re.findall(r"^\|(.*)\|$", text, re.M):
@@ -87,60 +94,71 @@ class Published:
                     found.lines[line.key] = Shown(amount, *cells[2:])
         if table := re.search(r"^\| operation \|.*(?:\n\|.*)*", text, re.M):
             found.cells = table[0]
-        if run := re.search(rf"^{HEADLINE_RUN}.*(?:\n.+)*", text, re.M):
-            found.headline_run = run[0]
-        usual = int(re.findall(r"Rounds: (\d+)", text)[0])
-        found.rounds = {line.row: usual for line in LINES if found.has(line)}
-        for rounds, rows in re.findall(r", and (\d+) for `([^`]+)`", text):
-            found.rounds |= {row: int(rounds) for row in rows.split(",") if row in found.rounds}
         return found
 
-    def has(self, line: Line) -> bool:
-        """Return whether a line has a result."""
-        return bool(self.cells) if CELL.fullmatch(line.key) else line.key in self.lines
+    def headline(self) -> str:
+        """Return the results for numbers.md."""
+        lines = [line for line in LINES if is_headline(line.key)]
+        return self._sections(HEADLINE_SECTIONS, lines, "##")
 
-    def write(self) -> str:
-        """Return the conditions, and the tables under their headings."""
-        parts = [self._conditions()]
+    def budgets(self) -> str:
+        """Return the results for budgets.md."""
         expected = (line for line in LINES if not is_detail(line.key))
-        if missing := dict.fromkeys(line.row for line in expected if not self.has(line)):
-            parts.append(f"Not measured, or only in part: `{','.join(missing)}`.")
-        for title, rows in _sections().items():
-            if lines := [one for row in rows for one in LINES if one.row == row and self.has(one)]:
-                names = ",".join(dict.fromkeys(line.row for line in lines))
-                parts += [f"### {title}", f"`make bench ROWS={names}`", self._table(lines)]
-                parts.append(self.headline_run if HEADLINE[0] in rows else "")
-                parts.append(self.cells if CELLS_ROW in rows else "")
-        return "\n\n".join(filter(None, parts))
+        missing = ",".join(dict.fromkeys(line.row for line in expected if not self._shows(line)))
+        lines = [line for line in LINES if not is_headline(line.key)]
+        results = self._sections(_all_sections(), lines, "###")
+        return f"Not measured, or only in part: `{missing}`.\n\n{results}" if missing else results
 
-    def _conditions(self) -> str:
-        rows_by_rounds = defaultdict(list)
-        for row, rounds in sorted(self.rounds.items()):
-            rows_by_rounds[rounds].append(row)
-        usual, *unusual = sorted(rows_by_rounds, key=lambda rounds: -len(rows_by_rounds[rounds]))
-        exceptions = "".join(f", and {n} for `{','.join(rows_by_rounds[n])}`" for n in unusual)
-        first, last = min(self.days), max(self.days)
-        days = f"on {last}" if first == last else f"from {first} to {last}"
-        return f"Measured {days} with {self.machine}\nRounds: {usual}{exceptions}."
+    def _shows(self, line: Line) -> bool:
+        if CELL.fullmatch(line.key):
+            return bool(self.cells)
+        shown = self.lines.get(line.key)
+        return shown is not None and (not is_detail(line.key) or shown.budget.endswith(MISSED))
+
+    def _sections(
+        self, sections: Mapping[str, Sequence[str]], lines: Sequence[Line], level: str
+    ) -> str:
+        """Return a table for each run under each heading, with a caption that describes the run."""
+        parts = []
+        for title, rows in sections.items():
+            by_run = defaultdict(list)
+            for line in (one for row in rows for one in lines if one.row == row):
+                if self._shows(line):
+                    by_run[self.runs[line.row]].append(line)
+            parts.append(f"{level} {title}" if by_run else "")
+            for run, measured in by_run.items():
+                names = dict.fromkeys(line.row for line in measured)
+                parts += [_caption(names, run), self._table(measured)]
+                parts.append(self.cells if CELLS_ROW in names else "")
+        return "\n\n".join(filter(None, parts))
 
     def _table(self, lines: Sequence[Line]) -> str:
         """Return a table with a row for each line. A value with several references appears once."""
         rows, previous = [], None
         for line in lines:
-            shown = self.lines.get(line.key)
-            if shown and (not is_detail(line.key) or shown.budget.endswith(MISSED)):
+            if shown := self.lines.get(line.key):
                 measured = (line.what, shown.amount)
                 rows.append((*(("", "") if measured == previous else measured), *shown[1:]))
                 previous = measured
         return markdown_table(HEAD, rows) if rows else ""
 
 
+def is_headline(key: str) -> bool:
+    """Return whether this line belongs in numbers.md."""
+    return any(fnmatchcase(key, pattern) for pattern in HEADLINE_LINES)
+
+
 def is_detail(key: str) -> bool:
-    """Return whether the page leaves this line out unless it misses its budget."""
+    """Return whether this line is left out unless it misses its budget."""
     return any(fnmatchcase(key, pattern) for pattern in DETAILS)
 
 
-def _sections() -> dict[str, list[str]]:
+def _caption(rows: Iterable[str], run: str) -> str:
+    command = f"`make bench ROWS={','.join(rows)}`:"
+    return f"{command}\n{textwrap.fill(run, COLUMNS, break_on_hyphens=False)}"
+
+
+def _all_sections() -> dict[str, list[str]]:
     """Return the rows under each heading."""
     sections = {title: list(rows) for title, rows in SECTIONS.items()}
     listed = {row for rows in SECTIONS.values() for row in rows}

@@ -1,42 +1,15 @@
-"""The figures of docs/explain/numbers.md, its chart, and the README's table about speed.
+"""The README's table about speed, and the chart. Both repeat figures of docs/explain/numbers.md."""
 
-All of them are taken from the published results of the headline rows.
-"""
-
+import re
+from collections.abc import Mapping
 from html import escape
 
-from bench.published import STEADY, Published, Shown, markdown_table
+from bench.published import Published, Shown, markdown_table
 
-STEADY_FIGURES = {
-    f"steady-{field}-{case}-{peer}": f"{what}, {workers}"
-    for field, what in (("cpu", "Database CPU time per job"), ("p50", "Time until a job starts"))
-    for case, workers, peers in (
-        (1, "1 worker", ("procrastinate", "pgqueuer", "bare-table")),
-        (4, "4 workers", ("procrastinate", "pgqueuer")),
-        ("ring", "4 workers, full ring", ("procrastinate",)),
-        (16, "16 workers", ("procrastinate", "pgqueuer")),
-    )
-    for peer in peers
-}
-FIGURES = {
-    "real-graphile-lz4": "Run real payloads, tuned, with lz4",
-    "real-graphile-pglz": "Run real payloads, tuned, without lz4",
-    "real-async-lz4": "Run real payloads in `async def` tasks, defaults, with lz4",
-    "real-async-pglz": "Run real payloads in `async def` tasks, defaults, without lz4",
-    "real-plain-lz4": "Run real payloads in plain `def` tasks, defaults, with lz4",
-    "real-plain-pglz": "Run real payloads in plain `def` tasks, defaults, without lz4",
-    "real-enqueue-lz4": "Enqueue real payloads in bulk, with lz4",
-    "real-enqueue-pglz": "Enqueue real payloads in bulk, without lz4",
-    "drain-graphile": "Run empty jobs, tuned",
-    "defaults-async": "Run empty `async def` tasks, defaults",
-    "defaults-plain": "Run empty plain `def` tasks, defaults",
-    "bulk-pgqueuer": "Enqueue empty jobs in bulk",
-    "cancel": "Cancel 100,000 jobs, with a record and an undo for each",
-    "why": "Explain the failures among a million jobs with `awa why`",
-}
+RANGE = re.compile(r"\((\S+) to (\S+)\)")
 README_OPENING = "The [benchmarks](docs/explain/numbers.md)"
 README_INTRODUCTION = (
-    f"{README_OPENING} run on two cores. The best figure of each row is bold.\n"
+    f"{README_OPENING} run on two cores. A lead is bold only if the rounds' ranges don't overlap.\n"
     "Awa's enqueues and completions wait for the disk, but its claims and chunks of bulk changes don't."
 )
 # The lines of a row have the same figure for Awa. Those that weren't measured are left out.
@@ -61,27 +34,6 @@ GROUPS = {
 }
 WIDTH, BARS_X, BARS_WIDTH, LINE_HEIGHT = 640, 140, 420, 26
 OWN_COLOUR, OTHER_COLOUR = "#0f766e", "#a8b3bd"
-COLUMNS = 100
-
-
-def figures(published: Published) -> str:
-    """Return the tables of the figures that users ask for."""
-    parts = []
-    if steady := _table(published, STEADY_FIGURES):
-        parts += ["## Ordinary traffic", steady, f"Rounds: {published.rounds[STEADY]}."]
-    parts += ["## Backlogs", _table(published, FIGURES), published.headline_run]
-    return "\n\n".join(filter(None, (*parts, f"Measured with {published.machine}")))
-
-
-def _table(published: Published, names: dict[str, str]) -> str:
-    """Return a table of these lines. A figure with several references appears once."""
-    rows, previous = [], None
-    for key, what in names.items():
-        if shown := published.lines.get(key):
-            measured = ("", "") if what == previous else (what, shown.amount)
-            rows.append((*measured, shown.reference, shown.ratio))
-            previous = what
-    return markdown_table(("measurement", "Awa", "compared with", "ratio"), rows) if rows else ""
 
 
 def readme_table(published: Published) -> str:
@@ -89,15 +41,26 @@ def readme_table(published: Published) -> str:
     rows = []
     for what, keys in README_ROWS.items():
         if lines := [published.lines[key] for key in keys if key in published.lines]:
-            own, unit = lines[0].amount.split()[:2]
-            values = {"": own} | dict(line.reference.rsplit(": ", 1) for line in lines)
-            best = (max if unit.endswith("/s") else min)(values.values(), key=_number)
+            unit = lines[0].amount.split()[1]
+            cells = {"": lines[0].amount} | dict(line.reference.rsplit(": ", 1) for line in lines)
+            best = _clearly_best(cells, is_rate=unit.endswith("/s"))
             first, *others = (
-                ("{} **{} {}**" if value == best else "{} {} {}").format(name, value, unit)
-                for name, value in values.items()
+                ("{} **{} {}**" if name == best else "{} {} {}").format(name, cell.split()[0], unit)
+                for name, cell in cells.items()
             )
             rows.append((what, first, ", ".join(others)))
     return f"{README_INTRODUCTION}\n\n{markdown_table(('measurement', 'Awa', 'others'), rows)}"
+
+
+def _clearly_best(cells: Mapping[str, str], *, is_rate: bool) -> str | None:
+    """Return the system whose worst round beats every round of the others, if all have a range."""
+    costs = {}
+    for name, cell in cells.items():
+        if not (ends := RANGE.search(cell)):
+            return None
+        costs[name] = [-_number(end) if is_rate else _number(end) for end in ends.groups()]
+    best, *others = sorted(costs, key=lambda name: min(costs[name]))
+    return best if all(max(costs[best]) < min(costs[other]) for other in others) else None
 
 
 def chart(published: Published) -> str:

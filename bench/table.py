@@ -18,6 +18,7 @@ from bench.peers import BenchError
 from bench.wanted import Figure, Verdict
 
 RESULTS = Path(__file__).parent / "results"
+UNFINISHED = "the run has ended before this row did"
 COLOURS = {"met": "green", "missed": "yellow", "failed": "red", "not run": "yellow", "shown": "dim"}
 
 
@@ -110,11 +111,12 @@ def amount(figure: Figure | None) -> str:
 
 
 def reference(verdict: Verdict) -> str:
-    """Return the name and the value of the reference."""
+    """Return the name and the value of the reference, and the range of its rounds."""
     figure = verdict.figure
     if figure is None or figure.reference is None:
         return ""
-    return f"{verdict.line.reference}: {_number(figure.reference)}"
+    rounds = _range(figure.reference_samples, _number)
+    return f"{verdict.line.reference}: {_number(figure.reference)}{rounds}"
 
 
 def ratio(figure: Figure | None) -> str:

@@ -35,7 +35,8 @@ class Limit:
 class Line:
     """A line of the budget table. One of its limits has to be met. Without limits, it is only for
     comparison. `of` names the reference if no limit does. `ratio_only` publishes no values,
-    because one of them repeats another line's measurement.
+    because one of them repeats another line's measurement. `repeats_reference` leaves out only the
+    reference's value.
     """
 
     key: str
@@ -44,6 +45,7 @@ class Line:
     limits: tuple[Limit, ...] = ()
     of: str = ""
     ratio_only: bool = False
+    repeats_reference: bool = False
 
     @property
     def wanted(self) -> str:
@@ -77,6 +79,12 @@ class Figure:
         """Return the medians of the values of each round."""
         reference = median(references) if references else None
         return cls(median(samples), unit, reference, note, samples, references)
+
+    @classmethod
+    def of_rounds(cls, rounds: Sequence["Figure"]) -> Self:
+        """Return the medians of figures that are each from one round."""
+        references = [one.reference for one in rounds if one.reference is not None]
+        return cls.of([one.value for one in rounds], rounds[-1].unit, references, rounds[-1].note)
 
     @property
     def ratios(self) -> list[float]:

@@ -18,6 +18,14 @@ from bench.wanted import Figure, Line
 
 Row = Callable[[Arena], dict[str, Figure]]
 
+PUBLISHED_ROUNDS = 5  # the fewest with which a row is published
+# Rows whose function measures one round. Most are long, so only a run to publish repeats them.
+SINGLE_ROUND = (
+    *("backlog", "breaker", "breaker-quota", "breaker-slow", "crashes", "dead-rows", "fair"),
+    *("fair-backlog", "fair-shares", "far", "far-export", "idle", "idle-poll", "migrate", "pages"),
+    *("profile", "schedules", "small-idle"),
+)
+
 
 def _modules() -> Iterator[tuple[str, ModuleType]]:
     for module in iter_modules(__path__):
@@ -51,3 +59,11 @@ SECTION_OF: dict[str, str] = {
     if hasattr(module, "SECTION")
     for line in module.LINES
 }
+
+
+def all_rounds(row: str, arena: Arena) -> dict[str, Figure]:
+    """Measure a row, and repeat it if its function doesn't."""
+    if row not in SINGLE_ROUND or arena.rounds < PUBLISHED_ROUNDS:
+        return ROWS[row](arena)
+    rounds = [ROWS[row](arena) for _ in range(arena.rounds)]
+    return {key: Figure.of_rounds([one[key] for one in rounds]) for key in rounds[0]}

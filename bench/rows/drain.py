@@ -21,7 +21,8 @@ DEFAULTS_JOBS = {AWA: JOBS, PGQUEUER: 10_000}
 
 
 def _line(key: str, what: str, *limits: Limit, of: str = "") -> Line:
-    return Line(key, "drain", f"empty jobs: {what}", limits, of)
+    is_canonical = key.startswith("canonical")  # the default storage's lines show the reference
+    return Line(key, "drain", f"empty jobs: {what}", limits, of, repeats_reference=is_canonical)
 
 
 LINES = (

@@ -11,6 +11,7 @@ import awa
 from bench.arena import Arena
 from bench.figures import rate
 from bench.peers import System, run
+from bench.statements import statement
 
 BATCHES = {
     "awa": 5_000,
@@ -41,6 +42,13 @@ def fill(url: str, system: System, count: int, payloads: str | None = None) -> d
     """Enqueue in bulk in a separate process."""
     batch = (BATCHES if payloads is None else REAL_BATCHES)[system.name]
     return run(system, "enqueue", url, count=count, batch=batch, payloads=payloads)
+
+
+def vacuum(arena: Arena, url: str) -> None:
+    """Do now what autovacuum and the operating system would do during the measurement."""
+    with arena.connect(url) as connection:
+        connection.execute(statement("vacuum").encode())
+    arena.settle()
 
 
 @dataclass(frozen=True, slots=True)

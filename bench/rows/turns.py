@@ -1,4 +1,4 @@
-"""Repairs beside other operations on an idle and on a busy server, and operations alone.
+"""Repairs beside other operations on an idle and on a busy server.
 
 A million jobs wait in one queue. They belong to 400 tenants in turns, and have the tenant as a tag
 and an argument. The server is busy while six other processes compute. An operation's time lasts
@@ -11,24 +11,21 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from typing import Any
 
 import awa
 from bench.arena import Arena
-from bench.figures import in_turns, median
-from bench.peers import AWA, BenchError, System, released, run, running
+from bench.figures import median
+from bench.peers import AWA, BenchError, running
 from bench.rows.engine import CHUNK_JOBS
+from bench.rows.steps import vacuum
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_most
-from tests.upgrades.releases import OLDER_COMMIT
 
 JOBS, QUICK_JOBS, TENANTS = 1_000_000, 4_000, 400
-NO_TIES_JOBS = 100_000
 UNDONE_JOBS = 200
 BUSY_PROCESSES = 6
 HEAD_START_S = 2.0
-PREVIEWS = 5
 TIMEOUT_S = 900
 # Ends with the benchmark, even if that is killed.
 COMPUTE = "import os, sys\nwhile os.getppid() == int(sys.argv[1]): sum(range(100_000))"
@@ -41,46 +38,24 @@ OTHERS: dict[str, dict[str, Any]] = {
     "reschedule": {"shift_seconds": 3_600},
     "cancel": {},
 }
-SEQUENCE: tuple[dict[str, Any], ...] = (
-    {"op_kind": "move_queue", "spec": {"queue": "moved"}, "filter": {"queue": "bench"}},
-    {"op_kind": "cancel", "spec": {}, "filter": {"queue": "moved"}},
-    {"op_kind": "retry", "spec": {}, "filter": {"queue": "moved"}},
-)
 
 SECTION = "Batch operations"
-LINES = (
-    *(
-        Line(f"{key}{suffix}", f"turns{suffix}", f"{what}, {server}", (limit,))
-        for suffix, server in SERVERS.items()
-        for key, what, limit in (
-            (
-                "turns-cancel",
-                "cancel 2,500 of a million jobs behind two erasures",
-                at_most(2.5, of="alone"),
-            ),
-            (
-                "turns-undo",
-                "undo 200 of a million jobs behind six operations",
-                at_most(1, of="thrice alone, plus 1 s"),
-            ),
-            (
-                "turns-erase",
-                "erase 2,500 of a million jobs",
-                at_most(5, of="their cancellation"),
-            ),
-        )
-    ),
-    *(
-        Line(
-            f"no-ties-{request['op_kind']}-{part}",
-            "no-ties",
-            f"{request['op_kind']} of 100,000 plain jobs, {part}",
-            (at_most(1.05, of="last release"),),
-            ratio_only=True,
-        )
-        for request in SEQUENCE
-        for part in ("preview", "operation")
-    ),
+LINES = tuple(
+    Line(f"{key}{suffix}", f"turns{suffix}", f"{what}, {server}", (limit,))
+    for suffix, server in SERVERS.items()
+    for key, what, limit in (
+        (
+            "turns-cancel",
+            "cancel 2,500 of a million jobs behind two erasures",
+            at_most(2.5, of="alone"),
+        ),
+        (
+            "turns-undo",
+            "undo 200 of a million jobs behind six operations",
+            at_most(1, of="thrice alone, plus 1 s"),
+        ),
+        ("turns-erase", "erase 2,500 of a million jobs", at_most(5, of="their cancellation")),
+    )
 )
 
 
@@ -92,36 +67,6 @@ def measure(arena: Arena) -> dict[str, Figure]:
 def measure_turns_busy(arena: Arena) -> dict[str, Figure]:
     """Repair single tenants on the busy server."""
     return _repairs(arena, "-busy")
-
-
-def measure_no_ties(arena: Arena) -> dict[str, Figure]:
-    """Preview and run operations on jobs that are nothing but a call, beside the last release."""
-
-    def once(system: System) -> dict[str, Any]:
-        jobs = arena.scaled(NO_TIES_JOBS, 200)
-        with arena.fresh(system) as url:
-            run(system, "enqueue", url, count=jobs, batch=5_000)
-            _analyze(arena, url)
-            return _operate(system, url, jobs, operations=SEQUENCE, previews=PREVIEWS)
-
-    with released(OLDER_COMMIT) as old:
-        seen = in_turns(arena.rounds, {"new": partial(once, AWA), "old": partial(once, old)})
-    figures = {}
-    for kind in (request["op_kind"] for request in SEQUENCE):
-        for part in ("preview", "operation"):
-            new_s, old_s = (
-                median(one[kind][f"{part}_s"] for one in runs) for runs in seen.values()
-            )
-            figures[f"no-ties-{kind}-{part}"] = Figure(1000 * new_s, "ms", 1000 * old_s)
-    return figures
-
-
-def _operate(system: System, url: str, jobs: int, **order: Any) -> dict[str, Any]:
-    results = run(system, "operate", url, **order)
-    for request in order["operations"]:
-        if (changed := results[request["op_kind"]]["processed"]) != jobs:
-            raise BenchError(f"{request['op_kind']} has changed {changed:,} of {jobs:,} jobs")
-    return results
 
 
 def _repairs(arena: Arena, server: str) -> dict[str, Figure]:
@@ -207,13 +152,7 @@ def _tenants(arena: Arena, url: str) -> None:
         for first in range(0, jobs, CHUNK_JOBS):
             chunk = {"jobs": min(CHUNK_JOBS, jobs - first)}
             connection.execute(statement("enqueue_tenants").encode(), params | chunk)
-    _analyze(arena, url)
-
-
-def _analyze(arena: Arena, url: str) -> None:
-    with arena.connect(url) as connection:
-        connection.execute(statement("vacuum").encode())
-    arena.settle()
+    vacuum(arena, url)
 
 
 @contextmanager

@@ -13,8 +13,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
     """Return the bytes per job for Awa and both other queues."""
     count = arena.scaled(50_000, 2_000)
     systems = (AWA, PGQUEUER, AWA_PG)
-    rounds = min(arena.rounds, 2)
-    seen = in_turns(rounds, {s.name: partial(_bytes_a_job, arena, s, count) for s in systems})
+    seen = in_turns(arena.rounds, {s.name: partial(_bytes_a_job, arena, s, count) for s in systems})
     cost = {name: median(runs) for name, runs in seen.items()}
     note = f"awa-pg {cost['awa-pg']:,.0f}, PgQueuer {cost['PgQueuer']:,.0f}"
     return {"wal": Figure(cost["awa"], "bytes", cost["awa-pg"], note)}

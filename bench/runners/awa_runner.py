@@ -250,15 +250,18 @@ async def operate(order: words.Order) -> dict[str, Any]:
     async with _client(order) as client:
         await client.start([], roles={"maintenance"})
         # Waits for the election, and loads the runner's statements.
-        first = await client.submit_batch_operation("cancel", {}, {"queue": "none"})
-        await client.wait_batch_operation(first["id"], timeout=words.DRAIN_TIMEOUT_S)
+        begun = await client.submit_batch_operation("cancel", {}, {"queue": "none"})
+        await client.wait_batch_operation(begun["id"], timeout=words.DRAIN_TIMEOUT_S)
         for request in order.operations:
             previews_s = []
             for _ in range(order.previews):
                 began_s = time.monotonic()
                 await client.preview_batch_operation(**request)
                 previews_s.append(time.monotonic() - began_s)
-            begun = await client.submit_batch_operation(**request)
+            if request["op_kind"] == "undo":
+                begun = await client.undo_batch_operation(begun["id"])
+            else:
+                begun = await client.submit_batch_operation(**request)
             ended = await client.wait_batch_operation(begun["id"], timeout=words.DRAIN_TIMEOUT_S)
             results[request["op_kind"]] = {
                 "preview_s": median(previews_s or [0]),

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 import words
 
-SLOTS = 10
 JOB_MEAN_S = 0.1
 LAST_JOBS_S = 1.0
 
@@ -34,20 +33,20 @@ async def handle(sent: float, takes: float) -> None:
     await asyncio.sleep(takes)
 
 
-async def _awa(url: str) -> Queue:
+async def _awa(order: words.Order) -> Queue:
     import awa
 
-    client = awa.AsyncClient(url)
+    client = awa.AsyncClient(order.url)
     task = client.task(queue="bench")(handle)
-    return Queue(client.migrate, task.enqueue, partial(client.start, [("bench", SLOTS)]))
+    return Queue(client.migrate, task.enqueue, partial(client.start, [("bench", order.slots)]))
 
 
-async def _pgqueuer(url: str) -> Queue:
+async def _pgqueuer(order: words.Order) -> Queue:
     import asyncpg
     from pgqueuer import PgQueuer, Queries
     from pgqueuer.db import AsyncpgDriver
 
-    driver = AsyncpgDriver(await asyncpg.connect(url))
+    driver = AsyncpgDriver(await asyncpg.connect(order.url))
     queries, app = Queries(driver), PgQueuer(driver)
 
     @app.entrypoint("handle")
@@ -60,25 +59,25 @@ async def _pgqueuer(url: str) -> Queue:
     return Queue(queries.install, enqueue, app.run)
 
 
-async def _procrastinate(url: str) -> Queue:
+async def _procrastinate(order: words.Order) -> Queue:
     import procrastinate
 
-    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=url))
+    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=order.url))
     task = app.task(name="handle")(handle)
     await app.open_async()
 
     async def enqueue(sent: float, takes: float) -> None:
         await task.defer_async(sent=sent, takes=takes)
 
-    work = partial(app.run_worker_async, concurrency=SLOTS)
+    work = partial(app.run_worker_async, concurrency=order.slots)
     return Queue(app.schema_manager.apply_schema_async, enqueue, work)
 
 
-async def _bare_table(url: str) -> Queue:
+async def _bare_table(order: words.Order) -> Queue:
     """Return the floor: one table, and three prepared statements for each job."""
     import psycopg
 
-    conn = await psycopg.AsyncConnection.connect(url, autocommit=True)
+    conn = await psycopg.AsyncConnection.connect(order.url, autocommit=True)
     create, insert, claim, complete = (
         words.statement(f"bare_{name}").encode()
         for name in ("table", "enqueue", "claim", "complete")
@@ -89,7 +88,7 @@ async def _bare_table(url: str) -> Queue:
         await conn.execute(complete, [job_id])
 
     async def work() -> None:
-        listener = await psycopg.AsyncConnection.connect(url, autocommit=True)
+        listener = await psycopg.AsyncConnection.connect(order.url, autocommit=True)
         await listener.execute("listen jobs")
         async with asyncio.TaskGroup() as jobs:
             async for _ in listener.notifies():
@@ -110,13 +109,13 @@ SYSTEMS = {
 async def install(order: words.Order) -> dict[str, Any]:
     """Create the schema, if the order names a system."""
     if order.library:
-        await (await SYSTEMS[order.library](order.url)).install()
+        await (await SYSTEMS[order.library](order)).install()
     return {}
 
 
 async def attend(order: words.Order) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
-    worker = asyncio.ensure_future((await SYSTEMS[order.library](order.url)).work())
+    worker = asyncio.ensure_future((await SYSTEMS[order.library](order)).work())
     words.say("ready")
     await words.until_input_ends()
     if worker.done():
@@ -127,7 +126,7 @@ async def attend(order: words.Order) -> dict[str, Any]:
 
 async def produce(order: words.Order) -> dict[str, Any]:
     """Enqueue jobs at random moments, and report the end of each period."""
-    queue = await SYSTEMS[order.library](order.url)
+    queue = await SYSTEMS[order.library](order)
     for period_s in order.periods_s:
         dice, jobs = random.Random(1), 0
         due = began = time.monotonic()

@@ -56,11 +56,13 @@ class Order:
     fleet: Sequence[str] = ()
     """The URLs of a fleet to use instead of `url`."""
     operations: Sequence[dict[str, Any]] = ()
-    """The `op_kind`, `spec` and `filter` of operations to run, one after the other."""
+    """The `op_kind`, `spec` and `filter` of operations to run. `undo` undoes the previous one."""
     previews: int = 0
     """How often to preview each of them first."""
     library: str = ""
     """The system to use, in a program that knows several."""
+    slots: int = 10
+    """How many jobs of ordinary traffic a worker runs at once."""
     periods_s: Sequence[float] = ()
     """How long to enqueue jobs: for the warm-up, and for the measurement."""
 

@@ -2,18 +2,21 @@
 
 import io
 import re
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from rich.console import Console
 
 from bench import table
 from bench.figures import in_turns, percentile
-from bench.rows import LINES, ROWS
+from bench.rows import LINES, ROWS, SINGLE_ROUND, all_rounds
 from bench.wanted import Figure, Line, Verdict, at_least, at_most
 
 
 def test_budgets_and_measurements_correspond() -> None:
     assert {line.row for line in LINES} == set(ROWS)
+    assert set(SINGLE_ROUND) <= set(ROWS)
     assert len({line.key for line in LINES}) == len(LINES)
 
 
@@ -48,6 +51,20 @@ def test_measurements_alternate() -> None:
     seen = in_turns(2, {"a": lambda: order.append("a"), "b": lambda: order.append("b")})
     assert order == ["a", "b", "a", "b"]
     assert set(seen) == {"a", "b"}
+
+
+@pytest.mark.parametrize(
+    ("row", "rounds", "shown"),
+    [("idle", 5, "3 s (1 to 9)"), ("idle", 3, "9 s"), ("drain", 5, "9 s")],
+)
+def test_row_of_a_single_round_is_repeated_for_publishing(
+    monkeypatch: pytest.MonkeyPatch, row: str, rounds: int, shown: str
+) -> None:
+    values = iter([9, 1, 3, 2, 4])
+    monkeypatch.setitem(ROWS, row, lambda _: {"line": Figure(next(values), "s", 2)})
+    arena: Any = SimpleNamespace(rounds=rounds)
+    figure = all_rounds(row, arena)["line"]
+    assert (table.amount(figure), figure.reference) == (shown, 2)
 
 
 def test_percentile_is_a_measured_value() -> None:
