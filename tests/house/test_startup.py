@@ -2,8 +2,10 @@
 
 import ast
 import inspect
+import py_compile
 import subprocess
 import sys
+import zipfile
 from importlib import import_module
 from pathlib import Path
 from typing import get_type_hints
@@ -17,6 +19,7 @@ from awa.core.db import urls
 
 SOURCE = Path(awa.__file__).parent
 PACKAGES = [path for path in sorted(SOURCE.rglob("__init__.py")) if "lazy." in path.read_text()]
+EXPORTING = [path for path in sorted(SOURCE.rglob("*.py")) if "lazy.exports(" in path.read_text()]
 MAKERS = ("lazy.module", "lazy.name", "lazy.hint")
 LARGE = ("psycopg", "pydantic", "prometheus_client", "opentelemetry", "fastapi")
 LATER = (*LARGE, "typer", "rich", "awa.apps.worker", "awa.batch.kinds", "awa.core.engine")
@@ -58,6 +61,17 @@ with concurrent.futures.ThreadPoolExecutor(4) as threads:
     calls = [lambda: add.enqueue_sync(1), client.list_jobs, client.list_rules, client.queue_stats]
     list(threads.map(lambda call: call(), calls))
 """
+FORK_DURING_AN_IMPORT = """
+import os, threading
+from awa.core import lazy
+thread = threading.Thread(target=lazy._loading.acquire)
+thread.start()
+thread.join()
+if not (pid := os.fork()):
+    stays_held = "unlocked" not in repr(lazy._loading)
+    os._exit(stays_held)
+assert os.waitpid(pid, 0)[1] == 0
+"""
 
 
 def loaded_by(program: str) -> set[str]:
@@ -93,6 +107,23 @@ def test_open_loads_the_engine_for_the_first_enqueue(database_url):
 
 def test_first_enqueues_of_several_threads_work(database_url):
     loaded_by(ENQUEUE_IN_THREADS.format(url=database_url))
+
+
+def test_fork_does_not_wait_for_an_import_in_another_thread():
+    loaded_by(FORK_DURING_AN_IMPORT)
+
+
+def test_names_are_exported_from_an_archive_without_source(tmp_path):
+    needed = loaded_by("import awa; awa.JobState")
+    with zipfile.ZipFile(archive := tmp_path / "app.zip", "w") as packed:
+        for name in (name for name in needed if name.split(".")[0] == "awa"):
+            source = Path(import_module(name).__file__)
+            inside = source.relative_to(SOURCE.parent).with_suffix(".pyc")
+            packed.write(py_compile.compile(source, tmp_path / inside, str(inside)), inside)
+    loaded_by(
+        f"import sys; sys.path.insert(0, {str(archive)!r}); import awa\n"
+        "assert awa.__file__.endswith('.pyc') and awa.JobState.__module__ == 'awa.core.states'"
+    )
 
 
 def test_annotations_of_the_client_can_be_evaluated():
@@ -160,3 +191,11 @@ def test_package_has_the_names_that_type_checkers_see(path):
         assert name in dir(package)
         assert getattr(package, name) is declared.get(name, getattr(package, name))
     assert not hasattr(package, "Clint")
+
+
+@pytest.mark.parametrize("path", EXPORTING, ids=lambda path: path.parent.name)
+def test_module_with_lazy_exports_contains_nothing_else_because_it_runs_twice(path):
+    _, *statements = ast.parse(path.read_text()).body
+    for node in statements:
+        for line in node.body if isinstance(node, ast.If) else [node]:
+            assert isinstance(line, ast.ImportFrom) or ast.unparse(line).startswith("__all__ = [")

@@ -10,9 +10,10 @@ So write `errors.TooSlow` to catch or compare something. `tests/house/test_start
 and that both branches agree.
 """
 
+import os
 import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from importlib import import_module
 from typing import Any, Final, ForwardRef
 
@@ -22,15 +23,26 @@ TURN_MAX_S: Final = 10.0
 _loading = threading.RLock()
 
 
+def _renew_lock() -> None:
+    """Free the lock in a fork, which lacks the thread that may have held it."""
+    global _loading  # noqa: PLW0603
+    _loading = threading.RLock()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_renew_lock)
+
+
 def load(path: str, attribute: str = "") -> Any:
     """Import a module now, and return it or one of its attributes."""
-    has_turn = _loading.acquire(timeout=TURN_MAX_S)
+    lock = _loading  # the import itself may fork
+    has_turn = lock.acquire(timeout=TURN_MAX_S)
     try:
         found = import_module(path)
         return getattr(found, attribute) if attribute else found
     finally:
         if has_turn:
-            _loading.release()
+            lock.release()
 
 
 def module(path: str) -> Any:
@@ -72,17 +84,21 @@ class _Placeholder:
 
 
 def exports(
-    namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]], unlisted: Sequence[str] = ()
+    namespace: dict[str, Any], unlisted: Sequence[str] = ()
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
-    """Return `__getattr__` and `__dir__` for a package that offers the names of other modules.
+    """Return `__getattr__` and `__dir__` for the names that the caller imports for type checkers.
 
-    "old as new" renames one. The names under the package's own name are its modules.
+    The calling module's code runs once more, with imports that only note where a name comes from.
+    That needs no source file. So the module must contain nothing but `from` imports, `__all__` and
+    this call.
     """
     package = namespace["__name__"]
+    noted: dict[str, Any] = {"__builtins__": {"__import__": lambda path, *_: _Origin(path)}}
+    exec(sys._getframe(1).f_code, noted)
     sources = {
-        one.split()[-1]: (f"{path}.{one}",) if path == package else (path, one.split()[0])
-        for path, names in by_module.items()
-        for one in names
+        alias: (f"{package}.{source[1]}",) if source[0] == package else source
+        for alias, source in noted.items()
+        if isinstance(source, tuple) and alias not in namespace
     }
 
     def get(wanted: str) -> Any:
@@ -91,3 +107,13 @@ def exports(
         return namespace.setdefault(wanted, load(*sources[wanted]))
 
     return get, lambda: sorted({*namespace, *sources.keys() - set(unlisted)})
+
+
+class _Origin:
+    """Stands in for a module. Each attribute, `TYPE_CHECKING` too, is a pair of path and name."""
+
+    def __init__(self, path: str) -> None:
+        self.__path = path
+
+    def __getattr__(self, attribute: str) -> tuple[str, str]:
+        return self.__path, attribute

@@ -4,7 +4,6 @@ from typing import TYPE_CHECKING
 
 from awa.core import lazy
 
-_READ = ["Backlog", "Flow", "QueueStatus", "backlog_query", "flow", "status", "whole_backlog"]
 __all__ = [
     "Backlog",
     "Flow",
@@ -28,6 +27,4 @@ if TYPE_CHECKING:
         whole_backlog,
     )
 else:
-    __getattr__, __dir__ = lazy.exports(
-        globals(), {"awa.queues.read": _READ, "awa.queues.makeup": ["dominating_tag"]}
-    )
+    __getattr__, __dir__ = lazy.exports(globals())

@@ -29,10 +29,4 @@ if TYPE_CHECKING:
     )
     from awa.rules.reading.values import states_query
 else:
-    __getattr__, __dir__ = lazy.exports(
-        globals(),
-        {
-            "awa.rules.reading.read": [name for name in __all__ if name != "states_query"],
-            "awa.rules.reading.values": ["states_query"],
-        },
-    )
+    __getattr__, __dir__ = lazy.exports(globals())
