@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from datetime import datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
-from awa.core import context
+from awa.core import context, lazy
 from awa.core.checks import check_actor, check_kind
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
@@ -18,7 +18,11 @@ from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.outcome import TerminalError
-from awa.workflows.values.storing import changed_in_json, payload_classes
+
+if TYPE_CHECKING:
+    from awa.workflows.values import storing
+else:
+    storing = lazy.module("awa.workflows.values.storing")
 
 ADVANCE_MAX_ROWS: Final = 1_000
 KEY_MAX_CHARS: Final = 200
@@ -53,8 +57,8 @@ async def send_signal(
     except TerminalError as problem:
         reason = str(problem).removeprefix("the result ").partition("; ")[0]
         raise invalid_field("payload", reason) from None
-    classes = payload_classes(payload)
-    if classes is not None and (changed := changed_in_json(payload)):
+    classes = storing.payload_classes(payload)
+    if classes is not None and (changed := storing.changed_in_json(payload)):
         hint = "send plain values, or a class without secret, excluded or converted fields"
         raise invalid_field("payload", f"its {changed} would change in JSON", hint=hint)
     params = {

@@ -35,8 +35,8 @@ from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
 from awa.apps.worker.running.execution import past_deadline
 from awa.apps.worker.running.hooks import Hooks
-from awa.apps.worker.running.journals import Journals
 from awa.apps.worker.running.lifespans import Lifespans
+from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.lifetime import Lifetime
 from awa.apps.worker.support.options import QueueOptions
@@ -147,6 +147,7 @@ class Worker:
     async def start(self) -> None:
         """Register and begin. Raises AwaError if the database or a lifespan isn't ready."""
         enable_loggers()
+        self.journals.prepare()
         async with contextlib.AsyncExitStack() as undo:
             if self.queues:
                 await self._lifespans.open()

@@ -15,6 +15,8 @@ from uuid import UUID
 
 from awa.apps.worker.attempts.follow_ups import make_follow_up
 from awa.apps.worker.attempts.starts import StartPage
+from awa.apps.worker.support import workflow_parts
+from awa.apps.worker.support.workflow_parts import CURRENT_STEP
 from awa.core import checkpoint
 from awa.core.arguments.signature import restore_details
 from awa.core.callback import CallbackToken
@@ -29,8 +31,6 @@ from awa.core.query.hiding.masking import DEFAULT_MASK
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task, Tasks
 from awa.core.telemetry import tracing
-from awa.workflows.calls.threads import CURRENT_STEP
-from awa.workflows.running.store import Store
 
 A = TypeVar("A")
 T = TypeVar("T")
@@ -459,7 +459,7 @@ class HeldAttempts:
         self.page_offset = 0
         # None in awa.testing, which runs all handlers in the process of the test.
         self.processes: ProcessPool | None = None
-        self.journals: Store | None = None  # of workflows
+        self.journals: workflow_parts.Store | None = None
         self.stopping = False  # the worker is shutting down
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []

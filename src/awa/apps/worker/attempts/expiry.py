@@ -9,12 +9,12 @@ from time import monotonic
 from typing import Final
 
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.support.workflow_parts import AWAITS_KEY
 from awa.core.callback import RESULT_KEY
 from awa.core.errors import ValidationError
 from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
 from awa.core.units.formatting import format_span
-from awa.workflows import AWAITS_KEY
 
 # A job with one of these keys in its metadata continues its work after a wait.
 STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY})

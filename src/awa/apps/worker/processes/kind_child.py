@@ -14,7 +14,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
@@ -40,9 +40,9 @@ from awa.core.job import CURRENT_JOB
 from awa.core.query.hiding.job_secrets import JobSecrets
 from awa.core.query.hiding.masking import Mask
 from awa.core.telemetry.job_logs import watch_logs
-from awa.workflows.calls.inline import Step
-from awa.workflows.journal import Entry
-from awa.workflows.running.store import Owner
+
+if TYPE_CHECKING:
+    from awa.apps.worker.support.workflow_parts import Entry, Owner, Step
 
 T = TypeVar("T")
 

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
 from awa.apps.worker.attempts.crash_records import WORKER_KILLED
 from awa.apps.worker.support.exceptions import NO_TRACEBACK, RemoteTraceback
+from awa.apps.worker.support.workflow_parts import WaitFailed
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
@@ -24,7 +25,6 @@ from awa.core.logs import Log
 from awa.core.outcome import TerminalError
 from awa.core.query.hiding.masking import MASKED
 from awa.core.units.formatting import attempts, format_span, plural
-from awa.workflows.errors import WaitFailed
 
 DETAILED_MAX_FAILURES: Final = 10
 SUMMARY_INTERVAL_S: Final = 60.0

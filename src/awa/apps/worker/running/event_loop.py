@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.threads import Threads
+from awa.apps.worker.support.workflow_parts import watched
 from awa.core.job import CURRENT_JOB
-from awa.workflows.calls.threads import watched
 
 T = TypeVar("T")
 

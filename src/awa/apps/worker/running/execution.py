@@ -31,6 +31,7 @@ from awa.apps.worker.running.executors import OnLoop, call_handler
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.retries import requested_retry, with_backoff
 from awa.apps.worker.running.unknown_args import read_known_args
+from awa.apps.worker.support import workflow_parts
 from awa.apps.worker.support.exceptions import (
     ERROR_MAX_CHARS,
     ProcessDied,
@@ -41,6 +42,7 @@ from awa.apps.worker.support.exceptions import (
     without_worker,
 )
 from awa.apps.worker.support.threads import Threads
+from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.callback import check_callback_id
 from awa.core.engine.working.results import encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
@@ -51,8 +53,6 @@ from awa.core.options import EXPIRES_KEY
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback, decision_in
 from awa.core.pydantic_errors import field_problems
 from awa.core.tasks.task import Task, Tasks
-from awa.workflows.definition import PARENT_KEY
-from awa.workflows.running.continuation import Continued, ResultClasses
 
 # How long the child of a cancelled workflow waits after it has stopped early.
 UNWANTED_S: Final = 10.0
@@ -157,7 +157,14 @@ def _classes(attempt: Attempt, task: Task[Any], result: object, text: bytes) -> 
     """Return what the workflow of a child needs to get its result as it was returned."""
     if task.signature is None or PARENT_KEY not in (attempt.row.metadata or ()):
         return None
-    return ResultClasses.of(task.signature, result, text)
+    return workflow_parts.ResultClasses.of(task.signature, result, text)
+
+
+def _continuation(snooze: Snooze) -> Writes | None:
+    """Return the new arguments of a workflow that continues as new."""
+    if type(snooze) is Snooze:  # so that a plain job loads no workflows
+        return None
+    return snooze.writes if isinstance(snooze, workflow_parts.Continued) else None
 
 
 def _unreadable(problem: BaseException) -> BaseException:
@@ -181,8 +188,7 @@ def decide(result: object) -> AttemptResult:
         case RetryAfter():
             return requested_retry(result)
         case Snooze(seconds):
-            writes = result.writes if isinstance(result, Continued) else None
-            return AttemptResult("snoozed", delay_s=float(seconds), writes=writes)
+            return AttemptResult("snoozed", delay_s=float(seconds), writes=_continuation(result))
         case Expired(reason):
             return AttemptResult("cancelled", error={"error": reason, "kind": "Expired"})
         case Cancel(reason):

@@ -21,12 +21,12 @@ from awa.apps.worker.running.execution import decide, run_attempt
 from awa.apps.worker.running.executors import OnLoop
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.support.threads import Threads
+from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
 from awa.core.query.hiding.job_secrets import JobSecrets
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry.job_logs import watch_logs
-from awa.workflows.definition import PARENT_KEY
 
 # A runner yields to the event loop after this time without a pause.
 YIELD_AFTER_S: Final = 0.01

@@ -6,8 +6,19 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from datetime import datetime
 from functools import partial
+from typing import Any
 
 from awa.apps.worker.attempts.attempt import Attempt, StopReason
+from awa.apps.worker.support import workflow_parts
+from awa.apps.worker.support.pacing import repeat_while_busy
+from awa.apps.worker.support.workflow_parts import (
+    AWAITS_KEY,
+    PARENT_KEY,
+    advance,
+    cancelled,
+    losers,
+    note_handlers_ended,
+)
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection
@@ -16,18 +27,35 @@ from awa.core.logs import Log
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.tasks.task import Tasks
 from awa.jobs.client import Transaction
-from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
-from awa.workflows.running.store import DatabaseStore
-from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
 
 log = Log("awa.worker")
 
 
+class Journals:
+    """Stands in for a worker's store of journals, which it creates at the first use."""
+
+    def __init__(self, own_pool: Pool, client_pool: Pool, tasks: Tasks) -> None:
+        self._own_pool, self._client_pool, self._tasks = own_pool, client_pool, tasks
+        self._store: workflow_parts.Store | None = None
+
+    def prepare(self) -> None:
+        """Import the replay if there are workflows, because later it would hold up other jobs."""
+        if any(task.is_workflow for task in self._tasks):
+            _ = workflow_parts.run_workflow, workflow_parts.WorkerStore
+
+    def __getattr__(self, name: str) -> Any:
+        if self._store is None:
+            journals = journals_in(self._client_pool, self._tasks)
+            self._store = workflow_parts.WorkerStore(self._own_pool, journals, repeat_while_busy)
+        return getattr(self._store, name)
+
+
 def journals_in(
     pool: Pool, tasks: Tasks, *, now: datetime | None = None, verifies: bool = False
-) -> DatabaseStore:
+) -> workflow_parts.DatabaseStore:
     """Return the journals of the database behind the application's pool."""
-    return DatabaseStore(pool, partial(_transaction, tasks), now=now, verifies=verifies)
+    transaction = partial(_transaction, tasks)
+    return workflow_parts.DatabaseStore(pool, transaction, now=now, verifies=verifies)
 
 
 @asynccontextmanager

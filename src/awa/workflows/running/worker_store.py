@@ -4,31 +4,36 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, Protocol, TypeVar
 
-from awa.apps.worker.running.workflows import journals_in
-from awa.apps.worker.support.pacing import repeat_while_busy
 from awa.core.db.pool import Pool
-from awa.core.tasks.task import Tasks
 from awa.workflows.calls.inline import Step
 from awa.workflows.journal import Entry
 from awa.workflows.running.store import DatabaseStore, Owner
 
+T = TypeVar("T")
 
-class Journals(DatabaseStore):
+
+class Repeat(Protocol):
+    """Runs a call, and repeats it while the database is busy."""
+
+    async def __call__(self, pool: Pool, call: Callable[[], Awaitable[T]]) -> T: ...
+
+
+class WorkerStore(DatabaseStore):
     """Uses the worker's pool, except for steps with a transaction, which are the application's."""
 
-    def __init__(self, own_pool: Pool, client_pool: Pool, tasks: Tasks) -> None:
-        self._of_application = journals_in(client_pool, tasks)
-        super().__init__(own_pool, self._of_application._transaction)
+    def __init__(self, own_pool: Pool, of_application: DatabaseStore, repeat: Repeat) -> None:
+        self._of_application, self._repeat = of_application, repeat
+        super().__init__(own_pool, of_application._transaction)
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:
         """Return when these jobs have ended, unless they have been deleted."""
-        return await repeat_while_busy(self._pool, partial(super().ended_at, job_ids))
+        return await self._repeat(self._pool, partial(super().ended_at, job_ids))
 
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""
-        return await repeat_while_busy(self._pool, partial(super().record, owner, entries))
+        return await self._repeat(self._pool, partial(super().record, owner, entries))
 
     def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]

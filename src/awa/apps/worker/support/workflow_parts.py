@@ -1,0 +1,44 @@
+"""All that the worker uses of `awa.workflows`. Each name is imported at its first use.
+
+Import the small ones by name. Reach the others through this module where they are needed, so that a
+worker without workflows never loads the replay.
+"""
+
+from typing import TYPE_CHECKING
+
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.workflows.calls.inline import Step
+    from awa.workflows.calls.threads import CURRENT_STEP, watched
+    from awa.workflows.definition import AWAITS_KEY, PARENT_KEY
+    from awa.workflows.errors import WaitFailed
+    from awa.workflows.journal import Entry
+    from awa.workflows.running.attempt import run_workflow
+    from awa.workflows.running.continuation import Continued, ResultClasses
+    from awa.workflows.running.store import DatabaseStore, Owner, Store
+    from awa.workflows.running.worker_store import WorkerStore
+    from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
+else:
+    __getattr__, __dir__ = lazy.exports(globals())
+
+__all__ = [
+    "AWAITS_KEY",
+    "CURRENT_STEP",
+    "PARENT_KEY",
+    "Continued",
+    "DatabaseStore",
+    "Entry",
+    "Owner",
+    "ResultClasses",
+    "Step",
+    "Store",
+    "WaitFailed",
+    "WorkerStore",
+    "advance",
+    "cancelled",
+    "losers",
+    "note_handlers_ended",
+    "run_workflow",
+    "watched",
+]
