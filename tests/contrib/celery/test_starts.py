@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
-from awa.contrib.celery.gates import Starts
+from awa.contrib.celery.start_checks import Starts
 
 
 @pytest.fixture

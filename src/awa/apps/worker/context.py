@@ -9,7 +9,7 @@ from awa.apps.worker.crashes.suspects import Suspects
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.support.lifetime import Lifetime
-from awa.apps.worker.support.pacing import Gate
+from awa.apps.worker.support.pacing import ClaimBarrier
 from awa.apps.worker.support.threads import Threads
 from awa.core.db.lifeline import Lifeline
 from awa.core.db.own_pool import OwnPool
@@ -26,7 +26,7 @@ class WorkerContext(Protocol):
     tasks: Tasks
     settings: Settings
     threads: Threads
-    gate: Gate
+    barrier: ClaimBarrier
     hooks: Hooks | None
     finisher: Finisher
     ledger: HeldAttempts

@@ -40,7 +40,7 @@ from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.lifetime import Lifetime
 from awa.apps.worker.support.options import QueueOptions
-from awa.apps.worker.support.pacing import Gate, Retry
+from awa.apps.worker.support.pacing import ClaimBarrier, Retry
 from awa.apps.worker.support.services import spawn
 from awa.apps.worker.support.status import WorkerStatus
 from awa.apps.worker.support.threads import Threads
@@ -98,7 +98,7 @@ class Worker:
         self.processes = Processes(tasks, settings.process_pool_size)
         self.lifetime: Lifetime | None = None
         self.suspects = Suspects(self, Probation(), self._is_idle)
-        self.gate = Gate()
+        self.barrier = ClaimBarrier()
         self.callbacks = CallbackClient(self.pool, settings)
         self.journals = Journals(self.pool, pool, tasks)
         self.heartbeat = Heartbeat(self)

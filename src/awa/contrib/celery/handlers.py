@@ -25,11 +25,11 @@ from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback
 from awa.contrib.celery import process
 from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END
-from awa.contrib.celery.gates import Marks, RateLimit, Starts, own_of
 from awa.contrib.celery.internals.application import Application, Limits
 from awa.contrib.celery.internals.beat import SEND_TASK
 from awa.contrib.celery.internals.reports import Call, Report
 from awa.contrib.celery.messages import BODY, KEY, TICK, own_metadata, time_of
+from awa.contrib.celery.start_checks import Marks, RateLimit, Starts, own_of
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound

@@ -250,7 +250,7 @@ async def test_result_of_a_rescued_attempt_is_ignored(
     await ready.wait()
     worker = worker_of(client)
     old = worker.runtime_id
-    async with worker.gate.emptied():
+    async with worker.barrier.emptied():
         await rescue_as_if_silent(conn, old)
         go_on.set()
 

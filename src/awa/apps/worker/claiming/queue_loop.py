@@ -227,7 +227,7 @@ class QueueLoop:
         """Claim jobs. Returns None after an error, which is kept in `_problem`."""
         self.slots.ask(limit)
         try:
-            async with self._worker.gate:
+            async with self._worker.barrier:
                 return await self._call(limit)
         finally:
             self.slots.ask(0)

@@ -198,7 +198,7 @@ class Heartbeat:
         if not awaited - self._positions_in_use(ledger):
             return
         # The response to a claim may be on its way, with a job that was cancelled meanwhile.
-        async with self._worker.gate.emptied() as quiet:
+        async with self._worker.barrier.emptied() as quiet:
             stopped = awaited - self._positions_in_use(ledger) if quiet else set()
         # Not on the lifeline: its session marks this worker as idle, so it would wake nobody.
         async with first_in_line(self._worker.pool) as conn:
@@ -273,7 +273,7 @@ class Heartbeat:
 
     async def settle_unanswered(self, ledger: HeldAttempts) -> None:
         """Hand back jobs of claims whose response was lost. No claim may run meanwhile."""
-        async with self._worker.gate.emptied() as quiet:
+        async with self._worker.barrier.emptied() as quiet:
             since = ledger.unanswered_since
             if not quiet or since is None:
                 return

@@ -9,7 +9,6 @@ import asyncio
 import os
 import sys
 from collections.abc import Awaitable, Callable, Container
-from operator import methodcaller
 from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
@@ -124,11 +123,16 @@ class Processes:
     async def close(self, timeout_s: float) -> None:
         """End all processes. Idle ones get time for their lifespans and exit handlers."""
         processes = self._all | self.kinds.all
+        if not processes:
+            return
         timeout_s = timeout_s / 2 if self._tasks.lifespans else min(timeout_s / 2, EXIT_MAX_S)
-        for end in (methodcaller("disconnect"), methodcaller("kill")) if processes else ():
-            for process in processes:
-                end(process)
-            await asyncio.wait([process.exited for process in processes], timeout=timeout_s)
+        exits = [process.exited for process in processes]
+        for process in processes:
+            process.disconnect()
+        await asyncio.wait(exits, timeout=timeout_s)
+        for process in processes:
+            process.kill()
+        await asyncio.wait(exits, timeout=timeout_s)
 
     def _take(self) -> _Process:
         while self._idle:

@@ -23,10 +23,10 @@ T = TypeVar("T")
 EMPTYING_TIMEOUT_S: Final = 5.0
 
 
-class Gate:
-    """A gate that can block new claims and wait for the running ones to end.
+class ClaimBarrier:
+    """Blocks new claims when asked to, and waits for the running ones to end.
 
-    `async with gate:` surrounds a call. `async with gate.emptied() as quiet:` keeps new ones out.
+    `async with barrier:` surrounds a call. `async with barrier.emptied():` keeps new ones out.
     """
 
     __slots__ = ("_empty", "_inside", "_open")

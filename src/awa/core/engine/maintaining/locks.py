@@ -16,8 +16,11 @@ log = Log("awa")
 CHECK_INTERVAL_S: Final = 2.0
 LOG_INTERVAL_S: Final = 600
 
+# Two of the classes in core/schema/functions/shared/lock_classes.sql.
+MIGRATION_LOCK: Final = 4711
+KEY_PLACE_LOCK: Final = 4718
 # The classes of locks that can't be bypassed, and the work that each one blocks.
-BLOCKS: Final = {4711: "migrations", 4718: "jobs with a concurrency key"}
+BLOCKS: Final = {MIGRATION_LOCK: "migrations", KEY_PLACE_LOCK: "jobs with a concurrency key"}
 
 
 def describe(holder: Row) -> str:
