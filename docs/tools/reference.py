@@ -53,6 +53,7 @@ def commands(full: bool) -> str:
     """Return all commands with their arguments and options."""
     root = typer.main.get_command(app)
     parts = [_options(root) if full else bullet(f"all commands: {code_list(_flags(root))}")]
+    common = _options_of_operations(root)
     for name, command in _children(root):
         leaves = dict(_leaves(f"awa {name}", command))
         if full:
@@ -64,14 +65,10 @@ def commands(full: bool) -> str:
         flags = {path: _flags(leaf) for path, leaf in leaves.items()}
         shared = _in_all(list(flags.values()))
         parts += [bullet(f"all of `awa {name}`: {code_list(shared)}")] if shared else []
-        changes = [path for path in flags if name == "bulk" and "--filter" in flags[path]]
-        common = _in_all([flags[path] for path in changes])
-        parts += [bullet(f"the *options of operations*: {code_list(common)}")] if common else []
+        if name == "bulk":
+            parts.append(bullet(f"the *options of operations*: {code_list(common)}"))
         for path, leaf in leaves.items():
-            listed = shared + common if path in changes else shared
-            own = code_list(flag for flag in flags[path] if flag not in listed)
-            if path in changes:
-                own = ", ".join(filter(None, [own, "*options of operations*"]))
+            own = _abridged([flag for flag in flags[path] if flag not in shared], common)
             parts.append(bullet(f"`{_usage(path, leaf)}`: {first_sentence(leaf.help)} {own}"))
     return ("\n\n" if full else "\n").join(filter(None, parts))
 
@@ -81,18 +78,35 @@ def _in_all(flags: list[list[str]]) -> list[str]:
     return [one for one in flags[0] if all(one in other for other in flags)] if flags[1:] else []
 
 
+def _options_of_operations(root: Any) -> list[str]:
+    """Return the options that the commands of all kinds of operation share."""
+    return _in_all([_flags(leaf) for _, leaf in _leaves("awa", root) if "--spec" in _flags(leaf)])
+
+
+def _abridged(flags: list[str], common: list[str]) -> str:
+    """Return a list of options. If it has all options of operations, it names them as a group."""
+    if not set(common) <= set(flags):
+        return code_list(flags)
+    own = code_list(flag for flag in flags if flag not in common)
+    return ", ".join(filter(None, [own, "*options of operations*"]))
+
+
 def older_spellings(_full: bool) -> str:
     """Return the commands and options that still work, but that the help doesn't show."""
     root = typer.main.get_command(app)
     current = dict(_leaves("awa", root))
-    rows, aliases = [], defaultdict(list)
+    common = _options_of_operations(root)
+    rows, regrouped, aliases = [], defaultdict(list), defaultdict(list)
     for path, leaf in _leaves("awa", root, hidden=True):
         group, _, name = path.removeprefix("awa ").partition(" ")
         if path not in current:
             new = older.COMMANDS.get(f"{group} {name}") or f"{older.COMMANDS[group]} {name}"
             known = _flags(current[f"awa {new}"]) if f"awa {new}" in current else []
-            flags = code_list(flag for flag in _flags(leaf) if flag not in known)
-            rows.append((f"`{_usage(path, leaf)}`", f"`awa {new}`", flags))
+            flags = _abridged([flag for flag in _flags(leaf) if flag not in known], common)
+            if not flags and new.partition(" ")[2] == name:
+                regrouped[group, new.partition(" ")[0]].append(path)
+            else:
+                rows.append((f"`{_usage(path, leaf)}`", f"`awa {new}`", flags))
             continue
         for option in leaf.params:
             if getattr(option, "hidden", False) and option.help:
@@ -100,6 +114,10 @@ def older_spellings(_full: bool) -> str:
     return "\n\n".join(
         [
             table(("older command", "write instead", "options of the older command"), rows),
+            *(
+                wrapped(f"In these commands, write `{new}` instead of `{old}`: {code_list(paths)}.")
+                for (old, new), paths in regrouped.items()
+            ),
             table(
                 ("older option", "meaning", "in"),
                 [(*option, code_list(paths)) for option, paths in sorted(aliases.items())],
