@@ -22,7 +22,7 @@ CONFIGURATION = """
 * = host={host} port={port} user=postgres
 
 [pgbouncer]
-pool_mode = transaction
+pool_mode = {mode}
 default_pool_size = {connections}
 unix_socket_dir = {folder}
 listen_port = {own_port}
@@ -39,14 +39,14 @@ def pooled_url(database_url: str) -> Iterator[str]:
 
 
 @contextmanager
-def pooler(database_url: str) -> Iterator[str]:
+def pooler(database_url: str, mode: str = "transaction") -> Iterator[str]:
     """Start PgBouncer in front of this database, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
         pytest.skip("PgBouncer is not installed")
     folder = Path(tempfile.mkdtemp(prefix="awa-pooler-", dir=temporary_base()))
     try:
-        process = start(program, folder, database_url)
+        process = start(program, folder, database_url, mode)
         try:
             url = database_url_through(folder, database_url)
             until(lambda: accepts_connections(url, process))
@@ -58,7 +58,7 @@ def pooler(database_url: str) -> Iterator[str]:
         shutil.rmtree(folder)
 
 
-def start(program: str, folder: Path, database_url: str) -> subprocess.Popen[bytes]:
+def start(program: str, folder: Path, database_url: str, mode: str) -> subprocess.Popen[bytes]:
     account = choose_account()
     server = conninfo_to_dict(database_url)
     configuration = folder / "pgbouncer.ini"
@@ -69,6 +69,7 @@ def start(program: str, folder: Path, database_url: str) -> subprocess.Popen[byt
             connections=SERVER_CONNECTIONS,
             folder=folder,
             own_port=PORT,
+            mode=mode,
         )
     )
     for path in (folder, configuration):

@@ -51,7 +51,7 @@ class ClientBase:
         pool_max_size: int | None = None,
         listen_url: Url | None = None,
         listen: bool = True,
-        prepare: bool = False,
+        prepare: bool | None = None,
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
@@ -62,11 +62,11 @@ class ClientBase:
 
         The default is AWA_DATABASE_URL or DATABASE_URL. The client reads the environment and
         connects at the first call. `listen_url` is a direct URL for notifications, if `database`
-        uses a pooler; with `listen=False`, the worker only polls. `prepare` allows prepared
-        statements, which don't work behind a pooler in transaction mode. `app` identifies the
-        program that declares schedules, see `periodic`. `max_attempts` is the default for this
-        client's tasks and inserts, and `backoff` and `unknown_args` are the defaults for its tasks.
-        Raises ValidationError.
+        uses a pooler; with `listen=False`, the worker only polls. Frequent statements are prepared
+        unless there is a pooler; `prepare=True` prepares all statements on every connection, and
+        `prepare=False` none. `app` identifies the program that declares schedules, see `periodic`.
+        `max_attempts` is the default for this client's tasks and inserts, and `backoff` and
+        `unknown_args` are the defaults for its tasks. Raises ValidationError.
         """
         self._connector = Connector(
             database,
@@ -160,7 +160,8 @@ class ClientBase:
     @contextmanager
     def _connected_to(self, url: str) -> Iterator[None]:
         """Use another database during the block. The caller closes the client before its end."""
-        before, self._connector = self._connector, Connector(url, settings=self.settings)
+        before = self._connector
+        self._connector = Connector(url, settings=self.settings, prepare=before.prepare)
         self._connector.is_blocking = before.is_blocking
         try:
             yield

@@ -119,7 +119,7 @@ class Connector:
         pool_max_size: int | None = None,
         listen_url: Url | None = None,
         listen: bool = True,
-        prepare: bool = False,
+        prepare: bool | None = None,
     ) -> None:
         _check("database", database)  # here instead of at the first call
         _check("listen_url", listen_url)
@@ -176,7 +176,8 @@ class Connector:
         if self._listen_url is None and isinstance(self.database, psycopg_pool.AsyncConnectionPool):
             return partial(pools.connect_like, self.database)
         url = self._listen_url or self.url
-        return partial(pools.connect, url, application_name="awa listener", private=True)
+        connect = partial(pools.connect, url, application_name="awa listener", private=True)
+        return partial(connect, prepare=False if self.prepare is False else None)
 
     @property
     def has_listen_url(self) -> bool:

@@ -71,7 +71,7 @@ class Client:
         pool_max_size: int | None = None,
         listen_url: Url | None = None,
         listen: bool = True,
-        prepare: bool = False,
+        prepare: bool | None = None,
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,

@@ -74,7 +74,7 @@ class Fleet(AsyncClient):
         pool_max_size: int | None = None,
         listen_urls: Mapping[str, Url] | None = None,
         listen: bool = True,
-        prepare: bool = False,
+        prepare: bool | None = None,
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,

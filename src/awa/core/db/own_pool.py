@@ -71,6 +71,8 @@ class OwnPool(AsyncConnectionPool[Connection]):
     """Why the latest attempt to connect failed or hasn't ended yet. None after a success."""
     copied_configure: Configure | None = None
     """The `configure` of the application's pool, if this is a copy of one."""
+    may_prepare = False
+    """Its connections prepare the frequent statements, unless they lead through a pooler."""
     probe: Borrow | None = None
     """The connection that asks the server about silent ones. None opens a further connection."""
     is_in_worker_process: ClassVar[bool] = False

@@ -1,7 +1,7 @@
 """Connection pools that also work behind a pooler in transaction mode.
 
-Connections are in autocommit mode and keep no session state. The driver prepares statements only on
-request.
+Connections are in autocommit mode and depend on no session state. Each one finds out whether it
+has a session to itself: a pooler gives the driver another process id than the server's, or none.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from psycopg import IsolationLevel
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
-from awa.core.db import disk, own_pool, run
+from awa.core.db import disk, own_pool, prepared, run
 from awa.core.db.arrays import register_dumpers
 from awa.core.db.eager import EagerConnection
 from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
@@ -81,10 +81,11 @@ def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
 
 
 async def connect(
-    url: Url, *, application_name: str = "awa", private: bool = False
+    url: Url, *, application_name: str = "awa", private: bool = False, prepare: bool | None = False
 ) -> psycopg.AsyncConnection[Any]:
     """Open a connection in autocommit mode. Raises DatabaseError."""
-    return await make_pool(url, application_name=application_name, private=private).connect()
+    pool = make_pool(url, application_name=application_name, private=private, prepare=prepare)
+    return await pool.connect()
 
 
 def make_pool(
@@ -93,7 +94,7 @@ def make_pool(
     min_size: int = 1,
     max_size: int = 10,
     timeout_s: float = POOL_TIMEOUT_S,
-    prepare: bool = False,
+    prepare: bool | None = False,
     application_name: str = "awa",
     private: bool = False,
     fail_fast: bool = False,
@@ -101,11 +102,12 @@ def make_pool(
 ) -> OwnPool:
     """Return a closed pool. Open it with `start` or `open`.
 
-    `prepare` lets the driver prepare statements. Don't use it behind a pooler in transaction mode.
+    `prepare` lets the driver prepare all statements; None means the frequent ones, unless there is
+    a pooler.
     `private` means that only Awa's own statements use the pool, so it can have a safe search_path.
     With `fail_fast`, callers don't wait for a server that refuses connections.
     """
-    return (FailFastPool if fail_fast else OwnPool)(
+    pool = (FailFastPool if fail_fast else OwnPool)(
         _conninfo(url, application_name=application_name, connect_timeout_s=connect_timeout_s),
         min_size=min_size,
         max_size=max_size,
@@ -114,12 +116,18 @@ def make_pool(
         reconnect_timeout=0.0 if fail_fast else RECONNECT_TIMEOUT_S,
         open=False,
         kwargs={"autocommit": True, "prepare_threshold": 5 if prepare else None},
-        configure=partial(_configure, private=private),
+        configure=partial(_configure, private=private, may_prepare=prepare is not False),
     )
+    pool.may_prepare = prepare is not False
+    return pool
 
 
 async def _configure(
-    conn: psycopg.AsyncConnection[Any], *, private: bool, first: Configure | None = None
+    conn: psycopg.AsyncConnection[Any],
+    *,
+    private: bool,
+    may_prepare: bool,
+    first: Configure | None = None,
 ) -> None:
     """Prepare a new connection, so that defaults of the role or the database do no harm.
 
@@ -138,6 +146,8 @@ async def _configure(
     backend_start_s[conn] = session["start_s"]
     if session["isolation"] not in READ_COMMITTED:
         run.needs_transaction.add(conn)
+    if may_prepare and session["own"] is not None:
+        prepared.allow(conn)
 
 
 class connection:  # noqa: N801 (every job uses it, and a class is faster than a generator)
@@ -235,6 +245,7 @@ TIMEOUT_S: Final = 5.0
 def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
     """Return a closed pool for the same database, with the `configure` of the application."""
     first = application_configure(pool)
+    may_prepare = isinstance(pool, OwnPool) and pool.may_prepare  # else its own options decide
     is_eager = private and pool.connection_class is psycopg.AsyncConnection
     copy = OwnPool(
         pool.conninfo,
@@ -246,9 +257,9 @@ def pool_like(pool: Pool, max_size: int, *, private: bool = True) -> OwnPool:
         max_idle=own_pool.UNUSED_MAX_S if private else CLIENT_UNUSED_MAX_S,
         reconnect_timeout=RECONNECT_TIMEOUT_S,
         open=False,
-        configure=partial(_configure, private=private, first=first),
+        configure=partial(_configure, private=private, may_prepare=may_prepare, first=first),
     )
-    copy.copied_configure = first
+    copy.copied_configure, copy.may_prepare = first, may_prepare
     return copy
 
 

@@ -10,7 +10,7 @@ from psycopg import sql
 from psycopg.pq import TransactionStatus
 from psycopg.rows import dict_row, tuple_row
 
-from awa.core.db import catalog
+from awa.core.db import catalog, prepared
 from awa.core.db.errors import mapped_errors, mapped_own_errors
 
 Connection = psycopg.AsyncConnection[Any]
@@ -33,6 +33,15 @@ def _transaction(conn: Connection) -> AbstractAsyncContextManager[object]:
     """Begin a transaction for a single statement, if it needs one."""
     alone = conn in needs_transaction and not in_transaction(conn)
     return conn.transaction() if alone else nullcontext()
+
+
+async def _execute(
+    conn: Connection, cursor: psycopg.AsyncCursor[Any], statement: Any, params: Params | None
+) -> None:
+    if prepared.applies(conn, statement) and not in_transaction(conn):
+        await prepared.execute(cursor, statement, params)
+    else:
+        await cursor.execute(statement, params)
 
 
 async def rows(conn: Connection, name: str, params: Params | None = None) -> list[Row]:
@@ -72,7 +81,7 @@ async def tuples(
     """Return all rows as tuples. Faster than `rows`."""
     with mapped_own_errors():
         async with _transaction(conn), conn.cursor(binary=binary, row_factory=tuple_row) as cursor:
-            await cursor.execute(catalog.text(name), params)
+            await _execute(conn, cursor, catalog.text(name), params)
             return await cursor.fetchall()
 
 
@@ -87,7 +96,7 @@ async def frequent_tuples(conn: Connection, name: str, params: Params) -> Sequen
     kept = vars(conn).setdefault("_awa_cursors", {})
     with mapped_own_errors():
         cursor = kept.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
-        await cursor.execute(catalog.text(name), params)
+        await _execute(conn, cursor, catalog.text(name), params)
         found: list[tuple[Any, ...]] = await cursor.fetchall()
     if len(found) <= KEPT_MAX_ROWS:
         kept[name] = cursor
@@ -100,7 +109,7 @@ async def rows_of(
     """Return all rows of a composed statement as dictionaries."""
     with mapped_own_errors():
         async with _transaction(conn), conn.cursor(row_factory=dict_row) as cursor:
-            await cursor.execute(cast("sql.Composed", statement), params)
+            await _execute(conn, cursor, statement, params)
             return await _fetch(cursor)
 
 

@@ -1,0 +1,84 @@
+"""Prepare the frequent statements on connections that have a session to themselves.
+
+They are prepared only outside of transactions. The server refuses an outdated statement before it
+runs any of it, so it can then be sent again, which an aborted transaction wouldn't allow.
+"""
+
+from typing import Any, Final
+from weakref import WeakSet
+
+import psycopg
+from psycopg import errors as pg
+
+# Calls of functions with built-in parameter types, and statements about one lease. Their plans
+# depend on neither the parameters nor the number of jobs.
+FREQUENT: Final = (
+    "engine/enqueue_alone",
+    "engine/enqueue_many",
+    "engine/claim",
+    "awa.complete",
+    "awa.finish",
+    "awa.heartbeat",
+    "working/heartbeat_unless_locked",
+    "engine/mark_idle",
+    "engine/has_ended",
+    "awa.mark_busy",
+    "awa.announce_line",
+    "awa.notify_line",
+    "worker/queues_to_wake",
+    "maintenance/lease_left",
+    "maintenance/renew_lease",
+    "awa.journal_rows",
+    "workflows/record",
+    "workflows/advance",
+    "celery/publish_alone",
+)
+# Their whole texts would make each producer read the definitions of all functions.
+_BEGINNINGS: Final = tuple(
+    f"SELECT * FROM {name}(" if name.startswith("awa.") else f"/* awa:{name} */"
+    for name in FREQUENT
+)
+# Preparing takes a round trip, which a connection that is used only a few times never gains back.
+PREPARE_AFTER_RUNS: Final = 5
+
+connections: Final[WeakSet[psycopg.AsyncConnection[Any]]] = WeakSet()
+
+
+def allow(conn: psycopg.AsyncConnection[Any]) -> None:
+    """Let a connection without a pooler prepare the frequent statements."""
+    version = conn.info.server_version
+    # Before 15.5 and 16.1, a prepared CALL doesn't notice that its procedure was replaced.
+    if version >= 150005 and version != 160000:
+        connections.add(conn)
+
+
+def applies(conn: psycopg.AsyncConnection[Any], statement: object) -> bool:
+    """Return whether this connection prepares this statement."""
+    return isinstance(statement, str) and statement.startswith(_BEGINNINGS) and conn in connections
+
+
+async def execute(cursor: psycopg.AsyncCursor[Any], statement: Any, params: Any) -> None:
+    """Run a frequent statement outside of a transaction."""
+    conn = cursor.connection
+    # Only for this statement, because the application runs its own SQL on the same connection.
+    threshold = conn.prepare_threshold
+    if threshold is None:
+        conn.prepare_threshold = PREPARE_AFTER_RUNS
+    try:
+        await cursor.execute(statement, params)
+    except psycopg.Error as error:
+        if not _is_outdated(error):
+            raise
+        async with conn.transaction(force_rollback=True):
+            pass  # after a rollback, the driver drops all prepared statements
+        await cursor.execute(statement, params)
+    finally:
+        if threshold is None:
+            conn.prepare_threshold = None
+
+
+def _is_outdated(error: psycopg.Error) -> bool:
+    """Return whether a migration changed a statement's columns, or the session was reset."""
+    if isinstance(error, pg.FeatureNotSupported):
+        return error.diag.source_function == "RevalidateCachedQuery"
+    return isinstance(error, pg.InvalidSqlStatementName | pg.DuplicatePreparedStatement)

@@ -1,0 +1,27 @@
+"""Behind a pooler, no statement is prepared."""
+
+import pytest
+
+import awa
+from awa.core.db.prepared import PREPARE_AFTER_RUNS
+from tests.pooler.conftest import pooler
+
+
+async def prepared_after_inserts(client: awa.AsyncClient) -> int:
+    for _ in range(PREPARE_AFTER_RUNS + 2):
+        await client.insert({}, kind="k")
+    async with client.connection() as conn:
+        return (await conn.execute("SELECT FROM pg_prepared_statements")).rowcount
+
+
+@pytest.mark.parametrize("mode", ["session", "transaction", "statement"])
+async def test_each_new_connection_finds_out_about_the_pooler(database_url: str, mode: str) -> None:
+    with pooler(database_url, mode) as pooled_url:
+        urls = iter([database_url, pooled_url, database_url])
+        async with awa.AsyncClient(lambda: next(urls), pool_max_size=1) as client:
+            counts = [await prepared_after_inserts(client)]
+            for _ in range(2):
+                async with client.connection() as conn:
+                    conn.pgconn.finish()
+                counts.append(await prepared_after_inserts(client))
+    assert counts == [1, 0, 1]
