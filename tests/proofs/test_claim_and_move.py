@@ -62,6 +62,17 @@ async def test_move_wins_between_the_snapshot_and_the_lock_of_a_claim(
 
 
 @pytest.mark.lanes
+async def test_move_of_the_job_at_the_cursor_wins_against_a_claim(stage: Stage) -> None:
+    claimer, mover = await stage.actors(2)
+    assert await claimer.enqueue() == await claimer.claim_ids()
+    (job,) = await claimer.enqueue()
+    async with claimer.stopped_at("claim.after_snapshot", claimer.claim_ids()) as claiming:
+        assert await mover.move([job], "other") == {job: "moved"}
+    assert claiming.result() == []
+    await stage.audit()
+
+
+@pytest.mark.lanes
 async def test_move_of_a_pending_job_wins_between_the_snapshot_and_the_lock_of_a_claim(
     stage: Stage,
 ) -> None:

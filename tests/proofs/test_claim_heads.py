@@ -19,6 +19,17 @@ async def test_claim_skips_a_lane_that_another_claim_has_locked(stage: Stage) ->
     await stage.audit()
 
 
+async def test_lanes_lock_is_not_taken_for_a_foreign_one(stage: Stage) -> None:
+    """The leader would switch the lane to a row lock, which a second claim could take."""
+    first, second = await stage.actors(2)
+    (job,) = await first.enqueue()
+    async with first.stopped_at("claim.after_snapshot", first.claim_ids()) as claiming:
+        await second.fetch("SELECT awa.bypass_foreign_locks()")
+        assert await second.claim_ids() == []
+    assert claiming.result() == [job]
+    await stage.audit()
+
+
 async def test_head_is_read_in_a_later_statement_than_the_lanes_lock(stage: Stage) -> None:
     """A statement that took its snapshot before the lock would read an outdated head."""
     first, second = await stage.actors(2)

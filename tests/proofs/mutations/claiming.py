@@ -9,15 +9,16 @@ from tests.proofs.stage import Rewrite
 
 READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
 
-TRY_LANE = "IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN NULL; END IF;"
+TRY_LANE = """IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
+    ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN o_jobs := 0; RETURN; END IF;"""
 
 READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
 AFTER_SNAPSHOT = "IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;"
 
-READ_HEAD = "g.last_txid, g.current_slot, pg_current_snapshot()\n"
+READ_HEAD = "IS NOT NULL, pg_current_snapshot()\n"
 
-HEAD_INTO = "ids_until, head.open_slot, head.snap\n      FROM awa.ring g\n"
+HEAD_INTO = "had_id, snap\n      FROM awa.ring g\n"
 
 MUTATIONS = (
     Mutation(
@@ -27,7 +28,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim writes a row for each slot of its pending jobs",
-        (Rewrite("lanes/claim_lane", "IF o_jobs = 0 THEN o_slot", "IF true THEN o_slot"),),
+        (Rewrite("lanes/claim_lane", "room; o_slot := NULL;", "room;"),),
         test_claim_heads.test_claim_returns_a_pending_job_and_a_new_one_of_another_slot,
     ),
     Mutation(
@@ -37,7 +38,7 @@ MUTATIONS = (
                 "lanes/claim_lane",
                 READ_TOMBSTONES,
                 "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
-                " * int8multirange(int8range(NULL, head.cursor));",
+                " * int8multirange(int8range(NULL, old_cursor));",
             ),
         ),
         test_claim_and_move.test_move_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -49,7 +50,7 @@ MUTATIONS = (
                 "lanes/claim_lane",
                 READ_TOMBSTONES,
                 "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
-                " * (int8multirange(int8range(NULL, NULL)) - head.owed);",
+                " * (int8multirange(int8range(NULL, NULL)) - old_owed);",
             ),
         ),
         test_claim_and_move.test_move_of_a_pending_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -61,7 +62,7 @@ MUTATIONS = (
                 "lanes/claim_lane",
                 READ_TOMBSTONES,
                 "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
-                " * (head.owed + int8multirange(int8range(head.cursor, NULL)));",
+                " * (old_owed + int8multirange(int8range(old_cursor, NULL)));",
             ),
         ),
         test_claim_and_move.test_move_of_a_late_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -71,8 +72,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "LIMIT p_limit FOR UPDATE SKIP LOCKED",
-                "LIMIT p_limit",
+                "LIMIT room FOR UPDATE SKIP LOCKED",
+                "LIMIT room",
             ),
         ),
         test_claim_and_move.test_job_locked_by_a_move_is_not_claimed,
@@ -93,8 +94,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "LIMIT p_limit FOR UPDATE SKIP LOCKED",
-                "LIMIT p_limit",
+                "LIMIT room FOR UPDATE SKIP LOCKED",
+                "LIMIT room",
             ),
         ),
         test_claim_and_move.test_claimed_job_is_not_moved,
@@ -125,8 +126,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "owed := owed + fresh.passed;",
-                "IF o_jobs > 0 THEN owed := owed + fresh.passed; END IF;",
+                "IF window_end - window_start <> o_jobs THEN",
+                "IF window_end - window_start <> o_jobs AND o_jobs > 0 THEN",
             ),
         ),
         test_claim_and_move.test_locked_job_stays_pending_when_the_head_of_an_idle_lane_is_renewed,
@@ -153,17 +154,33 @@ MUTATIONS = (
             Rewrite(
                 "lanes/claim_lane",
                 HEAD_INTO,
-                "ids_until, head.open_slot, head.snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
+                "had_id, snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
                 " length(awa.pause_point('claim.before_snapshot')::text),"
                 " awa.take_lock(awa.lane_lock(), p_lane) AS lane OFFSET 0) free\n",
             ),
             Rewrite(
                 "lanes/claim_lane",
                 AFTER_SNAPSHOT,
-                "IF NOT is_free THEN RETURN NULL; END IF;",
+                "IF NOT is_free THEN o_jobs := 0; RETURN; END IF;",
             ),
         ),
         test_claim_heads.test_head_is_read_in_a_later_statement_than_the_lanes_lock,
+    ),
+    Mutation(
+        "a claim keeps its lane's kind of lock from being switched",
+        (Rewrite("claiming/claim", "awa.rules, awa.bypassed_locks IN", "awa.rules IN"),),
+        test_claim_heads.test_lanes_lock_is_not_taken_for_a_foreign_one,
+    ),
+    Mutation(
+        "a claim notices a tombstone at its first position",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                "OR (SELECT t.last_seq >= window_start",
+                "OR (SELECT t.last_seq > window_start",
+            ),
+        ),
+        test_claim_and_move.test_move_of_the_job_at_the_cursor_wins_against_a_claim,
     ),
     Mutation(
         "a prune locks the lane before copying its head",

@@ -97,8 +97,8 @@ MUTATIONS = (
             ),
             Rewrite(
                 "claiming/claim",
-                "deadline := ",
-                "PERFORM awa.require_alive(p_runtime); deadline := ",
+                "FOREACH lane",
+                "PERFORM awa.require_alive(p_runtime); FOREACH lane",
             ),
         ),
         test_settling.test_claim_that_started_before_its_runtime_ended_is_rejected,

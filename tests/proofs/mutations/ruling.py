@@ -8,7 +8,7 @@ from tests.proofs.stage import Rewrite
 MUTATIONS = (
     Mutation(
         "a claim locks the rules before it reads them",
-        (Rewrite("claiming/claim", "LOCK TABLE awa.rules IN ROW SHARE MODE;", ""),),
+        (Rewrite("claiming/claim", "LOCK TABLE awa.rules, ", "LOCK TABLE "),),
         races.test_creator_waits_for_a_claim_that_has_missed_the_rule,
     ),
     Mutation(
@@ -84,7 +84,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "IF p_ruled OR pg_snapshot_xmax(seen) > pg_snapshot_xmax(head.snap) THEN",
+                "IF p_ruled OR pg_snapshot_xmax(seen) > pg_snapshot_xmax(snap) THEN",
                 "IF p_ruled THEN",
             ),
         ),
@@ -92,7 +92,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim gives no turns while another has the lane",
-        (Rewrite("claiming/claim", "NOT is_busy AND", ""),),
+        (Rewrite("rules/claim_under_rules", "NOT is_busy AND", ""),),
         values.test_noisy_jobs_dont_pass_those_of_a_lane_that_another_claim_has,
     ),
     Mutation(

@@ -6,7 +6,7 @@ from tests.proofs import (
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
-SHOWN_BY_SNAPSHOT = "(r.lane_seq < p_head.trusted OR pg_visible_in_snapshot(r.txid, p_head.snap))"
+SHOWN_BY_SNAPSHOT = "(r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))"
 
 BEFORE_TOMBSTONES = "PERFORM awa.pause_point('claim.before_tombstones');"
 
@@ -15,7 +15,7 @@ PAUSE_POINT = "CREATE OR REPLACE FUNCTION awa.pause_point(place text)"
 MUTATIONS = (
     Mutation(
         "a claim is alone only if all older transactions have ended",
-        (Rewrite("lanes/claim_lane", "xmin(head.snap)", "xmax(head.snap)"),),
+        (Rewrite("lanes/claim_lane", "xmin(snap)", "xmax(snap)"),),
         test_open_transactions.test_job_of_a_transaction_listed_as_running_is_late,
     ),
     Mutation(
@@ -29,7 +29,7 @@ MUTATIONS = (
             Rewrite(
                 "lanes/claim_lane",
                 BEFORE_TOMBSTONES,
-                BEFORE_TOMBSTONES + " head.snap := pg_current_snapshot();",
+                BEFORE_TOMBSTONES + " snap := pg_current_snapshot();",
             ),
         ),
         test_open_transactions.test_job_committed_while_a_claim_holds_its_locks_is_late,
@@ -39,8 +39,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                f"AND {SHOWN_BY_SNAPSHOT}\n                   AND NOT r.lane_seq",
-                "AND NOT r.lane_seq",
+                f"AND {SHOWN_BY_SNAPSHOT}",
+                "",
             ),
         ),
         test_open_transactions.test_job_committed_after_the_claims_snapshot_is_claimed_once,
@@ -50,13 +50,13 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "seen, head.snap, head.trusted);",
-                "seen, pg_current_snapshot(), head.trusted);",
+                "seen, snap, trusted);",
+                "seen, pg_current_snapshot(), trusted);",
             ),
             Rewrite(
                 "lanes/claim_lane",
-                "p_limit, head.snap, head.trusted);",
-                "p_limit, pg_current_snapshot(), head.trusted);",
+                "p_limit, snap, trusted) d;",
+                "p_limit, pg_current_snapshot(), trusted) d;",
             ),
         ),
         test_open_transactions.test_late_job_committed_after_the_claims_snapshot_is_claimed_once,
@@ -88,10 +88,10 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "awa.late_positions(p_lane, head.cursor,",
+                "awa.late_positions(p_lane, old_cursor,",
                 "awa.late_positions(p_lane, 9223372036854775807,",
             ),
-            Rewrite("lanes/claim_lane", "ELSIF alone IS NOT TRUE", "ELSIF true"),
+            Rewrite("lanes/claim_lane", "IF alone IS NOT TRUE AND", "IF"),
         ),
         test_open_transactions.test_new_jobs_beyond_the_cursor_are_claimed_once_in_several_claims,
     ),
@@ -124,7 +124,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the cursor never passes positions that aren't assigned yet",
-        (Rewrite("lanes/claim_lane", "high + 1, cursor_);", "high + 100, cursor_);"),),
+        (Rewrite("lanes/claim_lane", "high + 1, window_start)", "high + 100, window_start)"),),
         test_open_transactions.test_job_enqueued_after_a_claim_in_the_same_transaction_is_claimed,
     ),
 )

@@ -8,11 +8,13 @@
 --         o_slot is always null, because this storage has no partitions.
 --         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
 --         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
+--         p_may_bypass is ignored, because this storage locks no lanes.
 -- SKIP LOCKED checks the newest version of a row, so rows that were claimed, moved or cancelled
 -- since this statement's snapshot are skipped.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
     p_ruled boolean DEFAULT false, p_has_rate boolean DEFAULT false,
+    p_may_bypass boolean DEFAULT true,
     OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
     OUT o_slot smallint, OUT o_diverted boolean, OUT o_expired int)
 LANGUAGE plpgsql VOLATILE AS $$
@@ -59,3 +61,5 @@ BEGIN
     END IF;
     IF keyed_ IS NOT NULL THEN PERFORM awa.follow_claimed(p_lane, keyed_); END IF;
 END $$;
+
+DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);

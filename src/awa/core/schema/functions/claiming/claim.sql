@@ -18,105 +18,77 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
     claimed_at_ timestamptz := clock_timestamp();
-    deadline timestamptz;
-    aged_share int := 0;
-    served int := 0;
-    room int;
-    has_more boolean := false;
+    lanes awa.lanes[];
+    has_rules boolean; has_paused_release boolean; may_bypass boolean;
+    is_paused boolean; is_limited boolean; has_rate boolean;
+    served int; has_more boolean;
     lane awa.lanes;
-    lane_order awa.lanes[];
-    aged_left int := 0;
+    aged_lanes int; aged_share int;
+    room int;
     ordered record;
     taken record;
-    controls record;
     queue_limit record;
     note awa.claimed_job;  -- has a kind if something reduced this claim
-    has_rules boolean := false;
-    has_held boolean := false;
-    sweeps int := 4;  -- how many more sweeps this claim may run
-    again_s float8;
-    rounds_max constant int := 10;
-    round int := 0;  -- how often rules were asked to release jobs
-    is_busy boolean := false;  -- another session has one of the lanes
-    released record;
 BEGIN
-    -- Locked before the rules are read, so that awa.confirm_rule can wait for this claim.
-    LOCK TABLE awa.rules IN ROW SHARE MODE;
-    SELECT EXISTS (SELECT FROM awa.active_rules r
-                    WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) AS has_rules,
-           EXISTS (SELECT FROM awa.releases p WHERE p.paused_at IS NOT NULL) AS has_paused_release,
-           m.paused AS is_paused, coalesce(m.max_running, m.rate_limit) IS NOT NULL AS is_limited,
-           m.rate_limit IS NOT NULL AS has_rate INTO controls
+    -- Locked before they are read, so that awa.confirm_rule and awa.bypass_foreign_locks can wait
+    -- for this claim.
+    LOCK TABLE awa.rules, awa.bypassed_locks IN ROW SHARE MODE;
+    SELECT ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue),
+           EXISTS (SELECT FROM awa.active_rules r
+                    WHERE r.queues IS NULL OR p_queue = ANY (r.queues)),
+           EXISTS (SELECT FROM awa.releases p WHERE p.paused_at IS NOT NULL),
+           EXISTS (SELECT FROM awa.bypassed_locks), m.paused,
+           coalesce(m.max_running, m.rate_limit) IS NOT NULL, m.rate_limit IS NOT NULL, 0, false
+      INTO lanes, has_rules, has_paused_release, may_bypass, is_paused, is_limited, has_rate,
+           served, has_more
       FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = p_queue;
-    -- Conditions are cheaper than calls, and this function decides how soon a job starts.
-    IF current_setting('transaction_isolation') <> 'read committed' THEN
-        PERFORM awa.require_read_committed();
+    -- One condition for all that is unusual, because this function decides how soon a job starts.
+    IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(lanes) > 1
+       OR current_setting('transaction_isolation') <> 'read committed' THEN
+        IF current_setting('transaction_isolation') <> 'read committed' THEN
+            PERFORM awa.require_read_committed();
+        END IF;
+        IF is_paused OR has_paused_release AND awa.is_paused_runtime(p_runtime) THEN
+            PERFORM awa.require_alive(p_runtime);
+            RETURN;
+        END IF;
+        IF is_limited THEN
+            queue_limit := awa.limit_claim(p_queue, p_limit);
+            p_limit := queue_limit.allowed;
+            claimed_at_ := clock_timestamp();  -- keeps the claim times of a limited queue in order
+            note.kind := queue_limit.held; note.claimed_at := claimed_at_;
+            note.run_at := claimed_at_ + make_interval(secs => queue_limit.again_s);
+        END IF;
+        IF cardinality(lanes) > 1 THEN
+            ordered := awa.order_lanes(lanes, p_limit);
+            lanes := ordered.lanes; aged_lanes := ordered.aged_lanes;
+            aged_share := ordered.aged_share;
+        END IF;
+        IF has_rules THEN
+            IF EXISTS (SELECT FROM awa.enforced_rules r
+                        WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) THEN
+                RETURN QUERY SELECT * FROM awa.claim_under_rules(
+                    p_queue, p_limit, p_runtime, claimed_at_, p_deadline_s, has_rate, may_bypass,
+                    lanes, aged_lanes, aged_share, note);
+                lanes := '{}'; note := NULL;  -- only the check of the runtime is left
+            END IF;
+        END IF;
     END IF;
-    IF controls.is_paused OR controls.has_paused_release AND awa.is_paused_runtime(p_runtime) THEN
-        PERFORM awa.require_alive(p_runtime);
-        RETURN;
-    END IF;
-    IF controls.is_limited THEN
-        SELECT * INTO queue_limit FROM awa.limit_claim(p_queue, p_limit);
-        p_limit := queue_limit.allowed;
-        claimed_at_ := clock_timestamp();  -- keeps the claim times of a limited queue in order
-        note.kind := queue_limit.held; note.claimed_at := claimed_at_;
-        note.run_at := claimed_at_ + make_interval(secs => queue_limit.again_s);
-    END IF;
-    IF controls.has_rules THEN
-        SELECT EXISTS (SELECT FROM awa.enforced_rules r
-                        WHERE r.queues IS NULL OR p_queue = ANY (r.queues)),
-               EXISTS (SELECT FROM awa.limits_holding(p_queue) h WHERE NOT h.spec ? 'per')
-          INTO has_rules, has_held;
-    END IF;
-    deadline := claimed_at_ + make_interval(secs => p_deadline_s);
-    lane_order := ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue);
-    IF cardinality(lane_order) > 1 THEN
-        ordered := awa.order_lanes(lane_order, p_limit);
-        lane_order := ordered.lanes; aged_left := ordered.aged_lanes;
-        aged_share := ordered.aged_share;
-    END IF;
-    LOOP
-        FOREACH lane IN ARRAY lane_order LOOP
-            room := CASE WHEN aged_left > 0 THEN aged_share ELSE p_limit END - served;
-            aged_left := aged_left - 1;
-            CONTINUE WHEN room <= 0;
-            -- A limit is holding jobs, so hold the next ones in one large step, which is cheaper.
-            IF has_held THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
-            LOOP
-                taken := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_, deadline,
-                                        has_rules, controls.has_rate);
-                has_more := has_more OR taken.o_more;
-                served := served + taken.o_jobs;
-                room := room - taken.o_jobs;
-                IF taken.o_jobs > 0 THEN
-                    -- Expired jobs don't count towards the rate, so the next claim needn't wait.
-                    IF taken.o_expired > 0 AND note.kind = 'rate' THEN
-                        note.run_at := claimed_at_;
-                    END IF;
-                    RETURN QUERY SELECT * FROM awa.claimed_jobs(
-                        lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs,
-                        taken.o_slot, claimed_at_, deadline);
-                END IF;
-                is_busy := is_busy OR taken.o_diverted IS NULL;
-                EXIT WHEN taken.o_diverted IS NOT TRUE;
-                -- A rule removed jobs from this claim. Sweep the lane for more, and claim again.
-                again_s := 0;
-                sweeps := sweeps - 1;
-                EXIT WHEN sweeps < 0;
-                PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
-            END LOOP;
-        END LOOP;
-        EXIT WHEN NOT has_rules OR p_limit = 0 OR round = rounds_max
-               OR round > 0 AND served = p_limit;
-        released := awa.release_for_claim(
-            p_queue, p_limit,
-            CASE WHEN served = p_limit OR NOT is_busy AND has_more IS NOT TRUE
-                 THEN p_limit - served END,
-            claimed_at_, has_more IS FALSE AND sweeps >= 0, round);
-        again_s := least(again_s, released.again_s);
-        EXIT WHEN released.lanes IS NULL;
-        lane_order := released.lanes; round := round + 1; has_held := false; aged_left := 0;
+    FOREACH lane IN ARRAY lanes LOOP
+        room := CASE WHEN aged_lanes > 0 THEN aged_share ELSE p_limit END - served;
+        aged_lanes := aged_lanes - 1;
+        CONTINUE WHEN room <= 0;
+        taken := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_,
+                                claimed_at_ + make_interval(secs => p_deadline_s), false, has_rate,
+                                may_bypass);
+        has_more := has_more OR taken.o_more;
+        CONTINUE WHEN taken.o_jobs = 0;
+        served := served + taken.o_jobs;
+        -- Expired jobs don't count towards the rate, so the next claim needn't wait.
+        IF taken.o_expired > 0 AND note.kind = 'rate' THEN note.run_at := claimed_at_; END IF;
+        RETURN QUERY SELECT * FROM awa.claimed_jobs(
+            lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs, taken.o_slot,
+            claimed_at_, claimed_at_ + make_interval(secs => p_deadline_s));
     END LOOP;
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('claim.before_alive');
@@ -126,9 +98,8 @@ BEGIN
     -- final search for open attempts.
     PERFORM FROM awa.runtimes t WHERE t.id = p_runtime AND t.state = 'alive';
     IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;
-    IF note.kind IS NOT NULL OR served < p_limit AND (again_s IS NOT NULL OR has_more IS NOT FALSE)
-    THEN
-        RETURN QUERY SELECT * FROM awa.claim_note(note, p_limit, served, has_more, again_s,
+    IF note.kind IS NOT NULL OR served < p_limit AND has_more IS NOT FALSE THEN
+        RETURN QUERY SELECT * FROM awa.claim_note(note, p_limit, served, has_more, NULL,
                                                   claimed_at_);
     END IF;
 END $$;

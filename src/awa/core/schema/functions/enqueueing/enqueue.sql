@@ -44,9 +44,8 @@ CREATE OR REPLACE FUNCTION awa.enqueue_alike(
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET default_toast_compression = pglz AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    shards int;
-    shard int;
-    lanes int[];
+    shards int; lanes int[];
+    shard int; route bytea;  -- of the ordering key
     unused text;
 BEGIN
     -- PERFORM starts the executor, unlike conditions and assignments. Single jobs notice that.
@@ -65,7 +64,9 @@ BEGIN
              WHERE l.queue = o.queue AND l.priority = o.priority AND l.enqueue_shard = 0
                AND l.copy = 0)
       INTO shards, lanes;
-    shard := CASE WHEN o.ordering_key IS NOT NULL THEN awa.shard_for(shards, o.ordering_key) END;
+    IF o.ordering_key IS NOT NULL THEN
+        shard := awa.shard_for(shards, o.ordering_key); route := awa.route_key(o.ordering_key);
+    END IF;
     IF state = 'available' AND (shards > 1 OR lanes IS NULL) THEN
         lanes := awa.lanes_to_enter(o.queue, o.priority, shards, shard);
     END IF;
@@ -82,7 +83,7 @@ BEGIN
                (job_id, created_at, run_at, priority, max_attempts, route_shard, state, queue, kind,
                 args, tags, metadata, route_key)
         SELECT k.id, created_at, o.run_at, o.priority, o.max_attempts, shard, state, o.queue,
-               o.kind, k.args, o.tags, o.metadata, awa.route_key(o.ordering_key)
+               o.kind, k.args, o.tags, o.metadata, route
           FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
         RETURN;
     END IF;
@@ -92,7 +93,7 @@ BEGIN
     SELECT k.id, k.id, own_txid, created_at, created_at, o.run_at,
            lanes[1 + (hashint8(k.id) & 2147483647) % cardinality(lanes)],
            (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, k.args, o.tags,
-           o.metadata, awa.route_key(o.ordering_key)
+           o.metadata, route
       FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
     unused := awa.notify_if_idle(o.queue);
 END $$;
@@ -130,7 +131,7 @@ DECLARE
     done record;
     unused pg_catalog.text;
 BEGIN
-    SET LOCAL awa.wake TO 'later';
+    unused := pg_catalog.set_config('awa.wake', 'later', true);
     done := awa.enqueue_alike(p_args, o);
     job_ids := done.job_ids; state := done.state; created_at := done.created_at;
     IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN

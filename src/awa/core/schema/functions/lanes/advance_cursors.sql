@@ -55,7 +55,7 @@ BEGIN
       LEFT JOIN LATERAL (SELECT c.claim_no, c.cursor, c.seen, c.owed, c.total FROM awa.lane_claims c
                           WHERE c.lane_id = p_lane ORDER BY c.claim_no DESC LIMIT 1) h ON true;
     PERFORM awa.pause_point('advance.after_snapshot');
-    -- After a restore into another cluster, transaction ids mean nothing; see awa.begin_claim.
+    -- After a restore into another cluster, transaction ids mean nothing; see awa.claim_lane.
     IF pg_snapshot_xmax(head.snap) < head.last_txid THEN RETURN false; END IF;
     owed := head.owed;
     IF head.seen IS NOT NULL THEN

@@ -90,6 +90,20 @@ BEGIN
                                    ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq OFFSET 0) k;
 END $$;
 
+-- Returns the positions that a claim searches if the lane has tombstones beyond its cursor, and
+-- the tombstones among them. The end is null if they reach to the end of the lane.
+-- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
+-- bound: 5,000 rows
+CREATE OR REPLACE FUNCTION awa.window_among_tombstones(
+    p_lane int, p_cursor bigint, OUT o_start bigint, OUT o_end bigint, OUT o_dead int8multirange)
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    o_start := awa.pass_tombstones(p_lane, p_cursor);
+    SELECT r.lane_seq INTO o_end FROM awa.ready_entries r
+     WHERE r.lane_id = p_lane AND r.lane_seq >= o_start ORDER BY r.lane_seq OFFSET 5000 LIMIT 1;
+    o_dead := awa.dead_between(p_lane, o_start, coalesce(o_end, 9223372036854775807));
+END $$;
+
 -- Moves a cursor past tombstones that begin at the lane's next row.
 -- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
 -- bound: 200 ranges

@@ -1,0 +1,61 @@
+-- The loop of awa.claim for a queue with rules. They take their jobs out of each lane's claim, and
+-- release held jobs for the slots that are left. Returns the rows of awa.claim.
+-- moves: available -> running, and as the rules say
+-- bound: p_limit jobs; 4 sweeps of 250 jobs, and 10 releases
+-- params: as awa.claim and awa.claim_lane; the result of awa.order_lanes; the note of a queue limit
+CREATE OR REPLACE FUNCTION awa.claim_under_rules(
+    p_queue text, p_limit int, p_runtime uuid, p_claimed_at timestamptz, p_deadline_s float8,
+    p_has_rate boolean, p_may_bypass boolean, p_lanes awa.lanes[], p_aged_lanes int,
+    p_aged_share int, p_note awa.claimed_job) RETURNS SETOF awa.claimed_job
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
+    has_held boolean := EXISTS (SELECT FROM awa.limits_holding(p_queue) h WHERE NOT h.spec ? 'per');
+    served int := 0; has_more boolean := false;
+    sweeps int := 4;  -- how many more sweeps this claim may run
+    is_busy boolean := false;  -- another session has one of the lanes
+    lane awa.lanes; room int; again_s float8; taken record; released record;
+BEGIN
+    FOR round IN 0 .. 10 LOOP
+        FOREACH lane IN ARRAY p_lanes LOOP
+            room := CASE WHEN p_aged_lanes > 0 THEN p_aged_share ELSE p_limit END - served;
+            p_aged_lanes := p_aged_lanes - 1;
+            CONTINUE WHEN room <= 0;
+            -- A limit is holding jobs, so hold the next ones in one large step, which is cheaper.
+            IF has_held THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
+            LOOP
+                taken := awa.claim_lane(p_runtime, lane.lane_id, room, p_claimed_at, deadline,
+                                        true, p_has_rate, p_may_bypass);
+                has_more := has_more OR taken.o_more;
+                served := served + taken.o_jobs; room := room - taken.o_jobs;
+                IF taken.o_jobs > 0 THEN
+                    IF taken.o_expired > 0 AND p_note.kind = 'rate' THEN
+                        p_note.run_at := p_claimed_at;
+                    END IF;
+                    RETURN QUERY SELECT * FROM awa.claimed_jobs(
+                        lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs,
+                        taken.o_slot, p_claimed_at, deadline);
+                END IF;
+                is_busy := is_busy OR taken.o_diverted IS NULL;
+                EXIT WHEN taken.o_diverted IS NOT TRUE;
+                -- A rule removed jobs from this claim. Sweep the lane for more, and claim again.
+                again_s := 0; sweeps := sweeps - 1;
+                EXIT WHEN sweeps < 0;
+                PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
+            END LOOP;
+        END LOOP;
+        EXIT WHEN p_limit = 0 OR round = 10 OR round > 0 AND served = p_limit;
+        released := awa.release_for_claim(
+            p_queue, p_limit,
+            CASE WHEN served = p_limit OR NOT is_busy AND has_more IS NOT TRUE
+                 THEN p_limit - served END,
+            p_claimed_at, has_more IS FALSE AND sweeps >= 0, round);
+        again_s := least(again_s, released.again_s);
+        EXIT WHEN released.lanes IS NULL;
+        p_lanes := released.lanes; has_held := false; p_aged_lanes := 0;
+    END LOOP;
+    IF served < p_limit OR p_note.kind IS NOT NULL THEN
+        RETURN QUERY SELECT * FROM awa.claim_note(p_note, p_limit, served, has_more, again_s,
+                                                  p_claimed_at);
+    END IF;
+END $$;
