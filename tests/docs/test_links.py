@@ -47,7 +47,7 @@ def test_decisions_name_their_alternatives() -> None:
     decisions = [
         section
         for page in (ROOT / "docs/internals").glob("*.md")
-        if page.name not in ("README.md", "schema.md")
+        if page.name not in ("README.md", "engine.md", "schema.md")
         for section in page.read_text().split("\n## ")[1:]
     ]
     assert decisions

@@ -1,5 +1,5 @@
 -- Claims up to p_limit positions of one lane and appends the lane's new head. Correctness depends
--- on the order of the statements. Read docs/explain/engine.md before changing it.
+-- on the order of the statements. Read docs/internals/engine.md before changing it.
 -- moves: available -> running
 -- index: lane_claims (lane_id, claim_no); ready_entries (lane_id, lane_seq) and
 --        (lane_id, txid, lane_seq); ready_tombstones (lane_id, first_seq)
