@@ -4,6 +4,7 @@ They are prepared only outside of transactions. The server refuses an outdated s
 runs any of it, so it can then be sent again, which an aborted transaction wouldn't allow.
 """
 
+import re
 from typing import Any, Final
 from weakref import WeakSet
 
@@ -33,11 +34,8 @@ FREQUENT: Final = (
     "workflows/advance",
     "celery/publish_alone",
 )
-# Their whole texts would make each producer read the definitions of all functions.
-_BEGINNINGS: Final = tuple(
-    f"SELECT * FROM {name}(" if name.startswith("awa.") else f"/* awa:{name} */"
-    for name in FREQUENT
-)
+# The name in a statement's text. Comparing whole texts would make each producer load all functions.
+_NAME: Final = re.compile(r"/\* awa:(\S+)|[A-Z *]+(awa\.\w+)\(")
 # Preparing takes a round trip, which a connection that is used only a few times never gains back.
 PREPARE_AFTER_RUNS: Final = 5
 
@@ -54,7 +52,8 @@ def allow(conn: psycopg.AsyncConnection[Any]) -> None:
 
 def applies(conn: psycopg.AsyncConnection[Any], statement: object) -> bool:
     """Return whether this connection prepares this statement."""
-    return isinstance(statement, str) and statement.startswith(_BEGINNINGS) and conn in connections
+    named = _NAME.match(statement) if isinstance(statement, str) else None
+    return named is not None and (named[1] or named[2]) in FREQUENT and conn in connections
 
 
 async def execute(cursor: psycopg.AsyncCursor[Any], statement: Any, params: Any) -> None:
