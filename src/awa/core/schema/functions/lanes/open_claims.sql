@@ -5,7 +5,12 @@
 -- A lane's claims commit in the order of their numbers, so none is missed, whatever its time says.
 CREATE OR REPLACE FUNCTION awa.unchecked_claims(p_limit int)
 RETURNS TABLE (lane_id int, claim_no bigint, claims bigint, open_nos bigint[])
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     WITH spans AS MATERIALIZED (
         SELECT l.lane_id, f.claim_no AS first_no, h.claim_no AS last_no,
                p_limit - coalesce(sum(h.claim_no - f.claim_no + 1) OVER (
@@ -30,7 +35,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                 GROUP BY u.claim_no HAVING sum(u.jobs) > 0)
       FROM (SELECT p.lane_id, p.first_no, least(p.last_no, p.first_no + p.room - 1) AS last_no
               FROM spans p WHERE p.room > 0) s;
-$$;
+END $$;
 
 -- Returns the open attempts of all checked claims and of up to p_unchecked_max other claims,
 -- regardless of what their runtimes report.
@@ -39,7 +44,12 @@ $$;
 CREATE OR REPLACE FUNCTION awa.all_open_attempts(p_unchecked_max int)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint,
                claimed_at timestamptz)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    RETURN QUERY
     SELECT c.runtime_id, c.lane_id, c.claim_no, s, c.claimed_at
       FROM (SELECT k.lane_id, unnest(k.open_nos) AS claim_no FROM awa.checked_claims k
             UNION
@@ -52,7 +62,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
                                                    WHERE x.slot = c.slot AND x.lane_id = c.lane_id
                                                      AND x.claim_no = c.claim_no), '{}')) g
      CROSS JOIN LATERAL generate_series(lower(g), upper(g) - 1) s;
-$$;
+END $$;
 
 -- Checks up to p_limit more claims, and forgets those that have been closed. Returns how many it
 -- has read. So each claim is read once, and only open ones are read again.
