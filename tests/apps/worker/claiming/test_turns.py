@@ -137,16 +137,6 @@ async def test_full_workers_pass_their_turn_on_and_return_when_they_are_idle(lin
     assert first._pid in third.line
 
 
-async def test_worker_that_lacked_a_slot_returns_without_polling(line):
-    line[0]._rhythm = Rhythm(1, 3, 0.0)
-    line[0].step_away()
-    await line.enqueue()
-    assert not line[0].idle
-    await line[0].claim()
-    await line[0].sleep()
-    assert line[0].idle
-
-
 @pytest.mark.parametrize("leaves", ["step_away", "close"])
 async def test_turn_that_comes_during_the_last_claim_is_passed_on(line, leaves):
     line[0].begin()

@@ -173,8 +173,6 @@ class Turns(Sleeper):
         if self._is_away and (self._duty or self._claim_duty):
             self._duty = self._claim_duty = None
             await (self._mark(idle=False) if self.idle else self._send_line("next"))
-            # It lacked a slot, which is no sign of more jobs, so it returns without polling first.
-            self._sleeps = self._rhythm.idle_after_sleeps
 
     async def _mark(self, *, idle: bool) -> bool:
         if not await super()._mark(idle=idle):
