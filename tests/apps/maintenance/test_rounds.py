@@ -14,7 +14,9 @@ from psycopg import AsyncConnection
 
 from awa.apps.maintenance import rounds
 from awa.apps.maintenance.leader import Term
+from awa.apps.maintenance.maintenance import duties
 from awa.apps.maintenance.rounds import Plan, Rounds, leader_sleeper, run_bounded
+from awa.core.db import run
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
 from awa.core.engine.maintaining import statistics_duty
@@ -198,3 +200,46 @@ def test_statistics_are_recorded_more_often_until_the_first_job_has_ended() -> N
         plan.ended(0.0, ended_jobs)
         waits.append(plan.next_s)
     assert waits == [5, 5, 10, 10]
+
+
+TICK = "INSERT INTO awa.cron_ticks (name, tick, state, check_at) VALUES ('s', {})"
+SCHEDULE = """
+    INSERT INTO awa.cron_jobs (name, app, cron_expr, timezone, missed, args, options)
+    VALUES ('s', 'app', '@daily', 'UTC', 'coalesce', '{}', '{}')"""
+DECLARATION = """
+    INSERT INTO awa.cron_declarations (name, app, version, cron_expr, timezone, missed, args,
+                                       options)
+    VALUES ('s', 'app', '', '@daily', 'UTC', 'coalesce', '{}', '{}')"""
+
+
+@pytest.mark.parametrize(
+    ("name", "has_schedule", "change"),
+    [
+        ("cron-backfills", True, TICK.format("now(), 'queued', NULL")),
+        ("cron-ticks", True, TICK.format("now(), 'enqueued', now()")),
+        ("cron-retirement", False, DECLARATION),
+        ("cron-retirement", False, SCHEDULE),
+    ],
+    ids=["queued tick", "tick to check", "declaration", "schedule"],
+)
+async def test_periodic_duty_is_skipped_until_it_has_something_to_look_at(
+    term, pool, conn, monkeypatch, *, name, has_schedule, change
+):
+    monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 0.0)
+    monkeypatch.setattr(rounds, "SHARED_MAX_S", 3_600.0)
+    if has_schedule:
+        await conn.execute(SCHEDULE)
+        await conn.execute(TICK.format("'epoch', 'enqueued', 'infinity'"))
+    probe = Probe()
+    async with kept(term, pool, probe.duty(name, nothing), probe.duty("other", nothing)):
+        await probe.has_run("other", 3)
+        assert probe.runs[name] == 0
+        await conn.execute(change)
+        await probe.has_run(name, 1)
+
+
+async def test_agenda_names_only_duties_that_exist(conn: AsyncConnection[Any]) -> None:
+    params = {"stale_after_s": 30.0, "check_s": 10.0, "keep_rules_s": 60, "undo_s": 600.0}
+    agenda = await run.row(conn, "maintenance/agenda", params)
+    named = {*agenda.pop("needless"), *agenda} - {rounds.BATCH_OPERATIONS}
+    assert named < {duty.name for duty in duties(Settings())}

@@ -1,8 +1,9 @@
 """Run the duties of the leader when they have something to do.
 
-Each round is one transaction. It reads when each duty is due, and runs those that are. A duty that
-found work, failed or took long leaves the rounds, and runs in transactions of its own until it has
-nothing to do again. So a slow duty delays no other, and an idle leader makes few transactions.
+Each round is one transaction. It reads when each duty is due, and runs those that are, unless they
+would find nothing. A duty that found work, failed or took long leaves the rounds, and runs in
+transactions of its own until it has nothing to do again. So a slow duty delays no other, and an
+idle leader makes few transactions.
 """
 
 import asyncio
@@ -158,13 +159,14 @@ class Rounds:
                 await self._term.enter(conn)
                 agenda = await run.row(conn, "maintenance/agenda", self._params)
                 assert agenda is not None
+                needless = agenda.pop("needless")
                 operations_s = self._follow(agenda)
                 for plan in self._due():
-                    if plan.alone:
+                    if plan.duty.name in needless:
+                        plan.ended(time.monotonic(), 0)
+                    elif plan.alone:
                         alone.append(plan)
-                        continue
-                    current = plan
-                    if await _run_shared(plan, conn):
+                    elif await _run_shared(current := plan, conn):
                         break  # commit its changes before the others run
         except LeaseLost:
             raise
