@@ -20,7 +20,7 @@ from awa.batch.operation import (
     check_resumable,
 )
 from awa.batch.records import read, remaining
-from awa.batch.records.read import as_uuid, move
+from awa.batch.records.read import as_uuid, set_state
 from awa.batch.rows import Hold, Operation
 from awa.core.checks import check_actor, check_reason
 from awa.core.db import run
@@ -59,7 +59,7 @@ async def cancel(
         at_once = operation.state in _IDLE_STATES
         after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
         _refuse_if_completing(operation, after)
-        await move(conn, operation, after, **who, retention_days=retention_days, now=now)
+        await set_state(conn, operation, after, **who, retention_days=retention_days, now=now)
     return await read.get(conn, operation_id)
 
 
@@ -75,7 +75,7 @@ async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Aut
                 details={"state": operation.state.value},
             )
         _refuse_if_completing(operation, OperationState.PAUSED)
-        await move(conn, operation, OperationState.PAUSED, **who)
+        await set_state(conn, operation, OperationState.PAUSED, **who)
     return await read.get(conn, operation_id)
 
 
@@ -96,7 +96,7 @@ async def resume(conn: Connection, operation_id: UUID | str, **author: Unpack[Au
         operation = await read.locked(conn, operation_id)
         check_resumable(operation.state)
         assert operation.paused_from is not None, "a check of the table"
-        await move(conn, operation, operation.paused_from, **who)
+        await set_state(conn, operation, operation.paused_from, **who)
         if operation.trial.get("state") == "failed":
             await trial.override(conn, operation, who["actor"])
     return await read.get(conn, operation_id)

@@ -44,7 +44,7 @@ async def locked(conn: Connection, operation_id: UUID | str) -> BatchOperation:
     return operation_from_row(await hold(conn, operation_id))
 
 
-async def move(
+async def set_state(
     conn: Connection,
     operation: BatchOperation,
     after: OperationState,

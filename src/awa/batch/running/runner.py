@@ -216,7 +216,7 @@ class Runner:
                 if not await waits_to_change(rows):
                     done = await steps.change(conn, operation, context, rows, pages)
             case OperationState.CANCELLING:
-                await context.move(conn, operation, OperationState.CANCELLED)
+                await context.set_state(conn, operation, OperationState.CANCELLED)
             case _:
                 return  # ended or paused during the wait for its lock
         await conn.commit()
@@ -272,7 +272,7 @@ class Runner:
         self, conn: Connection, operation: BatchOperation, context: StepContext, error: AwaError
     ) -> None:
         if operation.state is OperationState.CANCELLING:
-            await context.move(conn, operation, OperationState.CANCELLED)
+            await context.set_state(conn, operation, OperationState.CANCELLED)
         elif operation.state in {
             OperationState.PENDING,
             OperationState.SCANNING,

@@ -54,7 +54,7 @@ class StepContext:
         """The actor of the runner's events."""
         return f"runtime {self.guard.holder}"
 
-    async def move(
+    async def set_state(
         self,
         conn: Connection,
         operation: BatchOperation,
@@ -64,7 +64,7 @@ class StepContext:
         error: str | None = None,
     ) -> BatchOperation:
         """Change the state of the locked operation."""
-        moved = await batch.move(
+        moved = await batch.set_state(
             conn,
             operation,
             after,
@@ -81,7 +81,7 @@ class StepContext:
 
     async def fail(self, conn: Connection, operation: BatchOperation, why: str) -> BatchOperation:
         """End an operation that can't continue."""
-        return await self.move(conn, operation, OperationState.FAILED, reason=why, error=why)
+        return await self.set_state(conn, operation, OperationState.FAILED, reason=why, error=why)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,14 +124,14 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         expires_at = datetime.fromisoformat(operation.approval["expires_at"])
         if expires_at <= await run.value(conn, "db/now"):
             reason = "not approved in time"
-            await context.move(conn, operation, OperationState.CANCELLED, reason=reason)
+            await context.set_state(conn, operation, OperationState.CANCELLED, reason=reason)
         return
     if (parsed := await _parse_or_fail(conn, operation, context)) is None:
         return
     is_free = operation.approval.get("state") == "not_needed" and operation.undo_of is None
     if is_free and await _needs_approval_now(conn, operation, parsed):
         return
-    await context.move(conn, operation, OperationState.SCANNING)
+    await context.set_state(conn, operation, OperationState.SCANNING)
     params = {
         "id": operation.id,
         "phase": parsed.spec.jobs.phases(parsed.filter)[0],
@@ -199,7 +199,7 @@ async def scan(
     await run.together(conn, [(run.statement("running/account_scan"), kept), *then])
     if cursor is None:
         pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than those of the scan
-        await context.move(conn, operation, OperationState.RUNNING)
+        await context.set_state(conn, operation, OperationState.RUNNING)
 
 
 async def change(
@@ -278,5 +278,5 @@ async def _end_if_due(
         return True
     if operation.pending or not await last_phase.is_done(conn, operation, pages):
         return False
-    await context.move(conn, operation, OperationState.COMPLETED)
+    await context.set_state(conn, operation, OperationState.COMPLETED)
     return True

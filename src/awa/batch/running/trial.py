@@ -62,7 +62,9 @@ async def step(
         await trial.override(conn, operation, context.actor)
         return None
     if not operation.pending and not (is_shared(operation) and operation.processed):
-        await context.move(conn, operation, OperationState.COMPLETED)  # nothing is left to protect
+        await context.set_state(
+            conn, operation, OperationState.COMPLETED
+        )  # nothing is left to protect
         return None
     count = _count_recent if operation.trial["state"] == "passed" else _count_sample
     operation = await count(conn, operation, context)
@@ -175,7 +177,7 @@ async def _apply(
     event = (verdict.action, context.actor, verdict.reason)
     await trial.store(conn, operation, changes | {"why": None}, event=event)
     if verdict.state == "failed":
-        await context.move(conn, operation, OperationState.PAUSED, reason=verdict.reason)
+        await context.set_state(conn, operation, OperationState.PAUSED, reason=verdict.reason)
 
 
 async def judge_parts(databases: Databases, operation_id: UUID, context: StepContext) -> bool:
