@@ -68,7 +68,14 @@ async def test_submission_wakes_the_runner_without_a_round_of_the_leader(
 
 
 @pytest.mark.parametrize("every", [1, 3])
-@pytest.mark.parametrize("change", ["relocate({}, 'b', 1)", "cancel_many({}, NULL)"])
+@pytest.mark.parametrize(
+    "change",
+    [
+        "relocate({}, 'b', 1)",
+        "cancel_many({}, NULL)",
+        "amend_jobs({}, jsonb_build_object('max_attempts', 3))",
+    ],
+)
 async def test_chunk_reads_only_its_own_jobs_from_a_lane_without_statistics(
     conn: Conn, every: int, change: str
 ) -> None:

@@ -10,10 +10,7 @@ SELECT r.*
 -- name: unchanged_amend
 -- Selects jobs that already have these values. Their items become noop.
 -- params: changes (see awa.amend_jobs)
-NOT EXISTS (SELECT FROM jsonb_array_elements_text(coalesce(%(changes)s::jsonb -> 'with_tags', '[]'))
-                        t WHERE t <> ALL (j.tags))
-    AND NOT EXISTS (SELECT FROM jsonb_array_elements_text(
-                                    coalesce(%(changes)s::jsonb -> 'without_tags', '[]')) t
-                     WHERE t = ANY (j.tags))
+j.tags @> ARRAY(SELECT jsonb_array_elements_text(%(changes)s::jsonb -> 'with_tags'))
+    AND NOT j.tags && ARRAY(SELECT jsonb_array_elements_text(%(changes)s::jsonb -> 'without_tags'))
     AND greatest(coalesce((%(changes)s::jsonb ->> 'max_attempts')::int, j.max_attempts),
                  j.attempt + 1) = j.max_attempts

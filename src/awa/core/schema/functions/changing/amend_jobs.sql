@@ -71,13 +71,14 @@ BEGIN
          CROSS JOIN LATERAL awa.amendment_of(p_changes, o.state, coalesce(o.tags, '{}'),
                                              o.max_attempts, o.attempt) n
     ), new AS MATERIALIZED (
-        SELECT unnest(n.addresses) AS address, n.slot, n.source, nullif(n.tags, '{}') AS tags,
-               n.max_attempts
+        SELECT unnest(n.addresses) AS address, unnest(n.lanes) AS lane_id, unnest(n.seqs) AS seq,
+               n.slot, n.source, nullif(n.tags, '{}') AS tags, n.max_attempts
           FROM alike n WHERE n.outcome = 'moved'
     ), ready AS (
         UPDATE awa.ready_entries r SET tags = n.tags, max_attempts = n.max_attempts
-          -- `+ 0` keeps the planner from choosing an index instead of the row address.
-          FROM new n WHERE n.source = 'lane' AND r.slot + 0 = n.slot AND r.ctid = n.address
+          FROM new n WHERE n.source = 'lane' AND r.slot = n.slot AND r.ctid = n.address
+           -- With the slot, the planner may prefer an index to the row address.
+           AND r.lane_id = n.lane_id AND r.lane_seq = n.seq
     ), deferred AS (
         UPDATE awa.deferred_jobs d SET tags = n.tags, max_attempts = n.max_attempts
           FROM new n WHERE n.source = 'deferred' AND d.ctid = n.address
