@@ -7,7 +7,17 @@ import pytest
 from awa.batch.running import chunk
 from awa.batch.running.runner import Runner
 from awa.queues import service as queues
-from tests.batch.kit import Conn, add_jobs, jobs_by, operate, pictures, rows, undone, value
+from tests.batch.kit import (
+    Conn,
+    add_jobs,
+    claim_jobs,
+    jobs_by,
+    operate,
+    pictures,
+    rows,
+    undone,
+    value,
+)
 
 MOVE: Any = ("move_queue", {"queue": "target"}, {"queue": "default"})
 MISPLACED_ITEMS = """
@@ -55,6 +65,29 @@ async def test_undo_keeps_the_origin_of_an_earlier_move(conn: Conn, runner: Runn
     await add_jobs(conn, 3, queue="first")
     await operate(conn, runner, "move_queue", {"queue": "default"}, {"queue": "first"})
     await moved_and_restored(conn, runner)
+
+
+@pytest.mark.parametrize("origins", [("a", "b"), ("a", "default"), ("default", "a", "a")])
+async def test_undo_keeps_the_different_origins_of_jobs_in_one_lane(
+    conn: Conn, runner: Runner, origins: tuple[str, ...]
+) -> None:
+    for origin in origins:
+        await add_jobs(conn, 2, queue=origin)
+        await operate(conn, runner, "move_queue", {"queue": "default"}, {"queue": origin})
+    await moved_and_restored(conn, runner)
+
+
+async def test_undo_keeps_the_order_of_jobs_that_need_different_checks(
+    conn: Conn, runner: Runner
+) -> None:
+    ids = await add_jobs(conn, 5)
+    moved = await operate(conn, runner, *MOVE)
+    away = await operate(conn, runner, "move_queue", {"queue": "away"}, {"ids": ids[3:]})
+    await undone(conn, runner, away)
+    await operate(conn, runner, "move_queue", {"queue": "away"}, {"ids": ids[1:2]})
+    back = await undone(conn, runner, moved)
+    assert back["totals"] == {"processed": {"changed": 4}, "skipped": {"moved": 1}}
+    assert [job.job_id for job in await claim_jobs(conn, "default", 5)] == [ids[0], *ids[2:]]
 
 
 async def test_undo_restores_several_priorities(conn: Conn, runner: Runner) -> None:

@@ -24,12 +24,20 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     FOR k IN
+        WITH stayed AS MATERIALIZED (
+            SELECT * FROM awa.jobs_as_left(p_operation, p_ids, p_lanes, p_seqs, p_slots)
+        ), checked AS (
+            SELECT v.* FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots,
+                                             ARRAY(SELECT s.job_id FROM stayed s)) r,
+                   awa.values_to_restore(p_operation, r.ids, r.lanes, r.seqs, r.slots, p_also_ran) v
+             WHERE r.ids <> '{}'
+        )
         SELECT v.why, v.before ? 'state' AS has_state,
                CASE WHEN NOT v.before ? 'state' THEN v.before END AS before,
                array_agg(v.before) AS befores, array_agg(v.job_id) AS ids,
                array_agg(v.lane_id) AS lanes, array_agg(v.lane_seq) AS seqs,
                array_agg(v.slot) AS slots
-          FROM awa.values_to_restore(p_operation, p_ids, p_lanes, p_seqs, p_slots, p_also_ran) v
+          FROM (SELECT * FROM stayed UNION ALL SELECT * FROM checked) v
          GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
     LOOP
         IF k.has_state THEN
@@ -47,6 +55,26 @@ BEGIN
         END IF;
     END LOOP;
 END $$;
+
+-- As awa.values_to_restore, but only for the jobs that need no further check: those at the position
+-- where the operation left them. It is inlined.
+-- index: batch_operation_items primary key
+-- bound: the given rows
+-- The attempts that a retry has set can change in place, so its jobs aren't among them.
+CREATE OR REPLACE FUNCTION awa.jobs_as_left(
+    p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[])
+RETURNS TABLE (job_id bigint, lane_id int, lane_seq bigint, slot smallint, why text, before jsonb)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT u.*, NULL::text, i.before
+      FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
+           u(id, lane_id, lane_seq, slot)
+      -- A full join prevents a nested loop, and coalesce keeps the planner from simplifying it.
+      FULL JOIN (SELECT x.job_id, x.lane_seq, x.before FROM awa.batch_operation_items x
+                  WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids)
+                    AND x.state = 'processed' ORDER BY x.job_id) i ON i.job_id = u.id
+     WHERE coalesce(i.lane_seq = u.lane_seq AND NOT i.before ?& '{state,instead_of}', false)
+       AND array_remove(p_lanes, NULL) <> '{}';
+END;
 
 -- Returns whether an undo would overwrite a value that was set after its operation. A job's place
 -- doesn't show this for changes in place, nor once a deferred job has entered its lane.

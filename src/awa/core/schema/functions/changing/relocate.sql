@@ -25,6 +25,7 @@ DECLARE
     moves awa.move_plan;
     stamped awa.job_stamps;
     placed awa.new_places;
+    shared jsonb;
 BEGIN
     PERFORM awa.require_read_committed();
     IF p_queue IS NOT NULL THEN
@@ -51,12 +52,14 @@ BEGIN
     placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, p_before);
     PERFORM awa.notify_if_idle(q.queue)
        FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (moves.targets)) q;
-    IF stamped.ids IS NULL AND placed.routed IS NULL AND cardinality(moves.lanes) = 1 THEN
+    IF placed.routed IS NULL AND cardinality(moves.lanes) = 1 AND (stamped.ids IS NULL
+       OR stamped.ids = placed.ids AND stamped.stamps[1] = ALL (stamped.stamps)) THEN
         -- Usually all moved jobs had the same values, and nothing has to be looked up per job.
+        shared := awa.with_optional_values(moves.befores[1], stamped.stamps[1], NULL);
         RETURN QUERY
         SELECT r.* FROM (SELECT unnest(placed.ids), unnest(placed.lanes), unnest(placed.seqs))
                         n(id, lane_id, lane_seq),
-                        awa.moved(n.id, moves.befores[1], n.lane_id, n.lane_seq, placed.slot) r;
+                        awa.moved(n.id, shared, n.lane_id, n.lane_seq, placed.slot) r;
         RETURN QUERY
         SELECT r.* FROM unnest(p_ids, p_lanes) u(id, lane_id), awa.not_moved(u.id, 'noop') r
          WHERE cardinality(placed.ids) < cardinality(p_ids) AND u.lane_id <> moves.lanes[1];
@@ -102,17 +105,23 @@ END $$;
 -- params: arrays of equal length: lane, position, slot (null positions: deferred, left out)
 CREATE OR REPLACE FUNCTION awa.stamps_of(p_lanes int[], p_seqs bigint[], p_slots smallint[])
 RETURNS awa.job_stamps
-LANGUAGE sql VOLATILE AS $$
-    SELECT array_agg(r.job_id), array_agg(r.stamps)
-      FROM awa.spans_of(p_lanes, p_seqs, p_slots) g
-     CROSS JOIN LATERAL (SELECT e.job_id, e.lane_seq, awa.origin_stamps(e.metadata) AS stamps
-                           FROM awa.ready_entries e
-                          WHERE e.slot = g.slot AND e.lane_id = g.lane_id
-                            AND e.lane_seq BETWEEN g.first_seq AND g.last_seq
-                            AND (g.wanted IS NULL OR e.lane_seq <@ g.wanted)
-                          ORDER BY e.lane_seq OFFSET 0) r
-     WHERE r.lane_seq <> r.job_id AND r.stamps IS NOT NULL;
-$$;
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    stamped awa.job_stamps;
+BEGIN
+    WITH alike AS MATERIALIZED (  -- the object is built once for all jobs that share it
+        SELECT array_agg(r.job_id) AS ids,
+               jsonb_strip_nulls(jsonb_build_object('_awa_original_queue', k.queue,
+                                                    '_awa_original_priority', k.priority)) AS stamps
+          FROM awa.locked_rows(NULL, p_lanes, p_seqs, p_slots) r,
+               LATERAL (SELECT r.metadata -> '_awa_original_queue',
+                               r.metadata -> '_awa_original_priority') k(queue, priority)
+         WHERE r.lane_seq <> r.job_id GROUP BY k.queue, k.priority
+    )
+    SELECT array_agg(s.id), array_agg(s.stamps) INTO stamped
+      FROM (SELECT unnest(a.ids), a.stamps FROM alike a WHERE a.stamps <> '{}') s(id, stamps);
+    RETURN stamped;
+END $$;
 
 -- Computes what a change of queue or priority means for each lane, instead of for each job. Creates
 -- the destination's lanes.
