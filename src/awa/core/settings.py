@@ -22,11 +22,14 @@ BUDGET_MIN_CONNECTIONS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """The lifetime of plan tokens, and how much the number of their jobs may change."""
+    """The lifetime of plan tokens, how much the number of their jobs may change, and the retention
+    of operations, which a large preview mentions.
+    """
 
     minutes: float = 60.0
     drift_percent: float = 1.0
     drift_jobs: int = 10
+    retention_days: float = 90.0
 
     def tolerance(self, planned: int) -> int:
         """Return how many more or fewer jobs are accepted.
@@ -218,7 +221,8 @@ class Settings:
     @property
     def plan_limits(self) -> PlanLimits:
         """The lifetime of plan tokens, and how much the number of their jobs may change."""
-        return PlanLimits(self.plan_minutes, self.plan_drift_percent, self.plan_drift_jobs)
+        drift = self.plan_drift_percent, self.plan_drift_jobs
+        return PlanLimits(self.plan_minutes, *drift, self.batch_op_retention_days)
 
     def __post_init__(self) -> None:
         problems = [problem for spec in fields(self) if (problem := self._problem(spec))]
