@@ -17,6 +17,7 @@ from tests.pooler.conftest import pooler
 
 FAST = awa.Settings(heartbeat_interval_s=0.1, runtime_stale_s=30.0, poll_max_ms=50)
 WORKER_CALLS = (b"awa:engine/claim", b"awa.complete(", b"awa.finish(", b"awa.heartbeat(")
+PREPARED_CALL = b"_pg3_"  # the driver sends only its own name for the statement
 
 
 class Relay:
@@ -170,7 +171,7 @@ async def test_every_job_completes_although_claims_responses_and_results_are_los
     )
 
     def fate(request):
-        is_call = any(call in request for call in WORKER_CALLS)
+        is_call = any(call in request for call in (*WORKER_CALLS, PREPARED_CALL))
         if is_call and len(relay.lost) < 2:  # chance alone may never choose one of them
             return "response" if relay.lost else "request"
         if is_call and relay.lost.total() < 20 and chance.random() < 0.2:
