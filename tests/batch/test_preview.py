@@ -40,23 +40,22 @@ async def test_preview_returns_count_sample_breakdown_and_cost(conn: Conn) -> No
     assert seen["requires_allow_all"] is False
 
 
-@pytest.mark.parametrize(("days", "kept"), [(90, "90 days"), (1, "1 day"), (0.5, "12 h")])
 async def test_large_preview_names_the_size_and_the_retention_of_the_record(
-    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch, days: float, kept: str
+    conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch, "LARGE_MIN_JOBS", 3)
-    limits = {"plan_limits": Settings(batch_op_retention_days=days).plan_limits}
+    kept = f"{Settings().batch_op_retention_days:g} days, unless"
     change = ("add_tags", {"kind": "work"}, {"tags": ["x"]})
     await add_jobs(conn, 2)
-    assert (await preview(conn, *change, **limits))["warnings"] == []
+    assert (await preview(conn, *change))["warnings"] == []
     await add_jobs(conn, 1)
-    seen = await preview(conn, *change, **limits)
+    seen = await preview(conn, *change)
     (note,) = outline(seen).warnings
-    assert all(part in note.text for part in ("380 bytes", size(3 * 380), f"for {kept}."))
+    assert all(part in note.text for part in ("380 bytes", size(3 * 380), kept))
     assert seen["warnings"] == [note.text]
     assert needing_consent(seen) == []
     done = await operate(conn, runner, "add_tags", {"tags": ["x"]}, {"kind": "work"})
-    assert note.text in (await preview_undo(conn, done["id"], **limits))["warnings"]
+    assert note.text in (await preview_undo(conn, done["id"]))["warnings"]
 
 
 async def test_preview_of_a_rule_does_not_name_the_size_of_a_record(

@@ -25,3 +25,15 @@ async def test_each_new_connection_finds_out_about_the_pooler(database_url: str,
                     conn.pgconn.finish()
                 counts.append(await prepared_after_inserts(client))
     assert counts == [1, 0, 1]
+
+
+async def test_error_of_a_forced_preparation_names_the_option(database_url: str) -> None:
+    async with awa.AsyncClient(database_url, prepare=True, pool_max_size=1) as client:
+        await client.insert({}, kind="k")
+        for _ in range(PREPARE_AFTER_RUNS + 2):
+            await client.list_cron_jobs()
+        async with client.connection() as conn:  # as if a pooler had changed the session
+            await conn.execute("DO $$ BEGIN EXECUTE 'DEALLOCATE ALL'; END $$")
+        with pytest.raises(awa.DatabaseError) as raised:
+            await client.list_cron_jobs()
+    assert "prepare=True" in raised.value.hint

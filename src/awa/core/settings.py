@@ -22,14 +22,11 @@ BUDGET_MIN_CONNECTIONS: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class PlanLimits:
-    """The lifetime of plan tokens, how much the number of their jobs may change, and the retention
-    of operations, which a large preview mentions.
-    """
+    """The lifetime of plan tokens, and how much the number of their jobs may change."""
 
     minutes: float = 60.0
     drift_percent: float = 1.0
     drift_jobs: int = 10
-    retention_days: float = 90.0
 
     def tolerance(self, planned: int) -> int:
         """Return how many more or fewer jobs are accepted.
@@ -221,8 +218,7 @@ class Settings:
     @property
     def plan_limits(self) -> PlanLimits:
         """The lifetime of plan tokens, and how much the number of their jobs may change."""
-        drift = self.plan_drift_percent, self.plan_drift_jobs
-        return PlanLimits(self.plan_minutes, *drift, self.batch_op_retention_days)
+        return PlanLimits(self.plan_minutes, self.plan_drift_percent, self.plan_drift_jobs)
 
     def __post_init__(self) -> None:
         problems = [problem for spec in fields(self) if (problem := self._problem(spec))]

@@ -65,7 +65,7 @@ from awa.core.query.hiding.stored_filters import masked_spec
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.settings import PlanLimits
 from awa.core.states import JobState
-from awa.core.units.formatting import format_span, quantity, size
+from awa.core.units.formatting import quantity, size
 from awa.toolkit.fleet import Target
 from awa.toolkit.merge import values
 
@@ -108,7 +108,6 @@ class Part:
     seen: Preview
     change: Change
     counted: list[cases.Counted]
-    retention_days: float
     findings: Sequence[str] = ()
     """The kind's own warnings, whose numbers can't be added to those of other databases."""
     why: str | None = None
@@ -232,20 +231,20 @@ def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
     """Return a preview with the consequences and the findings of these parts."""
     findings = remarks.by_database({name: part.findings for name, part in parts.items()})
     counted = [case for part in parts.values() for case in part.counted]
-    first = next(iter(parts.values()))
-    if seen["total_matched"] >= LARGE_MIN_JOBS and not first.change.is_rule:
-        findings.append(_record_size(seen["total_matched"], first.retention_days))
+    change = next(iter(parts.values())).change
+    if seen["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
+        findings.append(_record_size(seen["total_matched"]))
     findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
     warnings = moves.warnings(seen["moves"]) + seen["warnings"] + findings
-    return words.added_to(seen | {"warnings": warnings}, first.change, counted)
+    return words.added_to(seen | {"warnings": warnings}, change, counted)
 
 
-def _record_size(jobs: int, days: float) -> str:
-    """Say how much space the items of an operation take, and for how long."""
-    kept = format_span(days * 86_400) if days % 1 else quantity(days, "day")
+def _record_size(jobs: int) -> str:
+    """Say how much space the items of an operation take. Only the leader knows for how long."""
     return (
         f"The operation's record takes about {ITEM_BYTES} bytes for each job, or "
-        f"{size(jobs * ITEM_BYTES)} for {quantity(jobs)}. The database keeps it for {kept}."
+        f"{size(jobs * ITEM_BYTES)} for {quantity(jobs)}. It is kept for 90 days, unless the "
+        "leader has another AWA_BATCH_OP_RETENTION_DAYS."
     )
 
 
@@ -330,7 +329,6 @@ async def preview_candidates(
 
     `ineligible` receives the reasons that the count has found already, and returns all of them.
     """
-    limits = plan_limits or PlanLimits()
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         counted_at = await run.value(conn, "db/now")
         grouped = await groups.read(conn, change, jobs, hints=jobs.before_comparison is None)
@@ -339,7 +337,7 @@ async def preview_candidates(
         count = replace(count, skipped=cases.skipped(counted, count))
         bound = replace(grouped.bound, counted_at=counted_at)
         bound = Bound() if change.filter is None else bound  # an undo gains no jobs
-        token, until = await plan.make(conn, subject, count, bound, limits)
+        token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
         why = None
@@ -383,7 +381,7 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": until,
     }
-    return Part(seen, change, counted, limits.retention_days, warnings, why)
+    return Part(seen, change, counted, warnings, why)
 
 
 def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
