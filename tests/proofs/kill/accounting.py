@@ -5,6 +5,7 @@ from uuid import UUID
 
 from psycopg import AsyncConnection
 
+from tests.conftest import STORAGE
 from tests.fixtures.engine import World
 
 Connection = AsyncConnection[Any]
@@ -73,8 +74,9 @@ async def check_sums(conn: Connection) -> None:
     It holds at every commit, because an item is recorded in the transaction that changes its job.
     """
     await nothing(conn, WRONG_SUMS, "operations whose sums are wrong")
-    changed, accounted = await World(conn, NO_RUNTIME).fetch(CHANGES)
-    assert changed == accounted, f"{changed} changes, {accounted} accounted as processed"
+    if STORAGE == "lanes":  # the canonical storage keeps no trace of a change
+        changed, accounted = await World(conn, NO_RUNTIME).fetch(CHANGES)
+        assert changed == accounted, f"{changed} changes, {accounted} accounted as processed"
 
 
 async def check_end(conn: Connection, enqueued: set[int]) -> None:
