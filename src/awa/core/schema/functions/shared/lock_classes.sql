@@ -4,7 +4,7 @@
 
 -- Held by a migration, and while a database joins a fleet.
 CREATE OR REPLACE FUNCTION awa.migration_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4711;
--- Held by whoever moves the cursor of a lane.
+-- Held by the transaction that moves the cursor of a lane.
 CREATE OR REPLACE FUNCTION awa.lane_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4712;
 -- Shared by the listeners of a queue's idle workers.
 CREATE OR REPLACE FUNCTION awa.idle_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4713;
