@@ -62,8 +62,8 @@ class Mail:
         for kind in KINDS:
             await self.client.insert_many(calls, kind=kind)
             await self.client.insert({"how": "waits", "product": 2}, kind=kind, run_at=days(90))
-            # The jobs that retry may all be running during a preview.
-            await self.client.insert({"how": "works"}, kind=kind, run_at=days(0.02))
+            # The jobs that retry may all be running during a preview, so a duplicate waits too.
+            await self.client.insert_many([{"how": "works"}] * 2, kind=kind, run_at=days(0.02))
         await self.client.start([("mail", 2), ("slow", 2)])
         await self.until_none("attempt = 0 OR args ->> 'how' <> 'retries'")
 
