@@ -5,7 +5,6 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
@@ -197,7 +196,7 @@ async def test_runner_that_waited_for_a_new_request_leaves_it_pending(
 
 
 async def test_leader_of_an_older_release_passes_no_gate(
-    conn: Conn, database_url: str, users: Users, tmp_path: Path
+    conn: Conn, database_url: str, users: Users
 ) -> None:
     ada, _ = users
     waiting = await ada.cancel_mail()
@@ -210,7 +209,7 @@ async def main():
         await client.wait_batch_operation("{tried["id"]}", timeout=60)
         await client.shutdown()
 asyncio.run(main())"""
-    older = Version(check_out(BEFORE_GATES, tmp_path), database_url)
+    older = Version(check_out(BEFORE_GATES), database_url)
     await asyncio.to_thread(older.run, "-c", program)
     assert (await read.get(conn, waiting["id"]))["state"] == "pending"
     assert "too old" in (await read.get(conn, tried["id"]))["last_error"]

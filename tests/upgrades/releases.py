@@ -3,8 +3,10 @@
 import os
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 import orjson
@@ -44,12 +46,23 @@ An incompatible change? Programs of the previous version must work with the new 
 CONTRIBUTING.md explains the rules ("Keep the schema compatible").
 """
 ROOT = Path(__file__).parents[2]
+CHECKOUTS = ROOT / ".cache" / "releases"
 PROGRAM = Path(__file__).with_name("program.py")
 TIMEOUT_S = 240
 
 
-def check_out(commit: str, folder: Path) -> Path:
-    """Write the source of a release into a folder, and return it."""
+@cache
+def check_out(commit: str) -> Path:
+    """Return a folder with the source of a release. Test processes share it, and its bytecode."""
+    folder = CHECKOUTS / commit
+    if not folder.exists():
+        _unpack(commit, folder)
+    where = "import importlib.util as u; print(u.find_spec('awa').origin)"
+    assert Version(folder, "").run("-c", where).startswith(str(folder))
+    return folder
+
+
+def _unpack(commit: str, folder: Path) -> None:
     command = ["git", "-C", str(ROOT), "archive", commit, "src"]
     archive = subprocess.run(command, capture_output=True, check=False)
     if archive.returncode:
@@ -57,10 +70,14 @@ def check_out(commit: str, folder: Path) -> Path:
         if os.environ.get("AWA_TEST_UPGRADES") == "required":
             pytest.fail(reason)
         pytest.skip(reason)
-    subprocess.run(["tar", "-x", "-C", str(folder)], input=archive.stdout, check=True)
-    where = "import importlib.util as u; print(u.find_spec('awa').origin)"
-    assert Version(folder, "").run("-c", where).startswith(str(folder))
-    return folder
+    CHECKOUTS.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=CHECKOUTS) as unpacked:
+        subprocess.run(["tar", "-x", "-C", unpacked], input=archive.stdout, check=True)
+        try:
+            Path(unpacked).rename(folder)
+        except OSError:
+            if not folder.exists():  # otherwise, another process was faster
+                raise
 
 
 class Version:

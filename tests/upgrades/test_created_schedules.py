@@ -4,7 +4,7 @@ import asyncio
 
 import awa
 from tests.cron.kit import created_at, enqueued, hours
-from tests.upgrades.releases import BEFORE_STRICT_ORDER, OLDER_COMMIT, Version
+from tests.upgrades.releases import BEFORE_STRICT_ORDER, OLDER_COMMIT, Version, check_out
 
 DEPLOY = """
 import asyncio, awa
@@ -24,22 +24,22 @@ asyncio.run(main())
 """
 
 
-def test_older_worker_runs_created_schedules(checkout, database_url):
+def test_older_worker_runs_created_schedules(database_url):
     with awa.Client(database_url) as client:
         client.set_cron_job("often", "@every 1s", {}, kind="report", jitter=600)
         client.set_cron_job("same", "@yearly", {}, kind="kept")
-        Version(checkout(BEFORE_STRICT_ORDER), database_url).run("-c", DEPLOY)
+        Version(check_out(BEFORE_STRICT_ORDER), database_url).run("-c", DEPLOY)
         rows = [row for row in client.list_cron_jobs() if not row["app"]]
     assert {row["name"]: row["kind"] for row in rows} == {"often": "report", "same": "kept"}
     assert rows[0]["fired_count"] >= 2
 
 
-async def test_older_leader_keeps_to_the_start_and_the_end(checkout, database_url, client, conn):
+async def test_older_leader_keeps_to_the_start_and_the_end(database_url, client, conn):
     start, end = hours(0.5, 2)
     await client.set_cron_job(
         "r", "@every 1h", {}, kind="report", missed="catch_up", start=start, end=end
     )
     await created_at(conn, start)
-    await asyncio.to_thread(Version(checkout(OLDER_COMMIT), database_url).run, "-c", DEPLOY)
+    await asyncio.to_thread(Version(check_out(OLDER_COMMIT), database_url).run, "-c", DEPLOY)
     assert await enqueued(conn) == hours(0.5, 1.5)
     assert (await client.get_cron_job("r"))["next_fire_at"] is None

@@ -4,16 +4,16 @@ import pytest
 
 import awa
 from awa.testing import drain_sync
-from tests.upgrades.releases import BEFORE_REPAIR_KINDS, RELEASES, Version
+from tests.upgrades.releases import BEFORE_REPAIR_KINDS, RELEASES, Version, check_out
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
 WHERE = {"queue": "unserved"}
 
 
-def test_older_leader_fails_the_new_kinds_and_still_edits_and_undoes(checkout, database_url):
+def test_older_leader_fails_the_new_kinds_and_still_edits_and_undoes(database_url):
     with (
-        Version(checkout(BEFORE_REPAIR_KINDS), database_url).working(),
+        Version(check_out(BEFORE_REPAIR_KINDS), database_url).working(),
         awa.Client(database_url) as client,
     ):
         options = {"kind": "old", "concurrency_key": "k", **WHERE}
@@ -43,7 +43,7 @@ def test_older_leader_fails_the_new_kinds_and_still_edits_and_undoes(checkout, d
             assert jobs() == before
 
 
-def test_leader_of_0_7_never_runs_a_rerun_from_a_step_as_a_plain_rerun(checkout, database_url):
+def test_leader_of_0_7_never_runs_a_rerun_from_a_step_as_a_plain_rerun(database_url):
     with awa.Client(database_url) as client:
 
         @client.workflow(kind="order", **WHERE)
@@ -52,7 +52,7 @@ def test_leader_of_0_7_never_runs_a_rerun_from_a_step_as_a_plain_rerun(checkout,
 
         order.enqueue_sync()
         drain_sync(client)
-        with Version(checkout(RELEASES[10]), database_url).working():
+        with Version(check_out(RELEASES[10]), database_url).working():
             for kind, spec, unknown in (
                 ("rerun", {"from_step": "invoice"}, "from_step"),
                 ("signal", {"name": "approved"}, "signal"),

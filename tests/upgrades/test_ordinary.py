@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.upgrades.releases import RELEASES, ROOT, Version
+from tests.upgrades.releases import RELEASES, ROOT, Version, check_out
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
@@ -30,11 +30,9 @@ def results(databases):
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda commit: commit[:8])
-def test_programs_give_the_results_of_an_older_release(
-    checkout, release, results, empty_database_url
-):
+def test_programs_give_the_results_of_an_older_release(release, results, empty_database_url):
     known = RELEASES[: RELEASES.index(release) + 1]
     names = [name for name in SINCE if SINCE[name] in known]
     names = [name for name in names if release not in BROKEN_IN.get(name, ())]
-    older = json.loads(Version(checkout(release), empty_database_url).run(PROGRAMS, *names))
+    older = json.loads(Version(check_out(release), empty_database_url).run(PROGRAMS, *names))
     assert {name: results[name] for name in names} == older

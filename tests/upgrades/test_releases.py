@@ -14,7 +14,7 @@ from awa.embedded.binaries import find_binaries
 from awa.monitoring.diagnosing.installation import examine
 from tests.fixtures.waiting import eventually
 from tests.upgrades.blocking import tables_read_by_migrations
-from tests.upgrades.releases import FORMATS, RELEASES, ROOT, Version
+from tests.upgrades.releases import FORMATS, RELEASES, ROOT, Version, check_out
 
 APPLICATION = str(Path(__file__).with_name("interrupted.py"))
 # One release of each format isn't long.
@@ -59,10 +59,10 @@ def schema_of(url, binaries):
 @pytest.mark.parametrize("storage", [LANES, pytest.param(CANONICAL, marks=pytest.mark.long)])
 @pytest.mark.parametrize("release", CASES, ids=lambda commit: commit[:8])
 async def test_filled_database_of_a_release_opens_whole(
-    checkout, release, storage, empty_database_url, pg_binaries
+    release, storage, empty_database_url, pg_binaries
 ):
     url = empty_database_url
-    old = Version(checkout(release), url)
+    old = Version(check_out(release), url)
     old.migrate("--storage", storage)
     old.run(APPLICATION, "fill")
     async with await connect(url) as conn:
@@ -94,8 +94,8 @@ async def test_filled_database_of_a_release_opens_whole(
 
 
 @pytest.fixture
-async def format_1(checkout, empty_database_url):
-    Version(checkout(RELEASES[0]), empty_database_url).migrate()
+async def format_1(empty_database_url):
+    Version(check_out(RELEASES[0]), empty_database_url).migrate()
     async with await connect(empty_database_url) as conn:
         yield conn
 

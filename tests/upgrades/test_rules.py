@@ -7,7 +7,7 @@ import pytest
 
 import awa
 from tests.fixtures.waiting import until
-from tests.upgrades.releases import RELEASES, Version
+from tests.upgrades.releases import RELEASES, Version, check_out
 
 BEFORE_VALUES = RELEASES[4]
 PROGRAM = Path(__file__).with_name("under_rules.py")
@@ -18,8 +18,8 @@ UNFINISHED = "SELECT FROM awa.jobs WHERE state <> 'completed' AND args ->> 'tena
 
 @pytest.mark.long
 @pytest.mark.storage
-def test_older_worker_and_leader_enforce_the_rules_and_lose_no_job(checkout, database_url):
-    older = Version(checkout(BEFORE_VALUES), database_url)
+def test_older_worker_and_leader_enforce_the_rules_and_lose_no_job(database_url):
+    older = Version(check_out(BEFORE_VALUES), database_url)
     with awa.Client(database_url) as client, psycopg.connect(database_url, autocommit=True) as conn:
 
         def rows(query, *params):

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.conftest import STORAGE
-from tests.upgrades.releases import OLDER_COMMIT, PROGRAM, Version, newer
+from tests.upgrades.releases import OLDER_COMMIT, PROGRAM, Version, check_out, newer
 
 pytestmark = pytest.mark.slow
 
@@ -13,9 +13,9 @@ OnDatabase = Callable[[str], Version]
 
 
 @pytest.fixture
-def older(checkout) -> OnDatabase:
+def older() -> OnDatabase:
     """The older version."""
-    return lambda url: Version(checkout(OLDER_COMMIT), url)
+    return lambda url: Version(check_out(OLDER_COMMIT), url)
 
 
 @pytest.mark.storage

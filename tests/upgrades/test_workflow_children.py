@@ -4,7 +4,7 @@ import pytest
 
 import awa
 from awa.testing import drain
-from tests.upgrades.releases import BEFORE_GATES, Version
+from tests.upgrades.releases import BEFORE_GATES, Version, check_out
 
 pytestmark = [pytest.mark.slow, pytest.mark.storage]
 
@@ -17,7 +17,7 @@ with awa.Client() as client:
 """
 
 
-async def test_older_worker_counts_children_and_keeps_their_results(checkout, client, database_url):
+async def test_older_worker_counts_children_and_keeps_their_results(client, database_url):
     @client.task(queue="old", max_attempts=1)
     def share(n: int) -> int: ...
 
@@ -28,6 +28,6 @@ async def test_older_worker_counts_children_and_keeps_their_results(checkout, cl
 
     job = await flow.enqueue()
     await drain(client, "default")
-    Version(checkout(BEFORE_GATES), database_url).run("-c", OLDER_WORKER)
+    Version(check_out(BEFORE_GATES), database_url).run("-c", OLDER_WORKER)
     await drain(client, "default")
     assert await client.result(job, timeout=0) == ["ZeroDivisionError", [6, 3]]
