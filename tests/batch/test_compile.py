@@ -4,6 +4,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+import pytest
 from psycopg import sql
 
 from awa.batch.controlling import control as batch_control
@@ -16,6 +17,9 @@ from awa.core.query.fields import FIELDS
 from awa.core.query.filter import NOT_IN_EXCLUSIONS, JobFilter
 from awa.core.query.sql import compile_filter
 from tests.batch.kit import Conn, Row, add_jobs, claim_jobs, operate, rows, run_to_end, value
+
+# The conditions of filters are built in Python, so the record of SQL has no names for them.
+pytestmark = [pytest.mark.server, pytest.mark.storage]
 
 NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 

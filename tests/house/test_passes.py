@@ -11,6 +11,13 @@ from tests.house.walk import files, name_of
 from tests.selection import choose
 
 
+def test_statements_differ_by_their_parts_but_not_by_their_values():
+    def checksum(part, value):
+        return passes.checksum_of(f"/* awa:a/b */ SELECT /* awa:a/{part} */ {value}".encode())
+
+    assert checksum("one", 1) == checksum("one", 2) != checksum("two", 1)
+
+
 def test_server_pass_reaches_all_sql_several_times():
     reached = {f"common{n}": ["a"] for n in range(9)} | {"wide": ["a", "b"], "rare": ["c"]}
     assert passes.for_server(reached) == {"wide", "rare", "common0", "common1"}
