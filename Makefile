@@ -10,6 +10,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.made
 DEMO_STAMP := $(VENV)/.made-demo
 SITE_STAMP := $(VENV)/.made-site
+LOWEST := .cache/venv-lowest
 # Python compiles what it imports, which is a small part of what is installed.
 INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-compile
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
@@ -160,6 +161,10 @@ canonical: $(STAMP) ## After `make test rest`: repeat tests on the canonical sto
 variants: long ## Run `long`, and `canonical` with the newest Python
 	@$(WITH_NEWEST_PYTHON) canonical
 
+.PHONY: environments
+environments: $(LOWEST)/.made ## Install what `variants` and `lowest` need
+	@$(WITH_NEWEST_PYTHON) collect
+
 .PHONY: selection
 selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes as long as `make ci`
 	@# A few tests compare texts that depend on the version of Python, so failures don't stop this.
@@ -172,17 +177,19 @@ recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
 	$(PYTEST) -p tests.selection.recording --record-sql $(ARGS)
 
-LOWEST := .cache/venv-lowest
 LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/core/db/test_{own_pool,listener}.py \
     tests/apps/client/test_function_tasks.py tests/apps/commands/test_commands.py tests/apps/server/test_server.py
 
-.PHONY: lowest
-lowest: $(STAMP) ## Run some tests with the lowest versions that pyproject.toml allows
+$(LOWEST)/.made: $(STAMP) tests/upgrades/lowest.py
 	$(BIN)/python -m venv --without-pip $(LOWEST)
 	$(BIN)/python tests/upgrades/lowest.py > $(LOWEST)/constraints.txt
 	PIP_CONSTRAINT=$(HERE)/$(LOWEST)/constraints.txt $(BIN)/python -m pip --python $(LOWEST)/bin/python \
 	    install --quiet --no-compile -e '.[server,embedded,celery]' django django-tasks httpx hypothesis \
 	    playwright pytest pytest-asyncio pytest-timeout pytest-xdist
+	@touch $@
+
+.PHONY: lowest
+lowest: $(LOWEST)/.made ## Run some tests with the lowest versions that pyproject.toml allows
 	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS)
 
 .PHONY: ci
