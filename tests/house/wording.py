@@ -48,6 +48,8 @@ VARYING = (
     (r"\b[\d.,]+\s(B|kB|MB|GB|KiB|MiB|GiB)\b", "<size>"),
     (r"awa1\.[\w.-]+", "<plan>"),
     (r"(?<=not JSON compliant): \S+", ""),  # added in Python 3.13
+    # Python 3.14 reads so deep that it reaches the end of the brackets.
+    (r"Expecting value: line 1 column \d{5} .*", "too large or nested too deeply"),
     (r"\bunder <time>|(?<=age s  )[\d.]+", "<time>"),
     (r"<time> to <time> ago", "<time> ago"),  # equal ends are shown as one
     (r"(?<=PostgreSQL )[\d.]+|(?<=[Aa]wa )\d+\.\d+\S*", "<version>"),
