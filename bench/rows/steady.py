@@ -105,7 +105,8 @@ def measure(arena: Arena) -> dict[str, Figure]:
         admin.execute(statement("create_pg_stat_statements").encode())
     cases = dict.fromkeys(case for _, *pair in _comparisons().values() for case in pair)
     ordered = sorted(cases, key=lambda case: case.workers)
-    seen = in_turns(arena.rounds, {repr(case): partial(traffic, arena, case) for case in ordered})
+    turns = {repr(case): partial(whole_traffic, arena, case) for case in ordered}
+    seen = in_turns(arena.rounds, turns)
     figures = {}
     for line, (field, *pair) in _comparisons().items():
         own, other = ([one[field] for one in seen[repr(case)]] for case in pair)
@@ -114,6 +115,21 @@ def measure(arena: Arena) -> dict[str, Figure]:
         else:  # the other lines are still valid, and take long to repeat
             arena.say(f"{line.what}: left out, because a round has counted nothing")
     return figures
+
+
+class LateJobs(BenchError):
+    """Some jobs hadn't started a second after the last enqueue."""
+
+
+def whole_traffic(arena: Arena, case: Case) -> dict[str, float]:
+    """Measure another queue once more if a job was late, so that the other rounds aren't lost."""
+    try:
+        return traffic(arena, case)
+    except LateJobs as error:
+        if case.system is AWA:
+            raise
+        arena.say(f"{error}, so it is measured again")
+        return traffic(arena, case)
 
 
 def traffic(arena: Arena, case: Case) -> dict[str, float]:
@@ -145,7 +161,7 @@ def traffic(arena: Arena, case: Case) -> dict[str, float]:
         pickups = [pickup for worker in workers for pickup in worker.finish()["pickups"]]
     waits_ms = [(started - at) * 1e3 for at, started in pickups if at >= sent["began"]]
     if len(waits_ms) != sent["jobs"]:
-        raise BenchError(f"{system.name}, {case}: {len(waits_ms)} of {sent['jobs']} jobs have run")
+        raise LateJobs(f"{system.name}, {case}: {len(waits_ms)} of {sent['jobs']} jobs have run")
     seen = {"cpu": cpu_ms, "p50": median(waits_ms), "p99": percentile(waits_ms, 0.99)}
     said = [f"{field} {ms:.2f} ms" for field, ms in seen.items()]
     if case.system is AWA:
