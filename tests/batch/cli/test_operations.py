@@ -107,3 +107,18 @@ def test_maintenance_command_stops_on_sigterm(leader: Program) -> None:
     ran = leader.end()
     assert ran.code == 0
     assert ran.document["stopped"]["handed_back"] == 0
+
+
+@pytest.mark.usefixtures("backlog")
+@pytest.mark.parametrize(("errored", "command"), [(0, "show"), (1, "items")])
+def test_failed_operation_points_to_the_errors_of_jobs_only_if_there_are_some(
+    awa: Awa, rows: Callable[[str], list[Any]], errored: int, command: str
+) -> None:
+    awa("batch-ops", "submit", *MOVE, "--yes")
+    ((operation,),) = rows(
+        "UPDATE awa.batch_operations SET state = 'failed', finalized_at = now(),"
+        f" total_matched = 3, errored = {errored}, last_error = 'too old' RETURNING id::text"
+    )
+    ran = awa("bulk", "watch", operation)
+    assert "the operation failed: too old" in ran.err
+    assert f"Hint: awa bulk {command} {operation}" in ran.err

@@ -387,7 +387,9 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
     if row["state"] == OperationState.FAILED:
         raise OperationFailed(
             f"the operation failed: {row['last_error'] or 'no error was recorded'}",
-            hint=f"awa bulk items {operation_id} --outcome errored shows each job's error.",
+            hint=f"awa bulk items {operation_id} --outcome errored shows each job's error."
+            if row["errored"]
+            else f"awa bulk show {operation_id} shows how far it got.",
         )
 
 
