@@ -22,8 +22,8 @@ README_ROWS = {
             ("p50-4", "4 workers: time until a job starts"),
         )
     },
-    "Backlog of 10 KB jobs, default settings": ("real-async-pglz",),
-    "Backlog of 10 KB jobs, tuned": ("real-graphile-pglz",),
+    "Backlog of 10 KB jobs, async functions, default settings": ("real-async-pglz",),
+    "Backlog of 10 KB jobs, tuned, server without lz4": ("real-graphile-pglz",),
     "Cancel 100,000 jobs (Awa records an undo)": ("cancel",),
 }
 # Each group has a bar for Awa, and one for the reference of each line.
