@@ -100,8 +100,7 @@ async def _name_blockers(info: psycopg.ConnectionInfo) -> None:
         await asyncio.sleep(pause.advance())
         try:
             own = {"pid": info.backend_pid, "waited_s": BLOCKERS_CHECK_S / 2}
-            connecting = psycopg.AsyncConnection.connect(info.dsn, password=info.password or None)
-            observer = await connecting
+            observer = await _connect_again(info)
             try:
                 await run.rows(observer, "db/pin_search_path", {"pid": observer.info.backend_pid})
                 blockers = await run.rows(observer, "db/migration_blockers", own)
@@ -116,6 +115,17 @@ async def _name_blockers(info: psycopg.ConnectionInfo) -> None:
                 "program, such as Alembic's, it will never end: migrate outside of it",
                 ", ".join(row["session"] for row in blockers[:NAMED_MAX_SESSIONS]),
             )
+
+
+async def _connect_again(info: psycopg.ConnectionInfo) -> Connection:
+    """Open a second connection. If that is cancelled, psycopg 3.2 leaves its session open."""
+    attempt = psycopg.AsyncConnection.connect(info.dsn, password=info.password or None)
+    connecting = asyncio.create_task(attempt, name="awa-migration-connect")
+    try:
+        return await asyncio.shield(connecting)
+    except asyncio.CancelledError:
+        await (await connecting).close()
+        raise
 
 
 async def lock(conn: Connection, scripts: Iterable[str] | None, wait_ms: int) -> None:
