@@ -30,18 +30,22 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
 $$;
 
 -- Returns whether any attempt is past its deadline and may still be open.
--- index: lane_claims (runtime_id, claimed_at), attempts (runtime_id)
+-- index: lane_claims (runtime_id, claimed_at) and (lane_id, claim_no)
 -- bound: the claims since each runtime's open_since, and the rows of awa.attempts
+-- Nearly all old claims are past their deadline, so the planner expects an early match from a scan
+-- of all claims. OFFSET 0 keeps it from joining that way, and the setting from scanning per row.
 CREATE OR REPLACE FUNCTION awa.deadline_passed(p_now timestamptz) RETURNS boolean
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN EXISTS (SELECT FROM awa.runtimes r CROSS JOIN LATERAL (
                           SELECT FROM awa.lane_claims c
                            WHERE c.runtime_id = r.id
                              AND c.claimed_at >= r.open_since - interval '1 second' AND c.jobs > 0
-                             AND c.deadline_at <= p_now) k
+                             AND c.deadline_at <= p_now OFFSET 0) k
                     WHERE NOT r.settled)
-        OR EXISTS (SELECT FROM awa.attempts a JOIN awa.lane_claims c ON c.lane_id = a.lane_id
-                      AND c.claim_no = a.claim_no
-                    WHERE c.deadline_at <= p_now);
+        OR EXISTS (SELECT FROM awa.attempts a CROSS JOIN LATERAL (
+                          SELECT FROM awa.lane_claims c
+                           WHERE c.lane_id = a.lane_id AND c.claim_no = a.claim_no
+                             AND c.deadline_at <= p_now OFFSET 0) k);
 END $$;
