@@ -14,7 +14,6 @@ from tests.fixtures.pages import Visitor
 async def backlog(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Enqueue 6,000 jobs: 20 with the tag tiny, and one of the kind rare that the sample misses."""
     monkeypatch.setattr(count, "AT_MOST_PARSED_JOBS", 300)
-    monkeypatch.setattr(walk, "FEW_PARSED_JOBS", 300)
     monkeypatch.setattr(sample, "SAMPLE_JOBS", 300)
     for part in range(20):
         await world.enqueue(150, args_json='{"n": 1}')

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from math import ceil
 from os import PathLike, fspath
 from time import monotonic
 from typing import IO, Any, Final, Self
@@ -31,9 +32,11 @@ from awa.core.formats.tables import CSV, NDJSON, Format, with_stored_digits
 from awa.core.json import with_long_integers
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.walk import EVERYWHERE, NARROW_HINT, PLACES
+from awa.core.query.finding import suspects
+from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
 from awa.core.query.hiding.shown import KEYS, shown
+from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.searching import search
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.support.pace import Pace
@@ -51,9 +54,13 @@ RANGE_FIRST_ROWS: Final = 4_000
 RANGE_MIN_ROWS: Final = 500
 RANGE_MAX_ROWS: Final = 100_000
 RANGE_GROWTH_MAX: Final = 4.0
+# If more rows of a range pass the prefilter, reading all is faster than looking up each.
+SUSPECTS_MAX_SHARE: Final = 0.1
 INCOMPLETE: Final = b"\r\nThe export failed here, so this file is incomplete.\r\n"
 # The end of a line that is held back until more is known. JSON without it is invalid.
 _END_BYTES: Final = 2
+_IN_RANGE: Final = "job_id > %(after)s AND job_id <= %(upto)s"
+_AMONG_IDS: Final = "job_id = ANY (%(f_ids)s::bigint[])"
 
 
 async def export_to(
@@ -169,24 +176,34 @@ class Export:
     async def _page(
         self, conn: Connection, ids: list[int] | None, after: int, rows: int, last_id: int
     ) -> Row:
-        places = [
-            "lanes" if at == "running" else at for at in PLACES.get(self.given.state, EVERYWHERE)
-        ]
-        params = {"after": after, "rows": rows, **{at: at in places for at in EVERYWHERE}}
+        places = suspects.tables_of(self.given)
+        params = {"after": after, "rows": rows, **{at: at in places for at in suspects.EVERYWHERE}}
         if ids is None:
-            upto = await run.value(conn, "jobs/export_range", params)
-            given, within = self.given, "job_id > %(after)s AND job_id <= %(upto)s"
+            upto = min(await run.value(conn, "jobs/export_range", params) or last_id, last_id)
+            ids = await self._suspects(conn, after, upto, ceil(rows * SUSPECTS_MAX_SHARE))
         else:
             first = bisect_right(ids, after)
-            upto = ids[first + rows - 1] if first + rows < len(ids) else None
-            given = self.given.model_copy(update={"ids": ids[first : first + rows]})
-            within = "job_id = ANY (%(f_ids)s::bigint[])" if given.ids else "false"
-        upto = min(upto or last_id, last_id)
-        page = await _read(conn, compile_filter(given), within, {**params, "upto": upto})
+            upto = min(ids[first + rows - 1], last_id) if first + rows < len(ids) else last_id
+            ids = ids[first : first + rows]
+        if ids == []:
+            return {"jobs": 0, "lines": None, "is_whole": True, "after": upto}
+        within = _IN_RANGE if ids is None else _AMONG_IDS
+        predicate = compile_filter(self.given.model_copy(update={"ids": ids}), reads_few=True)
+        page = await _read(conn, predicate, within, {**params, "upto": upto})
         if self.mask.names:
             edited = await run.value(conn, "jobs/export_edited", {"after": after, "upto": upto})
             self._edited = frozenset(edited)
         return page | {"after": upto if page["is_whole"] else page["last_id"]}
+
+    async def _suspects(
+        self, conn: Connection, after: int, upto: int, most: int
+    ) -> list[int] | None:
+        """Return the jobs of a range that may match, or None if there are more than `most`."""
+        prefilter, places = compile_prefilter(self.given), suspects.tables_of(self.given)
+        ids = await suspects.in_range(
+            conn, prefilter, after + 1, upto + 1, places=places, limit=most + 1
+        )
+        return ids if len(ids) <= most else None
 
     def _converted(self, lines: bytes, columns: Sequence[str]) -> bytes:
         texts = lines.split(b"\n")[:-1]

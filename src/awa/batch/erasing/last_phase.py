@@ -18,7 +18,8 @@ from awa.core.db.run import Connection, Row
 from awa.core.query.field import Trait
 from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.walk import EVERYWHERE, next_range
+from awa.core.query.finding.suspects import EVERYWHERE
+from awa.core.query.finding.walk import next_range
 from awa.core.query.sql import compile_filter
 from awa.core.support.pace import Pace
 

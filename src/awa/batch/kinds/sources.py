@@ -32,6 +32,8 @@ class JobSource:
     """True if some of the jobs may have ended."""
     letters: bool | None = False
     """True for only dead letters, false for none of them, None for both."""
+    has_history: bool = False
+    """True if `by_walk` reads the completed jobs."""
     comparison: str | None = None
     """The statement that selects among the matching jobs, if that depends on the others.
 
@@ -135,11 +137,13 @@ COMPLETED: Final = JobSource(
     _statement("kinds/completed", jobs=sql.SQL("awa.job_places")),
     _statement("kinds/completed", jobs=sql.SQL("awa.jobs")),
     lambda _: ("stored",),
+    has_history=True,
 )
 EVERYTHING: Final = JobSource(
     sql.SQL("awa.job_places"),
     sql.SQL("awa.jobs"),
     lambda _: ("mentions", "edits", "stored"),
+    has_history=True,
     ended=True,
     letters=None,
 )

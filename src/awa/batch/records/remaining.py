@@ -85,12 +85,12 @@ async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, who
     is_later_step = whole or operation.continues
     repeats = await run.rows(conn, "records/repeats", {"id": first_id}) if is_later_step else []
     parsed = ParsedOperation.parse(operation.op_kind, first["filter"], operation.spec)
-    jobs = _meant(parsed)
+    jobs = candidates(parsed.spec, parsed.filter)
     async with jobs.reading(conn, max_ms, "they weren't counted"):
         # With outdated statistics, the planner would read all queues to count the jobs of one.
         if not (parsed.filter.queue or parsed.filter.queues):
             await run.row(conn, "running/by_any_plan")
-        (counted,) = await jobs.read(
+        (counted,) = await _meant(parsed, await jobs.narrowed(conn)).read(
             conn,
             "records/remaining",
             id=operation.id,
@@ -112,10 +112,9 @@ def _has_changed_all(operation: BatchOperation, parsed: ParsedOperation) -> bool
     return is_whole and parsed.spec.states <= TERMINAL_STATES
 
 
-def _meant(parsed: ParsedOperation) -> Candidates:
+def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     """Return the jobs of the search, with those that have only left it for an attempt."""
     spec, given = parsed.spec, parsed.filter
-    jobs = candidates(spec, given)
     if jobs.before_comparison:
         return jobs
     if parsed.follows_attempts:

@@ -22,6 +22,7 @@ erasure has two more phases: see `leftovers`. A kind that compares the matching 
 has to see all of them at once, and lists them in one statement (`compared`).
 """
 
+import re
 from bisect import bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -38,8 +39,11 @@ from awa.batch.selecting.candidates import matching, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import RAW_FIELDS, Predicate, compile_filter
+from awa.core.query.finding import suspects
+from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.sql import Predicate, compile_filter
 from awa.core.states import JobState
 
 IDS_PAGE_ROWS: Final = 1_000
@@ -52,6 +56,10 @@ PLACES: Final = {
 }
 # These phases see jobs again that an earlier one has counted.
 REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
+# A prefilter takes an older copy for a job. That makes no difference to these fields.
+_SAME_FOR_COPIES: Final = {"anywhere"} | {
+    name for name, field in FIELDS.items() if not re.search(r"j\.(state|attempt)", field.sql)
+}
 
 Cursor = dict[str, Any]
 
@@ -79,21 +87,21 @@ def _search(
     states = {given.state} if given.state else set(given.states or ())
     follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
     if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
-        return phases(given), compile_filter(given, ids=False)
+        reads_few = parsed.spec.jobs.has_history
+        return phases(given), compile_filter(given, ids=False, reads_few=reads_few)
     wide = compile_filter(given, recheck=True, ids=False)
     narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("running/was_deferred")])
     predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
     return phases(given.model_copy(update={"state": None})), predicate
 
 
-def _row_check(given: JobFilter) -> dict[str, sql.Composable]:
-    """Return the parts of `running/scan_stored` that examine a row before its state is known."""
-    raw = given.only(RAW_FIELDS)
-    may_match = run.statement("running/may_match").format(
-        raw=compile_filter(raw).sql,
-        unchecked=unchecked.condition(raw).sql if raw.compares_args else sql.SQL("false"),
-    )
-    return {"may_match": may_match, "raw_columns": run.statement("running/raw_columns")}
+def _prefilter(given: JobFilter, *, with_copies: bool) -> Predicate:
+    """Return the prefilter of the phase `stored`. An erasure also needs the older copies."""
+    if with_copies:
+        given = given.only(_SAME_FOR_COPIES).model_copy(
+            update={"state": given.state, "states": given.states}
+        )
+    return compile_prefilter(given, with_unchecked=True)
 
 
 class Scan:
@@ -190,30 +198,43 @@ class Scan:
         return Walked(len(page), scanned["listed"], {**cursor, "id": page[-1]})
 
     async def _stored(self, cursor: Cursor, rows: int) -> Walked:
-        given = self._given
-        ids = None if given.ids is None else self._next_ids(cursor)
-        by_lanes = ids is None and cursor.get("by_lanes", True)
+        given, after = self._given, cursor.get("id", 0)
+        if given.ids is not None:
+            return await self._stored_by_id(cursor)
         params = {
-            "lane_rows_max": SORTED_LANE_ROWS_MAX if by_lanes else 0,
-            "after": cursor.get("id", 0),
-            "ids": ids,
-            "anywhere": given.anywhere,
-            "rows": rows if ids is None else 0,
+            "lane_rows_max": SORTED_LANE_ROWS_MAX if cursor.get("by_lanes", True) else 0,
+            "after": after,
+            "bound": self._operation.scan_bound,
+            "rows": rows,
             "queues": given.queues if given.queue is None else [given.queue],
-            "states": sorted(self._spec.states),
         }
-        scanned = await self._list("running/scan_stored", params, _row_check(given))
+        (page,) = await run.rows(self._conn, "running/stored_page", params)
+        ids = page["ids"]
+        if page["walked"] and not page["by_lanes"]:
+            prefilter = _prefilter(given, with_copies=self._spec.erases_records)
+            ids = await suspects.in_range(self._conn, prefilter, after + 1, page["last_id"] + 1)
+        listed = await self._list_stored(ids) if ids else 0
+        following = cursor | {"id": page["last_id"], "by_lanes": page["by_lanes"]}
+        return Walked(page["walked"], listed, following if page["walked"] == rows else None)
+
+    async def _stored_by_id(self, cursor: Cursor) -> Walked:
+        page = self._next_ids(cursor)
+        if not page:
+            return Walked(0, 0, None)
+        listed = await self._list_stored(page)
+        if listed < len(page):
+            await unmatched.note_ids(self._conn, self._operation, self._given, page)
+        return Walked(len(page), listed, cursor | {"id": page[-1]})
+
+    async def _list_stored(self, ids: list[int]) -> int:
+        """List those of these jobs that match, and return their number."""
+        params = {"ids": ids, "states": sorted(self._spec.states)}
+        scanned = await self._list("running/scan_stored", params)
         if "mentions" in self._phases:
-            only_ids = leftovers.conditions(given) == {"ids"} and scanned["listed"] < len(ids or ())
-            unlisted = ids if ids and only_ids else scanned["leftovers"]
+            only_ids = leftovers.conditions(self._given) == {"ids"} and scanned["listed"] < len(ids)
+            unlisted = ids if only_ids else scanned["leftovers"]
             await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
-        if ids is not None:
-            if scanned["listed"] < len(ids):
-                await unmatched.note_ids(self._conn, self._operation, given, ids)
-            return Walked(len(ids), scanned["listed"], cursor | {"id": ids[-1]} if ids else None)
-        following = cursor | {"id": scanned["last_id"], "by_lanes": scanned["by_lanes"]}
-        is_full = scanned["walked"] == rows
-        return Walked(scanned["walked"], scanned["listed"], following if is_full else None)
+        return int(scanned["listed"])
 
     async def _compared(self) -> Walked:
         """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
@@ -306,14 +327,12 @@ class Scan:
         self,
         name: str,
         params: Mapping[str, Any],
-        parts: Mapping[str, sql.Composable] | None = None,
         *,
         walk: str | None = None,
         places: sql.Composable | None = None,
     ) -> dict[str, Any]:
         """Run a statement that adds the jobs that match the filter."""
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
-        holes |= parts or {}
         holes["lane_rows"] = run.statement("running/lane_rows")
         holes["confirmed"] = (
             sql.SQL("true")

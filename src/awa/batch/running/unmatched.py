@@ -11,7 +11,9 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.advising import listed_jobs
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.walk import EVERYWHERE, next_range
+from awa.core.query.finding import suspects
+from awa.core.query.finding.walk import next_range
+from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.sql import compile_filter
 
 PHASE: Final = "unmatched"
@@ -32,13 +34,15 @@ async def page(
     conn: Connection, operation: BatchOperation, given: JobFilter, cursor: Cursor, rows: int
 ) -> Cursor | None:
     """Examine about `rows` jobs, and return the next cursor."""
-    _, least = await next_range(conn, EVERYWHERE, cursor["id"], rows)
-    predicate = compile_filter(listed_jobs.in_any_state(given))
+    _, least = await next_range(conn, suspects.EVERYWHERE, cursor["id"], rows)
+    listed = listed_jobs.in_any_state(given)
+    ids = await suspects.in_range(conn, compile_prefilter(listed), least, cursor["id"])
+    predicate = compile_filter(listed, reads_few=True)
     statement = run.statement("running/unmatched_page").format(
         key=listed_jobs.key_of(given), filter=predicate.sql
     )
-    params = {"id": operation.id, "from_id": least, "below_id": cursor["id"], **predicate.params}
-    (row,) = await run.rows_of(conn, statement, params)
+    params = {"id": operation.id, "from_id": least, "below_id": cursor["id"], "suspects": ids}
+    (row,) = await run.rows_of(conn, statement, predicate.params | params)
     return {**cursor, "id": least} if row["are_left"] and least > 1 else None
 
 

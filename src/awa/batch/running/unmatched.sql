@@ -27,14 +27,20 @@ SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
 -- Removes the values of the items in a range of job ids, and marks those of other matching jobs.
 -- Returns whether any value was left before that.
 -- index: that of awa.job_places; primary keys
--- bound: the range
--- params: id, from_id, below_id, and those of the filter
+-- bound: the items and the suspects of the range
+-- params: id, from_id, below_id, suspects (ids), and those of the filter
 -- An item counts even if its job has stopped matching the rest of the filter since.
 WITH found AS MATERIALIZED (
     SELECT {key} AS value, bool_or(j.is_item) AS has_item
       FROM (SELECT k.*, (SELECT true FROM awa.batch_operation_items i
                           WHERE i.operation_id = %(id)s AND i.job_id = k.id) IS TRUE AS is_item
-              FROM awa.job_places k WHERE k.id >= %(from_id)s AND k.id < %(below_id)s) j
+              FROM awa.job_places k
+             WHERE k.id = ANY (ARRAY(
+                   SELECT unnest(%(suspects)b::bigint[])
+                   UNION
+                   SELECT i.job_id FROM awa.batch_operation_items i
+                    WHERE i.operation_id = %(id)s AND i.job_id >= %(from_id)s
+                      AND i.job_id < %(below_id)s))) j
      WHERE j.is_item OR {filter}
      GROUP BY 1
 ), matched AS (

@@ -11,12 +11,14 @@ from psycopg import sql
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.effects import CIRCUMSTANCES
+from awa.batch.kinds.sources import JobSource
 from awa.batch.selecting.plan import Count
 from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, TooSlow
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding import suspects
 from awa.core.query.sql import compile_filter
 from awa.core.query.ties import COLUMNS
 from awa.core.states import JobState
@@ -52,6 +54,20 @@ class Candidates:
     """The matching jobs, if these are chosen among them by a comparison."""
     among: str | None = None
     """The only ids that a continuation or an undo with a search may change, as a multirange."""
+    search: tuple[JobSource, JobFilter] | None = None
+    """What `narrowed` searches, if each statement would otherwise read the completed jobs."""
+
+    async def narrowed(self, conn: Connection, *, with_unchecked: bool = False) -> "Candidates":
+        """Search the history once for all later statements. The caller limits the time."""
+        if self.search is None:
+            return self
+        source, given = self.search
+        found = await suspects.narrow(
+            conn, given, by_id=source.by_id, by_walk=source.by_walk, with_unchecked=with_unchecked
+        )
+        params = {**self.params, **found.predicate.params}
+        jobs = replace(self, jobs=found.jobs, where=found.predicate.sql, params=params, search=None)
+        return jobs.only(self.among)
 
     def only(self, ids: str | None) -> "Candidates":
         """Return those of the jobs whose ids are in a multirange. None keeps all."""
@@ -99,7 +115,11 @@ class Candidates:
 
 def candidates(spec: Kind, given: JobFilter) -> Candidates:
     """Return the jobs that an operation would list."""
-    matches = matching(spec, given)
+    return chosen(spec, given, matching(spec, given))
+
+
+def chosen(spec: Kind, given: JobFilter, matches: Candidates) -> Candidates:
+    """Return those of the matching jobs that an operation would list."""
     if spec.jobs.comparison is None:
         return matches
     jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, given), matches.where))
@@ -138,6 +158,7 @@ def matching(spec: Kind, given: JobFilter) -> Candidates:
         sample="selecting/sample_edited" if spec.changes_args else "selecting/sample",
         renames=getattr(spec, "rename", None),
         since=_since(spec, given),
+        search=(source, given) if source.has_history else None,
     )
 
 

@@ -89,6 +89,7 @@ class Submission:
         stored, jobs = recorded and recorded.counts, self.candidates
         only = recorded.id if recorded and stored and self.params["undo_of"] is None else None
         async with self._reading(conn):
+            jobs = await jobs.narrowed(conn)
             count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
             return count.jobs, await relatives.descendants(conn, self.subject, jobs.read, only)
 
@@ -123,7 +124,7 @@ class Submission:
         else:
             async with self._reading(conn):
                 if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
-                    jobs, stored = self.candidates, recorded.counts
+                    jobs, stored = await self.candidates.narrowed(conn), recorded.counts
                     why = why or await self._reason_with_others(conn, recorded)
                     await apply_policy(
                         conn, recorded.id, self.subject, jobs, stored=stored, why=why
@@ -148,7 +149,8 @@ class Submission:
             if self.candidates.among is None:
                 return Recorded(submitted)
             async with self._reading(conn):
-                counts = await _confirm_jobs(conn, submitted, self.subject, self.candidates)
+                jobs = await self.candidates.narrowed(conn)
+                counts = await _confirm_jobs(conn, submitted, self.subject, jobs)
             return Recorded(submitted, counts)
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
@@ -169,7 +171,7 @@ class Submission:
 
     async def _bind(self, conn: Connection, new: UUID, planned: Plan) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
-        subject, jobs = self.subject, self.candidates
+        subject, jobs = self.subject, await self.candidates.narrowed(conn)
         preview = {"id": new, "jobs": planned.count.jobs, "at": planned.made_at}
         await run.count(conn, "submitting/note_previewed", preview)
         counts = await _confirm_jobs(conn, new, subject, jobs, planned.bound)

@@ -75,6 +75,8 @@ class FilterField:
     """
     traits: Trait = Trait.NONE
     _: KW_ONLY
+    hint: str | None = None
+    """If `sql` is slow: a cheap condition that all of its matches meet, for prefilters."""
     rule_type: str | None = None
     """The SQL type in which rules read the value. Without one, rules and `hold_jobs` refuse it."""
     refusal: str | None = None

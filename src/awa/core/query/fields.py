@@ -49,7 +49,13 @@ _tag = partial(FilterField, traits=_TAG | Trait.IN_URL, rule_type="text", topic=
 _tags = partial(FilterField, traits=_TAG, rule_type="text[]", topic="tag")
 _ids = partial(FilterField, traits=Trait.OWN_MATCH, refusal=_ONLY_EXISTING, topic="id")
 _args = partial(FilterField, traits=_ARGS, topic="arguments", scan=_PARSES)
-_error = partial(FilterField, rule_type="text", topic="error", scan=_READS_ERRORS)
+_error = partial(
+    FilterField,
+    hint="j.errors -> 0 IS NOT NULL",
+    rule_type="text",
+    topic="error",
+    scan=_READS_ERRORS,
+)
 _ties = partial(FilterField, traits=Trait.PUBLIC, rule_type="text[]", topic="ties")
 _key = partial(
     FilterField,
@@ -288,6 +294,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, $value))",
         "with a tag that starts with {}",
         "tag:{}*",
+        hint="strpos(array_to_string(j.tags, ' '), $value) > 0",
     ),
     "concurrency_key": _key("j.concurrency_key = $value", "with the concurrency key {}", "key:{}"),
     "concurrency_keys": _key(

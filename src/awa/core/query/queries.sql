@@ -164,7 +164,7 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 -- params: before_id, max_rows, jobs, passed_max, lane_queues and lane_priority (null: all lanes),
 --         and those of the filter, for the alias j: {predicate} is the whole filter, {places} the
 --         part that depends only on the lane, and {raw} the part that depends only on the job's row
---         in the lane. count_first: don't evaluate an expensive filter if there are too many jobs.
+--         in the lane.
 -- Each row has `to_id`, the lowest id that the search has covered, and `waiting`, the
 -- number of matching jobs in lanes. One row with a null id if none matches. Useful where operations
 -- moved jobs often, so that each id has many rows. Claimed jobs are before their lane's cursor, and
@@ -176,9 +176,6 @@ WITH walked AS MATERIALIZED (
       FROM (SELECT j.id, {predicate} AS hit
               FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
              LIMIT %(jobs)s + 1) j
-     WHERE NOT %(count_first)s OR NOT EXISTS (
-           SELECT FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint)
-           OFFSET %(jobs)s)
 ), found AS MATERIALIZED (
     SELECT w.looked, w.oldest, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
@@ -242,6 +239,14 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 (SELECT j.* FROM {place} j
   WHERE j.id < %(before_id)s::bigint AND j.id >= %(from_id)s::bigint AND {predicate}
   ORDER BY j.id DESC LIMIT %(max_rows)s)
+
+
+-- name: places_of_suspects
+-- As query/places, for some ids. {predicate} is a compiled filter for the alias j.
+-- index: ready_entries (job_id), or the primary key of deferred_jobs or finished_jobs
+-- bound: the ids given
+-- params: suspects, and those of the filter
+(SELECT j.* FROM {place} j WHERE j.id = ANY (%(suspects)b::bigint[]) AND {predicate} OFFSET 0)
 
 
 -- name: places_running

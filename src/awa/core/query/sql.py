@@ -81,13 +81,15 @@ def compile_filter(
     stored: bool = False,
     whole_rows: bool = False,
     reads_all: bool = False,
+    reads_few: bool = False,
 ) -> Predicate:
     """Compile a filter. With `recheck`, deferred jobs that became due since the scan still match.
 
     `ids=False` omits the ids, for statements that only see jobs of that set. Otherwise, 100,000 ids
     would be sent with every chunk. `stored` is for `run.together`, which puts values into the
     statement's text, and so into the server's log. With `whole_rows`, the alias has all columns of
-    `awa.jobs`, which saves look-ups. `reads_all` is for statements that walk through all jobs.
+    `awa.jobs`, which saves look-ups. `reads_all` is for statements that walk through all jobs, and
+    `reads_few` for those that see only what a prefilter has left.
     """
     refuse_hidden_fields(given)
     if given.near_matches == "accept" and given.args_in is not None:  # see `near_matches.settle`
@@ -97,7 +99,7 @@ def compile_filter(
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
     fields = {name: value for name, value in given.given().items() if ids or name != "ids"}
-    of_key = _KEY_OF_FEW if recheck else _KEY_OF_MANY
+    of_key = _KEY_OF_FEW if recheck or reads_few else _KEY_OF_MANY
     texts, params = _conditions(fields, "o.filter" if stored else None, of_key)
     if recheck and given.state in _DEFERRED:
         texts["state"] = _with_parameter(_PROMOTED, "state")

@@ -5,6 +5,7 @@ comes first, and decides whether to read all. See docs/internals/monitoring.md#e
 """
 
 from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -16,8 +17,9 @@ from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import ALL_JOBS, ALL_JOBS_MAX_MS, AT_MOST_JOBS
 from awa.core.query.finding.sample import SAMPLE_JOBS, compose
+from awa.core.query.finding.suspects import Narrowed, narrow
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.sql import compile_filter
+from awa.core.query.sql import Predicate, compile_filter
 from awa.core.states import JobState
 
 # For filters that parse the arguments or the errors of each job.
@@ -61,11 +63,14 @@ class Matches:
 
     async def of_all(self, conn: Connection, max_ms: int = ALL_JOBS_MAX_MS) -> list[Row]:
         """Return the rows for all matches. Raises TooSlow."""
-        view = "running_jobs" if self.given.implied_state is JobState.RUNNING else "jobs"
-        place = sql.Identifier("awa", view if self.given.ids is None else "job_places")
-        parts, params = self._selection()
-        matches = run.statement("finding/every_match").format(place=place, **parts)
-        return await self._run(conn, matches, params, max_ms)
+        async with _reading(conn, max_ms):
+            if self.given.ids is None and self.given.implied_state is JobState.RUNNING:
+                found = Narrowed(sql.SQL("awa.running_jobs"), compile_filter(self.given))
+            else:
+                found = await narrow(conn, self.given)
+            parts = self._selection(found.predicate)
+            matches = run.statement("finding/every_match").format(place=found.jobs, **parts)
+            return await self._run(conn, matches, found.predicate.params)
 
     async def of_sample(self, conn: Connection) -> list[Row]:
         """Return the rows for the matches in a sample. Raises TooSlow."""
@@ -75,19 +80,23 @@ class Matches:
             part.error_fingerprint or part.release for part in (given, *given.exclusions)
         )
         jobs = min(self.sample_jobs, COSTLY_SAMPLE_JOBS) if is_costly else self.sample_jobs
-        parts, params = self._selection()
+        predicate = compile_filter(given)
+        parts = self._selection(predicate)
         matches, sampling = compose("finding/sampled_matches", given, states, jobs, **parts)
-        return await self._run(conn, matches, params | sampling, None)
+        async with _reading(conn, None):
+            return await self._run(conn, matches, predicate.params | sampling)
 
-    def _selection(self) -> tuple[dict[str, sql.Composable], dict[str, Any]]:
-        predicate = compile_filter(self.given)
+    def _selection(self, predicate: Predicate) -> dict[str, sql.Composable]:
         conditions = [part for part in (self.condition, predicate.sql) if part is not None]
         where = sql.SQL(" AND ").join(conditions)
-        return {"columns": self.columns, "predicate": where}, predicate.params
+        return {"columns": self.columns, "predicate": where}
 
     async def _run(
-        self, conn: Connection, matches: sql.Composed, params: Mapping[str, Any], max_ms: int | None
+        self, conn: Connection, matches: sql.Composed, params: Mapping[str, Any]
     ) -> list[Row]:
         statement = run.statement(self.statement).format(matches=matches, **self.parts)
-        async with reading.bounded(conn, "reading the matching jobs", NARROW_HINT, max_ms=max_ms):
-            return await run.rows_of(conn, statement, {**params, **self.params})
+        return await run.rows_of(conn, statement, {**params, **self.params})
+
+
+def _reading(conn: Connection, max_ms: int | None) -> AbstractAsyncContextManager[None]:
+    return reading.bounded(conn, "reading the matching jobs", NARROW_HINT, max_ms=max_ms)

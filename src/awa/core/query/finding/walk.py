@@ -4,12 +4,14 @@ A rare kind behind a million other jobs would make a single statement as slow as
 long. Each range is as long as the remaining time allows (see `awa.core.support.pace`). Ranges are
 measured in rows, because ids are unevenly distributed, and a job that was moved often has many
 rows. If the time is up, the page ends early, and its cursor says where to continue.
+
+In each range, only the jobs that pass the prefilter are looked up (see `suspects.py`).
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from time import monotonic
 from typing import Any, Final
 
@@ -21,8 +23,13 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.engine.change import check_job_id
 from awa.core.job import Job, job_from_row
+from awa.core.query.field import Trait
+from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
-from awa.core.query.sql import Predicate, Split, compile_filter
+from awa.core.query.finding import suspects
+from awa.core.query.finding.suspects import EVERYWHERE, PLACES
+from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, Split, compile_filter
 from awa.core.states import JobState
 from awa.core.support.pace import Pace
 
@@ -44,24 +51,14 @@ RANGE_MIN_ROWS: Final = 500
 RANGE_MAX_ROWS: Final = 250_000
 # A range is at most this many times as long as the last one, and must fit into the remaining time.
 RANGE_GROWTH_MAX: Final = 4.0
+# While suspects fail to match, more of them are looked up at once.
+SUSPECTS_GROWTH: Final = 8
+SUSPECTS_MAX_ROWS: Final = 20_000
 # Number of the newest jobs that are searched before anything expensive.
 NEWEST_FEW_ROWS: Final = 1_000
-# Lower, because filters on arguments have to parse them.
-FEW_PARSED_JOBS: Final = 20_000
 NARROW_HINT: Final = "narrow the filter further, for example by queue, state or priority"
-
-EVERYWHERE: Final = ("lanes", "deferred", "finished")
-# Where the jobs of each state are. Jobs in other states can be anywhere.
-PLACES: Final[Mapping[JobState | None, tuple[str, ...]]] = {
-    JobState.AVAILABLE: ("lanes", "deferred"),
-    JobState.RUNNING: ("running",),
-    JobState.WAITING_EXTERNAL: ("deferred",),
-    JobState.COMPLETED: ("lanes", "finished"),
-    JobState.SCHEDULED: ("deferred",),
-    JobState.RETRYABLE: ("deferred",),
-    JobState.FAILED: ("finished",),
-    JobState.CANCELLED: ("finished",),
-}
+# `down_to_waiting` has no prefilter, so it is only for fields that are cheap without one.
+_CHEAP_FIELDS: Final = (RAW_FIELDS | LANE_FIELDS | {"text"}) - fields_with(Trait.ARGS)
 
 
 def _page(name: str, **parts: sql.Composable) -> sql.Composed:
@@ -72,27 +69,43 @@ def _page(name: str, **parts: sql.Composable) -> sql.Composed:
     )
 
 
-def _place(name: str, predicate: Predicate) -> sql.Composed:
-    if name == "running":
-        return run.statement("query/places_running").format(predicate=predicate.sql)
-    view = sql.Identifier("awa", f"{name.removesuffix('s')}_places")
-    return run.statement("query/places").format(place=view, predicate=predicate.sql)
+def _listing(name: str, where: Sequence[str], predicate: Predicate) -> sql.Composed:
+    pages = [
+        run.statement("query/places_running" if place == "running" else name).format(
+            place=sql.Identifier("awa", f"{place.removesuffix('s')}_places"),
+            predicate=predicate.sql,
+        )
+        for place in where
+    ]
+    return _page("query/list_jobs", places=sql.SQL("\nUNION ALL\n").join(pages))
 
 
 async def jobs_in_range(
     conn: Connection,
     where: Sequence[str],
     predicate: Predicate,
+    prefilter: Predicate | None,
     *,
     limit: int,
     before_id: int,
     from_id: int,
 ) -> list[Row]:
     """Return the newest jobs of these places with ids from `from_id` to below `before_id`."""
-    pages = [_place(name, predicate) for name in where]
-    statement = _page("query/list_jobs", places=sql.SQL("\nUNION ALL\n").join(pages))
-    more = {"before_id": before_id, "from_id": from_id, "max_rows": limit}
-    return await run.rows_of(conn, statement, predicate.params | more)
+    if prefilter is None:
+        params = predicate.params | {"before_id": before_id, "from_id": from_id, "max_rows": limit}
+        return await run.rows_of(conn, _listing("query/places", where, predicate), params)
+    statement = _listing("query/places_of_suspects", where, predicate)
+    jobs: list[Row] = []
+    most = limit
+    while len(jobs) < limit:
+        ids = await suspects.in_range(conn, prefilter, from_id, before_id, places=where, limit=most)
+        if ids:
+            params = predicate.params | {"suspects": ids, "max_rows": limit - len(jobs)}
+            jobs += await run.rows_of(conn, statement, params)
+        if len(ids) < most:
+            break
+        before_id, most = ids[-1], min(most * SUSPECTS_GROWTH, SUSPECTS_MAX_ROWS)
+    return jobs
 
 
 async def next_range(
@@ -131,24 +144,32 @@ class Walk:
         self._wanted = wanted
         self._budget_s = WALK_BUDGET_S * (1 if below == JOB_ID_MAX else CONTINUED_FACTOR)
         self._split = Split.of(given)
-        self._predicate = compile_filter(given, whole_rows=True)
+        self._predicate = compile_filter(given, whole_rows=True, reads_few=given.ids is None)
         self._where = PLACES.get(given.implied_state, EVERYWHERE)
+        self._has_few_jobs = given.ids is not None or engine.WHOLE.issuperset(self._where)
+        self._is_cheap = given.given().keys() - {"state"} <= _CHEAP_FIELDS
+        needs_prefilter = given.given() and not self._has_few_jobs
+        self._prefilter = compile_prefilter(given) if needs_prefilter else None
 
     async def go(self) -> None:
         """Search the places where such jobs can be."""
-        if self._given.ids is not None or engine.WHOLE.issuperset(self._where):
+        if self._has_few_jobs:
             await self._read_range(self._where)
         elif self._given.state is JobState.COMPLETED:
             await self._completed()
-        elif self._given.state is None and self._given.given():
+        elif self._given.state is None and self._prefilter and self._is_cheap:
             await self._in_any_state()
         elif not await self._small_backlog():
             await self._read_ranges(self._where, self._budget_s)
 
     async def go_to_the_end(self) -> None:
-        """As `go`, without ranges and without a time limit."""
-        if not await self._small_backlog():
+        """As `go`, without a time limit."""
+        if await self._small_backlog():
+            return
+        if self._prefilter is None:
             await self._read_range(self._where)
+        else:
+            await self._read_ranges(self._where, math.inf)
 
     async def _in_any_state(self) -> None:
         """Search jobs in any state: the newest, then down to the waiting ones, then by id."""
@@ -161,12 +182,8 @@ class Walk:
 
     async def down_to_waiting(self) -> bool:
         """Search down to the oldest waiting job. Returns False if too many wait, or none."""
-        reads_args = self._given.reads_args
         rows = await self._read_waiting(
-            "query/page_down_to_waiting",
-            jobs=FEW_PARSED_JOBS if reads_args else FEW_WAITING_JOBS,
-            count_first=reads_args,
-            passed_max=PASSED_MAX_JOBS,
+            "query/page_down_to_waiting", jobs=FEW_WAITING_JOBS, passed_max=PASSED_MAX_JOBS
         )
         (to_id,) = {row.pop("to_id") for row in rows}
         if to_id is not None:
@@ -185,7 +202,7 @@ class Walk:
         return True
 
     async def _read_waiting(self, name: str, **limits: int) -> list[Row]:
-        split, predicate = self._split, self._predicate
+        split, predicate = self._split, compile_filter(self._given, whole_rows=True)
         statement = _page(name, predicate=predicate.sql, places=split.places.sql, raw=split.raw.sql)
         page = {"before_id": self.below, "max_rows": self._wanted - len(self.rows), **limits}
         return await run.rows_of(self._conn, statement, predicate.params | split.params | page)
@@ -238,6 +255,7 @@ class Walk:
             self._conn,
             where,
             self._predicate,
+            self._prefilter,
             limit=self._wanted - len(self.rows),
             before_id=self.below,
             from_id=from_id,

@@ -19,16 +19,19 @@ CREATE OR REPLACE FUNCTION awa.text_mentions(p_text text, p_values text[]) RETUR
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     lowered text := lower(p_text COLLATE "default");
+    unescaped text COLLATE "default";
     value text COLLATE "default";
 BEGIN
     -- A text may be a URL or JSON itself, so it is also searched without their commonest escapes.
     IF strpos(lowered, E'\\') > 0 OR strpos(lowered, '%40') > 0 THEN
-        lowered := lowered || ' '
-                || regexp_replace(replace(lowered, '%40', '@'), E'\\\\[nrt]', ' ', 'g');
+        unescaped := regexp_replace(replace(lowered, '%40', '@'), E'\\\\[nrt]', ' ', 'g');
     END IF;
     FOREACH value IN ARRAY p_values LOOP
         IF strpos(lowered, lower(value)) > 0 THEN
             IF lowered ~ awa.word_pattern(lower(value)) THEN RETURN true; END IF;
+        END IF;
+        IF strpos(unescaped, lower(value)) > 0 THEN
+            IF unescaped ~ awa.word_pattern(lower(value)) THEN RETURN true; END IF;
         END IF;
     END LOOP;
     RETURN false;

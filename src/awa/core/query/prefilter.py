@@ -1,0 +1,234 @@
+"""Compile a filter for `awa.stored_jobs`, which is read without looking up the state of each job.
+
+The current row of every matching job passes the prefilter. A few other rows pass too, so the
+condition of `sql.py` still decides. See docs/internals/search.md.
+"""
+
+import re
+from collections.abc import Iterator
+from decimal import Decimal
+from itertools import islice
+from typing import Any, Final
+
+from psycopg import sql
+
+from awa.core.query.field import Trait
+from awa.core.query.fields import FIELDS, IN_LIST, fields_with
+from awa.core.query.filter import COMPARING_FIELDS, JobFilter
+from awa.core.query.listed import key_of_json
+from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, compile_filter
+from awa.core.query.text_hints import TextHint
+from awa.core.query.ties import TIES
+
+# With more values, parsing the arguments is faster than searching their text for each.
+SEARCHED_MAX_VALUES: Final = 4
+
+_KEYS: Final = fields_with(Trait.KEY)
+_ENDED: Final = frozenset({"finalized_at_gte", "finalized_at_lt"})
+# No claim or end changes what these fields read.
+_STABLE: Final = RAW_FIELDS | LANE_FIELDS | _KEYS | {"ids"}
+# A stored row is enough for the usual conditions of these fields, so they can be negated.
+_NEGATABLE: Final = FIELDS.keys() - _KEYS - _ENDED - {"release", "anywhere"}
+
+_ARGS: Final = "j.args::text"
+# Parsing such arguments as json raises no error, and as jsonb only for a huge exponent. See
+# awa.args_are_unchecked.
+_IS_SHORT: Final = "pg_column_size(j.args) <= 4096 AND pg_column_compression(j.args) IS NULL"
+_IS_PLAIN: Final = rf"{_IS_SHORT} AND strpos({_ARGS}, E'\\u') = 0"
+_HAS_HUGE_NUMBER: Final = f"{_ARGS} ~ '[eE][-+]?[0-9]{{5}}'"
+_IS_ENCODED: Final = f"""{_ARGS} ^@ '{{"secret_body":'"""
+# The numbers that `awa.list_key` may write differently.
+_IS_RESPELT: Final = "part ~ '^-?[0-9]+[.eE][-+0-9eE]+$|^-0$'"
+_METHOD: Final = re.compile(r"\.\s*\w+\s*\(")
+_RANGE: Final = "int8range(%(from_id)s::bigint, %(before_id)s::bigint)"
+
+
+def compile_prefilter(given: JobFilter, *, with_unchecked: bool = False) -> Predicate:
+    """Compile the prefilter for the rows in a range of ids: `from_id` to `before_id` (null: all).
+
+    `with_unchecked` also passes the jobs whose arguments the filter can't evaluate.
+    """
+    exact = compile_filter(given)
+    if given.matches_nothing():
+        return exact
+    builder = _Builder(given, dict(exact.params))
+    names = [name for name in given.given() if name not in (*COMPARING_FIELDS, "exclude")]
+    stable = [builder.field(name) for name in names if name in _STABLE]
+    by_state = [builder.field(name) for name in names if name not in _STABLE | _ENDED]
+    if _ENDED.intersection(names):
+        by_state.insert(0, builder.ended())
+    if given.exclude:
+        by_state.append(builder.exclusions(with_unchecked=with_unchecked))
+    conditions = [
+        *stable,
+        builder.arguments(with_unchecked=with_unchecked),
+        f"({' AND '.join(['true', *by_state])} OR j.is_unsure)",
+    ]
+    return Predicate(sql.SQL(" AND ".join(conditions)), builder.params, exact.conditions)
+
+
+class _Builder:
+    """Writes the conditions of a prefilter, and collects their parameters."""
+
+    def __init__(self, given: JobFilter, params: dict[str, Any]) -> None:
+        self._given = given
+        self.params = params
+
+    def field(self, name: str) -> str:
+        """Return the condition of a field that doesn't compare the arguments."""
+        value, field = getattr(self._given, name), FIELDS[name]
+        exact = field.sql.replace("$value", f"%(f_{name})s")
+        match name:
+            case "anywhere":
+                return _in_turn(self._may_mention(value), exact)
+            case "release":
+                return _of_release(exact)
+            case "ties":
+                return " AND ".join(["true", *map(_has_tie, value)])
+            case "ties_none":
+                return f"({' OR '.join(['false', *map(_has_tie, value)])}) IS NOT TRUE"
+        if field.hint:
+            return _in_turn(field.hint.replace("$value", f"%(f_{name})s"), exact)
+        return exact
+
+    def ended(self) -> str:
+        """Return the condition for both bounds of the time at which a job ended."""
+        since = self._bind(self._given.finalized_at_gte or "-infinity") + "::timestamptz"
+        until = self._bind(self._given.finalized_at_lt or "infinity") + "::timestamptz"
+        return (
+            f"(j.finalized_at >= {since} AND j.finalized_at < {until} OR j.place = 'lanes'"
+            f" AND j.lane_seq <@ (SELECT awa.positions_ended({_RANGE}, {since}, {until})))"
+        )
+
+    def exclusions(self, *, with_unchecked: bool) -> str:
+        """Return the condition for the exclusions that a stored row can decide."""
+        names = _NEGATABLE - set(COMPARING_FIELDS) if with_unchecked else _NEGATABLE
+        return self._exact(exclude=self._given.only(names).exclude)
+
+    def arguments(self, *, with_unchecked: bool) -> str:
+        """Return the condition of all fields that compare the arguments."""
+        given = self._given
+        fields = {name: value for name, value in given.given().items() if name in COMPARING_FIELDS}
+        if not fields or (with_unchecked and any(part.args_match for part in given.exclusions)):
+            return "true"
+        may_read = "true" if given.large_args else "awa.args_are_small(j.args)"
+        hints = [may_read, *self._list_hints(), *self._containment_hints()]
+        exact = self._exact(**fields)
+        if not with_unchecked:
+            return _in_turn(*hints, self._path_hint("IS TRUE"), exact)
+        unchecked = (
+            f"awa.args_are_unchecked(j.args, awa.json_predicate({self._bind(given.args_match)}),"
+            f" {given.large_args is not None})"
+        )
+        if given.args_match:
+            may_pass = f"NOT {may_read} OR {_IS_ENCODED} OR {self._path_hint('IS NOT FALSE')}"
+            return _in_turn(may_pass, f"{exact} OR {unchecked}")
+        is_odd = f"NOT ({_IS_SHORT}) OR {_IS_ENCODED} OR {_HAS_HUGE_NUMBER}"
+        return f"({_in_turn(*hints, exact)} OR {_in_turn(is_odd, unchecked)})"
+
+    def _list_hints(self) -> list[str]:
+        if (listed := self._given.args_in) is None:
+            return []
+        is_listed = IN_LIST.format("part") if "list" in listed else "$value::jsonb ? part"
+        at_path = self._at_path(
+            listed["path"].split("."), is_listed.replace("$value", "%(f_args_in)s")
+        )
+        if "list" in listed or listed.count > SEARCHED_MAX_VALUES:
+            return [at_path]
+        hint = TextHint(listed.listed, self._bind)
+        return [hint.rough(_ARGS), at_path, hint.fine(_ARGS)]
+
+    def _containment_hints(self) -> Iterator[str]:
+        for path, text in islice(_scalars(self._given.args_contains, []), SEARCHED_MAX_VALUES):
+            hint = TextHint([text], self._bind)
+            yield hint.rough(_ARGS)
+            if path:
+                yield self._at_path(path, f"part = {self._bind(text)}")
+            yield hint.fine(_ARGS)
+
+    def _at_path(self, path: list[str], condition: str) -> str:
+        """Test the text `part` at a path. That is much faster without a handler for errors."""
+        return (
+            f"CASE WHEN {_IS_PLAIN} THEN (SELECT {condition} OR {_IS_RESPELT}"
+            f" FROM (SELECT j.args #>> {self._bind(path)}::text[] AS part OFFSET 0) p)"
+            " ELSE true END"
+        )
+
+    def _path_hint(self, test: str) -> str:
+        predicate = self._given.args_match
+        if predicate is None or _METHOD.search(predicate):  # methods can raise errors
+            return "true"
+        return (
+            f"CASE WHEN {_IS_PLAIN} AND NOT {_HAS_HUGE_NUMBER} THEN jsonb_path_match_tz("
+            f"j.args::jsonb, awa.json_predicate(%(f_args_match)s), silent => true) {test}"
+            " ELSE true END"
+        )
+
+    def _may_mention(self, value: str) -> str:
+        hint = TextHint([value], self._bind, as_word=True)
+        in_bytes = hint.both("encode(r.bytes, 'escape')") if value.isascii() else "true"
+        canvas = "(j.metadata #>> '{celery,_call,secret_canvas}')"
+        return f"""{hint.both(_ARGS)}
+            OR j.errors -> 0 IS NOT NULL AND {hint.both("j.errors::text")}
+            OR {hint.both(canvas)}
+            OR j.id <@ (
+               SELECT range_agg(int8range(r.job_id, r.job_id + 1))
+                 FROM (SELECT job_id, doc, bytes FROM awa.job_records
+                       UNION ALL SELECT job_id, value, NULL FROM awa.job_results) r
+                WHERE r.job_id IS NOT NULL AND (%(before_id)s::bigint IS NULL
+                      OR r.job_id >= %(from_id)s::bigint AND r.job_id < %(before_id)s::bigint)
+                  AND ({hint.both("r.doc::text")} OR r.bytes IS NOT NULL AND {in_bytes}))"""
+
+    def _exact(self, **fields: Any) -> str:
+        part = JobFilter.model_construct(large_args=self._given.large_args, **fields)
+        predicate = compile_filter(part)
+        self.params |= predicate.params
+        return predicate.sql.as_string()
+
+    def _bind(self, value: Any) -> str:
+        name = f"hint_{len(self.params)}"
+        self.params[name] = value
+        return f"%({name})s"
+
+
+def _in_turn(*conditions: str) -> str:
+    """Join conditions so that PostgreSQL checks them in this order."""
+    *hints, last = conditions
+    refusals = " ".join(f"WHEN ({hint}) IS NOT TRUE THEN false" for hint in hints)
+    return f"CASE {refusals} ELSE {last} END"
+
+
+def _of_release(exact: str) -> str:
+    runtimes = "ARRAY(SELECT t.id FROM awa.known_runtimes t WHERE t.release = %(f_release)s)"
+    return (
+        f"CASE WHEN j.place = 'lanes' AND j.state = 'completed'"
+        f" THEN j.runtime_id = ANY ({runtimes})"
+        f" OR j.lane_seq <@ (SELECT awa.positions_claimed({_RANGE}, {runtimes}))"
+        f" WHEN j.attempt > 0 OR j.errors <> '[]' THEN {exact} ELSE false END"
+    )
+
+
+def _has_tie(name: str) -> str:
+    """Return the condition of a tie for a stored row, which has the job's keys."""
+    condition = TIES[name].sql.replace("(awa.stored_keys(j.id)).", "j.")
+    if name == "held":
+        return _in_turn("EXISTS (SELECT FROM awa.active_rules)", condition)
+    return f"({condition})"
+
+
+def _scalars(value: Any, path: list[str] | None) -> Iterator[tuple[list[str] | None, str]]:
+    """Yield the texts of the values in a document. Those in arrays have no fixed path."""
+    match value:
+        case dict():
+            for key, inner in value.items():
+                yield from _scalars(inner, None if path is None else [*path, key])
+        case list():
+            for inner in value:
+                yield from _scalars(inner, None)
+        case str():
+            yield path, value
+        case bool():
+            yield path, str(value).lower()
+        case int() | float():
+            digits = format(Decimal(repr(value or 0)), "f")
+            yield path, key_of_json(digits) if "." in digits else digits
