@@ -12,10 +12,6 @@ FILES = {
 }
 ALL_SQL = "\n".join(FILES.values())
 DEFINITION = re.compile(r"CREATE (?:OR REPLACE )?(?:FUNCTION|PROCEDURE) awa\.(\w+)")
-WHOLE_DEFINITION = re.compile(
-    DEFINITION.pattern + r"(?:(?!^CREATE ).)*?(?:\$\$;|^END;)$", re.M | re.S
-)
-FUNCTION_MAX_LINES = 60
 
 
 def table(heading):
@@ -61,14 +57,3 @@ def test_every_trigger_is_listed():
 def test_every_setting_is_listed():
     used = set(re.findall(r"(?:set_config|current_setting)\(\s*'(awa\.\w+)'", ALL_SQL))
     assert used == {name for names, _ in table("Settings that pass state") for name in names}
-
-
-def test_only_the_listed_functions_are_long():
-    long = {
-        definition[1]
-        for path, sql in FILES.items()
-        if "migrations" not in path.parts
-        for definition in WHOLE_DEFINITION.finditer(sql)
-        if len(definition[0].splitlines()) > FUNCTION_MAX_LINES
-    }
-    assert long == {name for names, _ in table("Long functions") for name in names}

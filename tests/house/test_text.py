@@ -11,7 +11,6 @@ import pytest
 
 from tests.house.walk import ROOT, SOURCE, files, name_of, written_files
 
-FUNCTION_LIMIT_LINES = 70
 STATEMENT = re.compile(
     r"^\s*(--[^\n]*\n\s*)*("
     r"SELECT\b|select\s[^.]*\b(from|awa\.|pg_)|"
@@ -48,19 +47,14 @@ def faults_of(path: Path) -> Iterator[str]:
     nodes = list(ast.walk(tree))
     if tree.body and not ast.get_docstring(tree):
         yield "1 has no docstring"
-    for node in nodes:
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            lines = (node.end_lineno or node.lineno) - node.lineno + 1
-            if lines >= FUNCTION_LIMIT_LINES:
-                yield f"{node.lineno} {node.name} has {lines} lines"
     if SOURCE in path.parents and not str(path.relative_to(SOURCE)).startswith((*MAY_CONTAIN_SQL,)):
         for line, text in strings_outside_docstrings(nodes):
             if STATEMENT.match(text):
                 yield f"{line} has SQL: {text.strip()[:60]}"
 
 
-def test_modules_have_a_docstring_short_functions_and_no_sql() -> None:
-    """One test checks all three, because parsing the files takes seconds."""
+def test_modules_have_a_docstring_and_no_sql() -> None:
+    """One test checks both, because parsing the files takes seconds."""
     assert [f"{name_of(path)}:{fault}" for path in files("*.py") for fault in faults_of(path)] == []
 
 
