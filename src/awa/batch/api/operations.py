@@ -355,9 +355,7 @@ async def submit_missing(
     Returns 409 if it was paused, cancelled or undone, and 503 if they are still unreachable.
     """
     async with target_of(request, Use.CHANGE) as target:
-        operation = await service.get(target, id)
-        if operation["undo_of"] is None:
-            check_may_submit(request, operation["op_kind"])
+        await check_may_continue(request, target, id)
         options = options_of(request, plan_token=body.plan_token)
         return await service.submit_missing(target, id, **options)
 
