@@ -8,8 +8,8 @@ from awa.core.db.errors import RuntimeGone
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
 from awa.queues import service as queues
-from tests.conftest import Connect
 from tests.fixtures.engine import World
+from tests.proofs.stage import Stage
 
 
 async def test_jobs_of_a_lane_are_claimed_in_the_order_in_which_they_were_enqueued(
@@ -98,13 +98,24 @@ async def test_claim_from_a_paused_queue_returns_no_job(world: World) -> None:
     assert await world.claim_ids() == [job, late]
 
 
-async def test_two_claimers_never_get_the_same_job(world: World, connect: Connect) -> None:
-    other = await World.on(await connect())
-    ids = await world.enqueue(10)
-    served: list[int] = []
-    while batch := [*await world.claim_ids(limit=2), *await other.claim_ids(limit=3)]:
-        served += batch
-    assert sorted(served) == ids
+@pytest.mark.parametrize("place", ["claim.before_snapshot", "claim.after_locks", "before commit"])
+async def test_two_claimers_never_get_the_same_job(database_url: str, place: str) -> None:
+    """The second claim runs from its start to its end while the first stands at this place."""
+    async with Stage(database_url) as stage:
+        first, second = await stage.actors(2)
+        ids = await first.enqueue(10)
+        await second.conn.execute("SET lock_timeout = '10s'")  # fail if it waits for the first
+        if place == "before commit":
+            async with first.conn.transaction():
+                first_jobs = await first.claim_ids(limit=2)
+                second_jobs = await second.claim_ids(limit=3)
+        else:
+            async with first.stopped_at(place, first.claim_ids(limit=2)) as first_claim:
+                second_jobs = await second.claim_ids(limit=3)
+            first_jobs = first_claim.result()
+        assert len(first_jobs) == 2
+        assert sorted([*first_jobs, *second_jobs, *await second.claim_ids()]) == ids
+        await stage.audit()
 
 
 @pytest.mark.lanes
