@@ -8,6 +8,7 @@ import stat
 from dataclasses import replace
 from pathlib import Path
 
+import psutil
 import pytest
 
 from awa.core.errors import AwaError
@@ -30,7 +31,7 @@ def modes_above(path: Path) -> list[tuple[Path, int, int, int]]:
 def test_server_does_not_run_as_root(data_dir: Path) -> None:
     before = modes_above(data_dir)
     with start_server(data_dir, settings=QUICK) as server:
-        owner = Path(f"/proc/{server.pid}").stat().st_uid
+        owner = psutil.Process(server.pid).uids().effective
         assert owner != 0
         assert (data_dir / "pgdata").stat().st_uid == owner
     assert modes_above(data_dir) == before

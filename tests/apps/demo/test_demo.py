@@ -8,18 +8,20 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import httpx
 import orjson
+import psutil
 import psycopg
 import pytest
 
 from awa.embedded.folder import DataFolder
 from awa.embedded.process import shut_down
 from awa.embedded.temporary import memory_base, temporary_base
+from tests.fixtures.processes import is_alive
 
 TIMEOUT_S = 240
 
@@ -97,7 +99,23 @@ def test_interrupted_demo_stops_the_server_and_its_processes(number: signal.Sign
         assert process.returncode == 130
     assert "stopped" in orjson.loads(err)["error"]["message"]
     assert len(pids) == 3
-    assert [pid for pid in pids if _is_alive(pid)] == []
+    assert [pid for pid in pids if is_alive(pid)] == []
+
+
+@pytest.mark.parametrize(
+    "on_ctrl_c", [signal.default_int_handler, signal.SIG_IGN], ids=["handled", "ignored"]
+)
+def test_sigterm_stops_the_embedded_server(place: Path, on_ctrl_c) -> None:
+    """A shell without job control starts background programs with Ctrl-C ignored."""
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, on_ctrl_c))
+        dev = program("--json", "dev", "--no-api", AWA_DATA_DIR=str(place / "dev"))
+        process = stack.enter_context(dev)
+        with psycopg.connect(next(lines(process))["url"]) as conn:
+            server_pid = psutil.Process(conn.info.backend_pid).ppid()
+        process.send_signal(signal.SIGTERM)
+        process.communicate(timeout=TIMEOUT_S)
+    assert (process.returncode, is_alive(server_pid)) == (130, False)
 
 
 @pytest.mark.long
@@ -112,7 +130,7 @@ def test_dev_runs_until_interrupted_and_keeps_its_data(place: Path) -> None:
         _, err = process.communicate(timeout=TIMEOUT_S)
     assert process.returncode == 130
     assert "kept" in orjson.loads(err)["error"]["message"]
-    assert not _is_alive(running["worker_pid"])
+    assert not is_alive(running["worker_pid"])
     with program("--json", "--embedded", "queue", "list", **settings) as process:
         (listed,) = lines(process)
     assert {row["queue"] for row in listed["items"]} == {"webhooks", "newsleter", "newsletter"}
@@ -175,10 +193,3 @@ def _fire_and_wait(asking: httpx.Client, until: float) -> None:
         assert time.monotonic() < until, job
         time.sleep(0.1)
     assert job["args"] == {"for": "the morning mail"}
-
-
-def _is_alive(pid: int) -> bool:
-    try:
-        return "zombie" not in Path(f"/proc/{pid}/status").read_text()
-    except FileNotFoundError:
-        return False

@@ -12,6 +12,7 @@ from typing import Any
 
 import httpx
 import orjson
+import psutil
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -94,10 +95,7 @@ def test_worker_whose_claims_fail_is_not_ready(site: httpx.Client, awa: Awa, row
 def _children_of_workers() -> list[int]:
     (socket,) = Path(os.environ["AWA_RUN_DIR"]).iterdir()
     supervisor = socket.stem.removeprefix("worker-")
-    return [
-        int(pid)
-        for pid in Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()
-    ]
+    return [child.pid for child in psutil.Process(int(supervisor)).children()]
 
 
 @pytest.mark.long

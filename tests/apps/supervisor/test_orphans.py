@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import os
 from awa.apps.supervisor.process import reap_orphans
@@ -21,5 +23,6 @@ reap_orphans(())
 """
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="containers run Linux; macOS lacks os.waitid")
 def test_orphans_are_removed_and_workers_keep_their_exit_code() -> None:
     subprocess.run([sys.executable, "-c", PROGRAM], check=True)

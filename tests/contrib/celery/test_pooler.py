@@ -1,7 +1,6 @@
 """A Celery application behind PgBouncer in transaction mode."""
 
-from pathlib import Path
-
+import psutil
 import pytest
 from celery import chord
 from celery.exceptions import TaskRevokedError
@@ -26,4 +25,4 @@ def test_chains_chords_and_revocations_work_behind_a_pooler(idle, monkeypatch):
             result.revoke(terminate=True)
             with pytest.raises(TaskRevokedError):
                 result.get(timeout=WAIT_S)
-        until(lambda: not Path(f"/proc/{pid}").exists())
+        until(lambda: not psutil.pid_exists(pid))

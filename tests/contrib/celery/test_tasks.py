@@ -8,6 +8,7 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from uuid import uuid4
 
+import psutil
 import pytest
 from celery import VERSION, chord, group
 from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, WorkerLostError
@@ -186,7 +187,7 @@ def test_only_terminate_stops_a_running_task(working):
     assert (working.job(result), result.state) == ("running", "PENDING")
     result.revoke(terminate=True)
     assert (working.job(result), result.state) == ("cancelled", "REVOKED")
-    until(lambda: not os.path.exists(f"/proc/{pid}"))  # noqa: PTH110
+    until(lambda: not psutil.pid_exists(pid))
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ except KeyboardInterrupt:
 
 
 @pytest.mark.parametrize("ctrl_c", ["handled", "ignored"])
-def test_sigterm_stops_the_embedded_server(ctrl_c: str) -> None:
+def test_sigterm_runs_the_cleanup_of_a_program(ctrl_c: str) -> None:
     with subprocess.Popen(
         [sys.executable, "-c", PROGRAM, ctrl_c], stdout=subprocess.PIPE, text=True
     ) as process:

@@ -1,10 +1,10 @@
 """Find a handler's processes, and wait until they have ended."""
 
 import asyncio
-from pathlib import Path
 from typing import Any
 
 import awa
+from tests.fixtures.processes import is_alive
 
 
 async def pids_of(client: awa.AsyncClient, job: awa.Job[Any]) -> list[str]:
@@ -14,13 +14,6 @@ async def pids_of(client: awa.AsyncClient, job: awa.Job[Any]) -> list[str]:
         if progress and progress["percent"] == 50:
             return str(progress["message"]).split()
         await asyncio.sleep(0.02)
-
-
-def is_alive(pid: str) -> bool:
-    try:
-        return ") Z" not in Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
-        return False
 
 
 async def gone(pids: list[str]) -> None:

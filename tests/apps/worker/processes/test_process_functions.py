@@ -13,8 +13,9 @@ import pytest
 import awa
 from awa import testing
 from awa.apps.worker.processes.permits import Permits
-from tests.apps.worker.processes.pids import gone, is_alive, pids_of
+from tests.apps.worker.processes.pids import gone, pids_of
 from tests.fixtures import process_app as app
+from tests.fixtures.processes import is_alive
 from tests.fixtures.waiting import eventually
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs a subreaper and /proc")
