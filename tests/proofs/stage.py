@@ -79,7 +79,8 @@ def replaced(name: str, text: str, old: str, new: str) -> str:
     """Replace the only occurrence of an SQL text, regardless of line breaks and indentation."""
     pattern = re.compile(r"\s+".join(map(re.escape, old.split())))
     found = len(pattern.findall(text))
-    assert found == 1, f"{name} has the text {found} times, not once: {old}"
+    if found != 1:
+        raise LookupError(f"{name} has the text {found} times, not once: {old}")
     return pattern.sub(lambda _: new.strip(), text)
 
 
@@ -186,7 +187,9 @@ class Stage:
             if found and found[0]:
                 return
             if action.done():
-                raise AssertionError(f"the session did not stop {where}: {action.result()!r}")
+                # A missing wait for a lock is a finding. A missing pause point is a broken test.
+                failure = LookupError if place else AssertionError
+                raise failure(f"the session did not stop {where}: {action.result()!r}")
             if monotonic() > until_s:
                 raise StagingFailed(f"the session did not stop {where} in time")
 

@@ -1,9 +1,10 @@
 """Each guard of the engine, the change that removes it, and the proof that must fail without it.
 
 A guard that can be removed without a failing test may be unnecessary or untested. Each mutation
-removes one guard in the test's own database (`Stage.rewrite`). Its proof must then end with an
-AssertionError. The texts are copied from the SQL files in src/awa. When a function changes and a
-text isn't found any more, the test fails and the mutation must be updated.
+removes one guard in the test's own database (`Stage.rewrite`). Its proof must then fail an
+assertion, or raise the database error that the mutation names. The texts are copied from the SQL
+files in src/awa. When a function changes and a text isn't found any more, the test fails and the
+mutation must be updated.
 """
 
 from tests.proofs.mutations import (

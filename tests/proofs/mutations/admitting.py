@@ -1,5 +1,7 @@
 """Guards of concurrency keys."""
 
+from psycopg.errors import LockNotAvailable
+
 from tests.proofs import test_concurrency_keys as proofs
 from tests.proofs import test_sequential as order
 from tests.proofs.mutations.base import Mutation
@@ -55,6 +57,7 @@ MUTATIONS = (
             ),
         ),
         proofs.test_open_enqueue_uses_one_place_of_its_key_and_delays_no_other_job,
+        database_error=LockNotAvailable,
     ),
     Mutation(
         "an admission checks the place again after locking it",

@@ -3,6 +3,8 @@
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+import psycopg
+
 from tests.proofs.stage import Rewrite, Stage
 
 Proof = Callable[[Stage], Awaitable[None]]
@@ -14,3 +16,5 @@ class Mutation(NamedTuple):
     guard: str
     rewrites: tuple[Rewrite, ...]
     proof: Proof
+    database_error: type[psycopg.Error] | None = None
+    """The error that the guard prevents, such as a deadlock. By default, an assertion must fail."""

@@ -1,12 +1,14 @@
 """Guards of debounced jobs."""
 
+from psycopg.errors import DeadlockDetected, SerializationFailure
+
 from tests.proofs import test_debounce_races as races
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
 
-def without(guard, proof, old, new="", file="enqueueing/debounce"):
-    return Mutation(guard, (Rewrite(file, old, new),), proof)
+def without(guard, proof, old, new="", *, file="enqueueing/debounce", database_error=None):
+    return Mutation(guard, (Rewrite(file, old, new),), proof, database_error)
 
 
 MUTATIONS = (
@@ -20,11 +22,13 @@ MUTATIONS = (
         "a debounced call waits for the lock of a deferred job",
         races.test_call_waits_for_an_open_replacement_of_a_scheduled_job,
         "PERFORM FROM awa.deferred_jobs d WHERE d.job_id = p_holder FOR UPDATE;",
+        database_error=SerializationFailure,
     ),
     without(
         "a debounced call waits for the lock of a job in a lane",
         races.test_call_waits_for_an_open_replacement_of_a_job_in_its_lane,
         "PERFORM awa.wait_for_lane_job(p_holder);",
+        database_error=SerializationFailure,
     ),
     without(
         "a debounced call checks the key again after the lock",
@@ -100,5 +104,6 @@ MUTATIONS = (
         "WHEN u.unique_opts ? 'debounce'",
         "WHEN false",
         file="enqueueing/enqueue_unique",
+        database_error=DeadlockDetected,
     ),
 )

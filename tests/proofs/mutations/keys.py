@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from psycopg.errors import DeadlockDetected, QueryCanceled
+
 from tests.proofs import test_unique_changes, test_unique_races
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
@@ -41,6 +43,7 @@ MUTATIONS = (
             ),
         ),
         test_unique_races.test_inserts_of_the_same_keys_in_opposite_order_do_not_deadlock,
+        database_error=DeadlockDetected,
     ),
     Mutation(
         "the lock on the table of keys is outside the time limit for a key",
@@ -105,6 +108,7 @@ MUTATIONS = (
         "the end of an attempt doesn't wait for a key",
         (Rewrite(FOLLOW, "VOLATILE SET lock_timeout = '10ms' AS", "VOLATILE AS"),),
         test_unique_races.test_finish_does_not_wait_for_an_insert_of_the_same_unique_key,
+        database_error=QueryCanceled,
     ),
     Mutation(
         "one locked key doesn't prevent other jobs from taking theirs",

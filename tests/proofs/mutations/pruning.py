@@ -1,5 +1,7 @@
 """Guards of pruning."""
 
+from psycopg.errors import DeadlockDetected
+
 from tests.proofs import (
     test_prune_races,
 )
@@ -17,6 +19,7 @@ MUTATIONS = (
             ),
         ),
         test_prune_races.test_prune_waits_for_a_running_claim_without_blocking_it,
+        database_error=DeadlockDetected,
     ),
     Mutation(
         "a prune checks under its lock for rows that are newer than the count",

@@ -1,5 +1,7 @@
 """Guards of rules."""
 
+from psycopg.errors import LockNotAvailable
+
 from tests.proofs import test_rule_races as races
 from tests.proofs import test_value_races as values
 from tests.proofs.mutations.base import Mutation
@@ -58,6 +60,7 @@ MUTATIONS = (
         "a release skips locked jobs",
         (Rewrite("rules/sweep", "LIMIT wanted FOR UPDATE SKIP LOCKED", "LIMIT wanted"),),
         races.test_release_leaves_a_job_that_an_operator_is_cancelling,
+        database_error=LockNotAvailable,
     ),
     Mutation(
         "releases of one rule take turns",

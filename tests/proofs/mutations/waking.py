@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from psycopg.errors import LockNotAvailable
+
 from tests.proofs import test_signal_races as signals
 from tests.proofs import test_workflow_races as races
 from tests.proofs.mutations.base import Mutation
@@ -100,11 +102,13 @@ MUTATIONS = (
         "reading an inbox skips the rows that another session reads",
         (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) r", "FOR UPDATE) r"),),
         races.test_event_during_an_open_check_is_checked_by_another_session,
+        database_error=LockNotAvailable,
     ),
     Mutation(
         "a wake-up doesn't wait for an operator",
         (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) k", "FOR UPDATE) k"),),
         races.test_workflow_that_an_operator_has_locked_is_woken_later,
+        database_error=LockNotAvailable,
     ),
     Mutation(
         "a locked workflow gets a new unread row",
