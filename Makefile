@@ -11,6 +11,7 @@ STAMP := $(VENV)/.made
 DEMO_STAMP := $(VENV)/.made-demo
 SITE_STAMP := $(VENV)/.made-site
 LOWEST := .cache/venv-lowest
+NEWEST := .cache/venv-newest
 # Python compiles what it imports, which is a small part of what is installed.
 INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-compile
 # The number of test processes, each with its own server. WORKERS=0 runs the tests in one process.
@@ -18,6 +19,8 @@ WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 WITH_NEWEST_PYTHON = python=$$(.ci/newest-python); $(MAKE) PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
 PG15_BIN ?= /usr/lib/postgresql/15/bin
+ON_PG15 = $(if $(wildcard $(PG15_BIN)/postgres),AWA_TEST_PG_BIN=$(PG15_BIN),\
+    echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server.";)
 
 unexport PYTHONDONTWRITEBYTECODE
 export PIP_DISABLE_PIP_VERSION_CHECK := 1
@@ -68,16 +71,16 @@ dev: $(STAMP) ## Start a server, a worker and the console with example jobs
 
 .PHONY: test
 test: $(STAMP) ## Check style, types and imports, and run a selection of tests of every feature
-	@$(MAKE) --no-print-directory -j2 types lint collect SELECTION=only
-	$(PYTEST) -m "not soak and not long" --selection=only --record-sql $(ARGS)
+	@$(MAKE) --no-print-directory -j2 types lint collect MARKER=selected
+	$(PYTEST) -m selected $(ARGS)
 
 .PHONY: rest
 rest: collect ## Run the tests that `make test` leaves out, except those marked `long`
-	$(PYTEST) -m "not soak and not long" --selection=except --record-sql $(ARGS)
+	$(PYTEST) -m "not selected and not long and not soak" $(ARGS)
 
 .PHONY: collect
 collect: $(STAMP) ## Compile the tests, so that the test processes needn't each do it
-	@printed=$$($(BIN)/python -m pytest --collect-only -qq $(SELECTION:%=--selection=%)) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
+	@printed=$$($(BIN)/python -m pytest --collect-only -qq $(MARKER:%=-m %)) || { grep -v '\.py: [0-9]*$$' <<<"$$printed"; exit 1; }
 
 .PHONY: unit
 unit: $(STAMP) ## Run tests, long ones included: make unit ARGS="tests/cron -k pause"
@@ -147,26 +150,32 @@ compat: $(STAMP) ## Run the last release's examples and tests on this code (ARGS
 soak: $(STAMP) ## Run the long versions of the random tests
 	AWA_SOAK=1 $(PYTEST) -m soak --timeout=7200
 
+.PHONY: essential
+essential: $(STAMP) ## Run the long tests that every change has to pass, on PostgreSQL 15
+	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{proofs,stress,upgrades} $(ARGS)
+
 .PHONY: long
-long: rest ## After `make test`: run `rest`; then the long tests and all SQL on PostgreSQL 15 (PG15_BIN)
-	@if [ -x $(PG15_BIN)/postgres ]; then export AWA_TEST_PG_BIN=$(PG15_BIN); \
-	else echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server."; fi; \
-	set -x; $(PYTEST) -m "(long or server) and not soak" $(ARGS)
+long: $(STAMP) ## Run the other long tests, on PostgreSQL 15
+	$(ON_PG15) $(PYTEST) -m "long and not essential and not soak" $(ARGS)
+
+.PHONY: pg15
+pg15: $(STAMP) ## Run the selected tests of SQL on PostgreSQL 15 (PG15_BIN)
+	$(ON_PG15) $(PYTEST) -m "selected and server" $(ARGS)
+
+.PHONY: pg15-rest
+pg15-rest: $(STAMP) ## Run the other tests of SQL on PostgreSQL 15
+	$(ON_PG15) $(PYTEST) -m "server and not selected and not long and not soak" $(ARGS)
 
 .PHONY: canonical
-canonical: $(STAMP) ## After `make test rest`: repeat tests on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "(storage or python) and not soak and not long" $(ARGS)
+canonical: $(STAMP) ## Run the selected tests of SQL on the canonical storage
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "selected and storage and not slow" $(ARGS)
 
-.PHONY: variants
-variants: long ## Run `long`, and `canonical` with the newest Python
-	@$(WITH_NEWEST_PYTHON) canonical
-
-.PHONY: environments
-environments: $(LOWEST)/.made ## Install what `variants` and `lowest` need
-	@$(WITH_NEWEST_PYTHON) collect
+.PHONY: canonical-rest
+canonical-rest: $(STAMP) ## Run the other tests of SQL on the canonical storage
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and (slow or not selected) and not long and not soak" $(ARGS)
 
 .PHONY: selection
-selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes as long as `make ci`
+selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes about an hour
 	@# A few tests compare texts that depend on the version of Python, so failures don't stop this.
 	-@$(WITH_NEWEST_PYTHON) recording
 	$(BIN)/python -m tests.selection.choose
@@ -175,7 +184,7 @@ selection: $(STAMP) ## Measure all tests, and choose those of `make test` again;
 recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 	site=$$($(BIN)/python -c 'import site; print(site.getsitepackages()[0])'); \
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
-	$(PYTEST) -p tests.selection.recording --record-sql $(ARGS)
+	$(PYTEST) -p tests.selection.recording $(ARGS)
 
 LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/core/db/test_{own_pool,listener}.py \
     tests/apps/client/test_function_tasks.py tests/apps/commands/test_commands.py tests/apps/server/test_server.py
@@ -190,10 +199,20 @@ $(LOWEST)/.made: $(STAMP) tests/upgrades/lowest.py
 
 .PHONY: lowest
 lowest: $(LOWEST)/.made ## Run some tests with the lowest versions that pyproject.toml allows
-	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS)
+	$(REPEAT) $(LOWEST)/bin/python -m pytest -n $(WORKERS) --dist loadfile -m "not soak and not long" $(LOWEST_TESTS) $(ARGS)
+
+.PHONY: newest
+newest: ## Run the tests of internals with the newest Python and dependencies, without constraints
+	python=$$(.ci/newest-python); "$$python" -m venv --clear $(NEWEST)
+	env -u PIP_CONSTRAINT -u PIP_BUILD_CONSTRAINT $(NEWEST)/bin/python -m pip \
+	    install --quiet --no-compile -e '.[server,embedded,dev]'
+	$(REPEAT) $(NEWEST)/bin/python -m pytest -n $(WORKERS) --dist worksteal -m newest $(ARGS)
 
 .PHONY: ci
-ci: site test variants lowest ## Run everything that a change has to pass
+ci: site test rest essential pg15 canonical lowest ## Run everything that a change has to pass
+
+.PHONY: ci-full
+ci-full: ci long pg15-rest canonical-rest newest compat ## Run everything that a release has to pass
 
 .PHONY: constraints
 constraints: ## Update constraints.txt to the newest versions

@@ -18,8 +18,6 @@ from awa.core.interpreter import bytecode, containers, frames, process, tasks
 from awa.core.support.objects import replaced
 from awa.testing import run_job
 
-pytestmark = pytest.mark.python
-
 CHECKS = (tasks._can_be_watched, frames.can_read_frames)
 
 

@@ -1,38 +1,36 @@
 """Which tests run in which pass."""
 
-import re
 from functools import cache
+from itertools import chain
 from types import SimpleNamespace
 
 import pytest
 
 from tests.fixtures import passes
+from tests.house.internals import uses_by_module
 from tests.house.walk import files, name_of
 from tests.selection import choose
 
 
-def test_statements_differ_by_their_parts_but_not_by_their_values():
-    def checksum(part, value):
-        return passes.checksum_of(f"/* awa:a/b */ SELECT /* awa:a/{part} */ {value}".encode())
-
-    assert checksum("one", 1) == checksum("one", 2) != checksum("two", 1)
-
-
-def test_server_pass_reaches_all_sql_several_times():
-    reached = {f"common{n}": ["a"] for n in range(9)} | {"wide": ["a", "b"], "rare": ["c"]}
-    assert passes.for_server(reached) == {"wide", "rare", "common0", "common1"}
-
-
-def test_storage_pass_covers_each_file_that_calls_the_storage():
-    reached = {
-        "one.py::claims": ["claim_lane", "a"],
-        "one.py::claims_alike": ["claim_lane", "a"],
-        "one.py::claims_otherwise": ["claim_lane", "b"],
-        "one.py::pauses": ["c"],
-        "two.py::claims": ["claim_lane", "a"],
-    }
-    chosen = passes.for_storage(reached)
-    assert reached.keys() - chosen == {"one.py::claims_alike", "one.py::pauses"}
+@pytest.mark.parametrize(
+    ("file", "own_markers", "fixtures", "markers"),
+    [
+        ("batch/test_new.py", "", "databases", "selected server storage"),
+        ("batch/test_new.py", "", "", "selected"),
+        ("batch/test_new.py", "slow", "databases", "selected"),
+        ("batch/test_new.py", "", "databases chromium", "selected"),
+        ("batch/test_new.py", "long", "databases", ""),
+        ("batch/test_undo.py", "", "databases", "server storage"),
+        ("contrib/test_new.py", "", "databases", "selected newest"),
+        ("contrib/test_new.py", "long", "databases", "newest"),
+        ("contrib/test_new.py", "soak", "databases", ""),
+    ],
+)
+def test_folder_and_markers_choose_the_passes(file, own_markers, fixtures, markers):
+    added = passes.markers_of_passes(
+        f"tests/{file}::test_new", set(own_markers.split()), set(fixtures.split())
+    )
+    assert list(added) == markers.split()
 
 
 def test_selection_names_tests_of_measured_files_and_takes_new_files_whole(tmp_path, monkeypatch):
@@ -63,9 +61,17 @@ def test_choice_prefers_cheap_tests_and_keeps_each_folder_and_required_tests():
     assert (selection.tests, selection.shares()) == ([tests[0], tests[4], tests[5]], [1.0])
 
 
-def test_each_pattern_of_the_python_pass_has_a_file():
-    names = [name_of(path) for path in files("test_*.py")]
-    assert [one for one in passes.OF_PYTHON if not any(map(re.compile(one).match, names))] == []
+def test_each_path_of_a_pass_has_a_file():
+    names = [name_of(path).removeprefix("tests/") for path in files("test_*.py")]
+    paths = chain(passes.SQL_FOLDERS, *passes.TESTS_OF_INTERNALS.values())
+    assert [path for path in paths if not any(name.startswith(path) for name in names)] == []
+
+
+def test_newest_pass_covers_each_module_that_uses_internals():
+    modules = [module for module, uses in uses_by_module().items() if uses]
+    assert modules
+    covered = tuple(passes.TESTS_OF_INTERNALS)
+    assert [module for module in modules if not module.startswith(covered)] == []
 
 
 @pytest.mark.parametrize(("size", "long"), [(1, "12345"), (2, "1245"), (6, ""), (9, "")])

@@ -1,4 +1,4 @@
-"""CI repeats a chance failure once, and never a broken invariant."""
+"""CI repeats a failed staging or a flaky test once, and nothing else."""
 
 import os
 import signal
@@ -24,14 +24,18 @@ def is_first_run():
 def test_steady():
     assert is_first_run()
 """
-BY_CHANCE = "def test_page():\n    assert not is_first_run(), 'the page was slow'"
-SEVERAL = "@pytest.mark.parametrize('n', range({}))\ndef test_page(n): assert not is_first_run()"
-GUARD = "@pytest.mark.invariant\ndef test_jobs():\n    if is_first_run(): "
+FLAKY = "@pytest.mark.flaky(reason='it is an example')\n"
+BY_CHANCE = FLAKY + "def test_page():\n    assert not is_first_run(), 'the page was slow'"
+SEVERAL = (
+    FLAKY + "@pytest.mark.parametrize('n', range({}))\ndef test_page(n): assert not is_first_run()"
+)
+UNMARKED = "def test_jobs():\n    if is_first_run(): "
 IN_TEARDOWN = """
 @pytest.fixture
 def page():
     yield
     assert not is_first_run()
+@pytest.mark.flaky
 def test_page(page): pass
 """
 
@@ -41,7 +45,7 @@ def ci(tmp_path):
     """Run tests as CI does. Returns the exit status and the number of runs beside the steady one."""
 
     def run(tests, *options):
-        (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = invariant")
+        (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = flaky")
         (tmp_path / "test_example.py").write_text(HEAD + tests)
         command = [sys.executable, "-m", "pytest", "-p", "xdist.plugin", "--assert=plain", *options]
         status = subprocess.call(
@@ -62,11 +66,11 @@ def test_chance_failure_is_repeated_alone_and_reported(ci, tmp_path):
 
 
 def test_ci_fails_for_a_test_that_fails_twice(ci):
-    assert ci("def test_page():\n    is_first_run()\n    assert False") == (1, 2)
+    assert ci(FLAKY + "def test_page():\n    is_first_run()\n    assert False") == (1, 2)
 
 
-def test_ci_fails_at_once_for_a_broken_invariant(ci):
-    assert ci(GUARD + "assert False") == (1, 1)
+def test_ci_fails_at_once_for_a_test_that_is_not_flaky(ci):
+    assert ci(UNMARKED + "assert False") == (1, 1)
 
 
 @pytest.mark.long
@@ -76,8 +80,8 @@ def test_ci_fails_at_once_for_a_broken_invariant(ci):
         pytest.param("", "", 0, 0, id="no failure"),
         pytest.param(SEVERAL.format(3), "-n1", 0, 6, id="three failures"),
         pytest.param(SEVERAL.format(4), "", 1, 4, id="four failures"),
-        pytest.param(GUARD + "raise StagingFailed", "-n1", 0, 2, id="staging"),
-        pytest.param(GUARD + "assert False\n" + BY_CHANCE, "-n1", 1, 2, id="invariant and chance"),
+        pytest.param(UNMARKED + "raise StagingFailed", "-n1", 0, 2, id="staging"),
+        pytest.param(UNMARKED + "assert False\n" + BY_CHANCE, "-n1", 1, 2, id="final and flaky"),
         pytest.param(IN_TEARDOWN, "", 0, 2, id="teardown"),
         pytest.param(BY_CHANCE + "; pytest.skip()", "", 1, 2, id="skipped the second time"),
         pytest.param(BY_CHANCE, "-x", 1, 1, id="stopped early"),
@@ -100,7 +104,7 @@ def after(first, second):
 
 
 @pytest.mark.parametrize(
-    ("error", "in_a_guard", "elsewhere"),
+    ("error", "is_final", "is_final_if_flaky"),
     [
         (StagingFailed(), False, False),
         (ExceptionGroup("", [StagingFailed()]), False, False),
@@ -112,23 +116,9 @@ def after(first, second):
         (ExceptionGroup("", [StagingFailed(), InvariantBroken()]), True, True),
     ],
 )
-def test_which_errors_break_an_invariant(error, in_a_guard, elsewhere):
-    assert repeats.breaks_invariant(error, is_guard=True) is in_a_guard
-    assert repeats.breaks_invariant(error, is_guard=False) is elsewhere
-
-
-@pytest.mark.parametrize(
-    ("test", "is_guard"),
-    [
-        ("tests/proofs/test_model.py::test_episode[1]", True),
-        ("tests/batch/test_crashes.py::test_chunk", True),
-        ("tests/apps/test_worker.py::test_each_job_runs_once[2]", True),
-        ("tests/apps/test_worker.py::test_job_fails_at_once", False),
-        ("tests/apps/test_worker.py::test_message[connection_lost]", False),
-    ],
-)
-def test_guards_are_known_by_their_names(test, is_guard):
-    assert repeats.guards_by_name(test) is is_guard
+def test_which_errors_are_final(error, is_final, is_final_if_flaky):
+    assert bool(repeats.why_final(error, is_flaky=False)) is is_final
+    assert bool(repeats.why_final(error, is_flaky=True)) is is_final_if_flaky
 
 
 @pytest.mark.parametrize(("invariant", "error"), [(False, StagingFailed), (True, InvariantBroken)])

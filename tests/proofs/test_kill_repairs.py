@@ -51,6 +51,7 @@ async def until_completed(conn, workflows):
 
 
 @pytest.mark.long
+@pytest.mark.essential
 @pytest.mark.slow
 @pytest.mark.storage
 @pytest.mark.timeout(900)

@@ -8,6 +8,7 @@ from tests.proofs.features.second_steps import SecondSteps
 from tests.proofs.features.stage import STEPS, open_stage
 
 
+@pytest.mark.essential
 @pytest.mark.storage
 @pytest.mark.slow
 @pytest.mark.timeout(600)

@@ -14,6 +14,8 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.fixtures import copies
+
 FOLDER = Path(__file__).parents[2] / ".cache" / "selection"
 # The name of the result that has the lines which run while pytest imports the tests.
 COLLECTION = "collection"
@@ -55,6 +57,8 @@ class Recorder:
         self._tracing.own_pid = os.getpid()
         self._tracing.start(str(self._program_lines))
         os.environ["TEST_LINES"] = str(self._program_lines)
+        self._functions: set[str] = set()
+        copies.function_watchers.append(self._functions.update)
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         items[:] = [item for item in items if item.nodeid not in self._recorded]
@@ -78,11 +82,11 @@ class Recorder:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Function):
         self._shared_costs, self._outcome = {}, "passed"
+        self._functions.clear()
         sys.monitoring.restart_events()
         before = _clocks()
         ran = yield
         cpu_s, wall_s = _since(before)
-        sql = dict(item.user_properties).get("sql", [])
         fixtures = (last for *_, last in item._fixtureinfo.name2fixturedefs.values())
         self._write(
             item.nodeid,
@@ -91,7 +95,7 @@ class Recorder:
             shared=[_name_of(fixture) for fixture in fixtures if fixture.scope != "function"],
             shared_costs=self._shared_costs,
             markers=[name for name in MARKERS if item.get_closest_marker(name)],
-            functions=[name for name in sql if not name.startswith("0x")],  # those are statements
+            functions=sorted(self._functions),
         )
         return ran
 

@@ -5,6 +5,7 @@ import pytest
 from tests.stress.engine import stress
 
 
+@pytest.mark.essential
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", [1, 2])
 async def test_random_load_neither_loses_nor_duplicates_jobs(database_url: str, seed: int) -> None:

@@ -7,7 +7,7 @@ import pytest
 from tests.conftest import STORAGE
 from tests.upgrades.releases import OLDER_COMMIT, PROGRAM, Version, check_out, newer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.essential]
 
 OnDatabase = Callable[[str], Version]
 

@@ -2,8 +2,6 @@
 
 from collections import Counter
 
-import pytest
-
 import awa
 from tests.apps.fleet.conftest import Line, fill
 from tests.apps.fleet.operations import MAIL, by_database
@@ -22,7 +20,6 @@ async def changed_by(fleet: awa.Fleet, operation: dict) -> set[int]:
     return {item["job_id"] for item in items}
 
 
-@pytest.mark.invariant
 async def test_reports_of_an_incident_agree_with_the_handlers(fleet: awa.Fleet) -> None:
     runs: Counter[int] = Counter()
     is_down = True

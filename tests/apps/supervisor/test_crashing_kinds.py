@@ -122,7 +122,6 @@ def test_crashing_kind_is_held_without_a_supervisor(producer, rows, tmp_path, da
             worker.kill()
 
 
-@pytest.mark.invariant
 def test_jobs_in_the_process_of_their_kind_work_as_in_the_worker(producer, start, rows, tmp_path):
     def thumbnail(how, **options):
         return producer.insert({"how": how}, kind="thumbnail", queue="images", **options)
