@@ -54,8 +54,8 @@ BOUNDED = {
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},
     "psycopg-pool": {
         "core/db/own_pool.py": (
-            "_add_connection _add_to_pool _close_connection _connect _created_at "
-            "_get_ready_connection _maybe_grow_pool _opened _pool psycopg_pool.pool_async"
+            "_add_connection _add_to_pool _connect _get_ready_connection _maybe_grow_pool "
+            "_opened _pool psycopg_pool.pool_async"
         )
     },
 }

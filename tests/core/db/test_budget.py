@@ -1,5 +1,6 @@
 """The shares of AWA_MAX_CONNECTIONS, and pools that shrink."""
 
+import asyncio
 from contextlib import AsyncExitStack
 from itertools import product
 
@@ -72,3 +73,15 @@ async def test_refused_pool_leaves_a_connection_to_other_processes(database_url,
             assert sum(not conn.closed for conn in borrowed) == 2
             async with connection(pool) as conn:
                 assert conn in borrowed
+
+
+async def test_refused_pool_keeps_its_only_connection(database_url, caplog):
+    with limited_role(database_url, 1) as url:
+        async with open_pool(url) as pool:
+            pool.makes_room = True
+            async with connection(pool) as only:
+                waiting = asyncio.create_task(pool.getconn())
+                await eventually(lambda: "AWA_MAX_CONNECTIONS" in caplog.text)
+            received = await waiting
+            await pool.putconn(received)
+            assert received is only

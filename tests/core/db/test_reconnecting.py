@@ -14,8 +14,9 @@ from awa.core.db.pool import connection
 from awa.embedded.postgres import Server
 
 
+@pytest.mark.parametrize("min_size", [0, 1])
 async def test_waiting_call_continues_after_the_pool_has_given_up_once(
-    own_server: Server, monkeypatch: pytest.MonkeyPatch
+    own_server: Server, monkeypatch: pytest.MonkeyPatch, min_size: int
 ) -> None:
     gave_up, start_again = asyncio.Event(), OwnPool.reconnect_failed
 
@@ -27,6 +28,7 @@ async def test_waiting_call_continues_after_the_pool_has_given_up_once(
     monkeypatch.setattr("awa.core.db.pool.RECONNECT_TIMEOUT_S", 0.05)
     async with awa.AsyncClient(own_server.url(), pool_max_size=1) as client:
         await client.migrate()
+        await client.pool.resize(min_size, 1)
         await asyncio.to_thread(own_server.halt, "fast")
         inserting = asyncio.create_task(client.insert({"n": 1}, kind="mail"))
         await gave_up.wait()
