@@ -73,8 +73,63 @@ if TYPE_CHECKING:
     )
     from awa.workflows.replay.logs import is_replaying
 else:
-    # Tools such as freezegun read all that `dir` lists. These are large, or need an extra.
-    __getattr__, __dir__ = lazy.exports(globals(), unlisted=("asgi", "testing"))
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa": ["asgi", "bridge", "events", "testing"],
+            "awa.apps.client.blocking": ["Client"],
+            "awa.apps.client.client": ["AsyncClient"],
+            "awa.apps.client.shared": ["shared_task"],
+            "awa.apps.client.tasks": ["FunctionTask"],
+            "awa.apps.fleet.fleet": ["Fleet"],
+            "awa.apps.node": ["Node"],
+            "awa.batch.operation": ["OperationState"],
+            "awa.batch.selecting.plan": ["PlanExpired"],
+            "awa.batch.submitting.drift": ["PlanDrifted"],
+            "awa.core.arguments.arrival": ["ArgumentWarning"],
+            "awa.core.callback": [
+                "CallbackFailed",
+                "CallbackRetried",
+                "CallbackTimedOut",
+                "CallbackToken",
+            ],
+            "awa.core.context": ["before_enqueue"],
+            "awa.core.fleet.placement": ["KeyMoved"],
+            "awa.core.job": ["Job", "JobFailed", "current_job"],
+            "awa.core.options": ["JobOptions", "UniqueOpts"],
+            "awa.core.outcome": [
+                "Cancel",
+                "RetryAfter",
+                "Snooze",
+                "TerminalError",
+                "WaitForCallback",
+            ],
+            "awa.core.query.filter": ["JobFilter"],
+            "awa.core.settings": ["Settings"],
+            "awa.core.states": ["JobState"],
+            "awa.core.tasks.batching": ["batched"],
+            "awa.core.tasks.debounce": ["Debounce"],
+            "awa.core.tasks.prepare": ["Draft", "Draft as FollowUp"],
+            "awa.core.tasks.task": ["CallNext", "JobEvent", "TaskOptions"],
+            "awa.core.telemetry.metrics": ["registry as metrics_registry"],
+            "awa.jobs.client": ["Transaction"],
+            "awa.workflows.calls.gather": ["first", "gather"],
+            "awa.workflows.calls.markers": ["OnCancel", "continue_as_new", "on_cancel", "patched"],
+            "awa.workflows.calls.steps": ["step"],
+            "awa.workflows.calls.waiting": ["receive", "sleep"],
+            "awa.workflows.errors": [
+                "ChildFailed",
+                "ChildFailure",
+                "SignalTimedOut",
+                "StepFailed",
+                "WorkflowChanged",
+                "WorkflowError",
+            ],
+            "awa.workflows.replay.logs": ["is_replaying"],
+        },
+        # Tools such as freezegun read all that `dir` lists. These are large, or need an extra.
+        unlisted=("asgi", "testing"),
+    )
 
 __all__ = [
     "ArgumentWarning",

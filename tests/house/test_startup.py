@@ -194,8 +194,22 @@ def test_package_has_the_names_that_type_checkers_see(path):
 
 
 @pytest.mark.parametrize("path", EXPORTING, ids=lambda path: path.parent.name)
-def test_module_with_lazy_exports_contains_nothing_else_because_it_runs_twice(path):
-    _, *statements = ast.parse(path.read_text()).body
-    for node in statements:
-        for line in node.body if isinstance(node, ast.If) else [node]:
-            assert isinstance(line, ast.ImportFrom) or ast.unparse(line).startswith("__all__ = [")
+def test_table_of_exports_equals_the_imports_for_type_checkers(path):
+    (block,) = lazy_blocks(ast.parse(path.read_text()))
+    imported = {
+        (line.module, alias.name if alias.asname == alias.name else ast.unparse(alias))
+        for line in block.body
+        for alias in line.names
+    }
+    (assignment,) = block.orelse
+    table = ast.literal_eval(assignment.value.args[1])
+    assert {(module, name) for module, names in table.items() for name in names} == imported
+
+
+def test_exports_work_if_an_import_hook_has_added_code_to_the_package():
+    """Runtime type checkers such as beartype do that."""
+    added = "from math import *\nruns.append(pi)\n"
+    namespace = {"__name__": "awa", "runs": []}
+    exec(added + Path(awa.__file__).read_text(), namespace)
+    assert namespace["__getattr__"]("JobState") is awa.JobState
+    assert len(namespace["runs"]) == 1

@@ -24,7 +24,31 @@ if TYPE_CHECKING:
     from awa.batch.running.trial import FLEET
     from awa.batch.wording import headline, reason_in_words, result
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.batch.cli.bulk_options": ["read_repeated"],
+            "awa.batch.cli.preview": ["outline_lines"],
+            "awa.batch.consequences.change": ["skipped_by_rules"],
+            "awa.batch.controlling.control": ["update_gauges"],
+            "awa.batch.direct": ["Bulk", "Result"],
+            "awa.batch.gates.approval": ["in_words as approval_in_words"],
+            "awa.batch.gates.trial": ["in_words as trial_in_words"],
+            "awa.batch.kinds": ["KINDS", "Kind"],
+            "awa.batch.kinds.effects": ["Effect"],
+            "awa.batch.operation": ["throttle_in_words"],
+            "awa.batch.previewing.outline": ["outline as preview_outline"],
+            "awa.batch.previewing.preview": ["preview_jobs as preview_operation"],
+            "awa.batch.previewing.unpreviewed": [
+                "of_job as consequences_of_job",
+                "of_rule as consequences_of_rule",
+            ],
+            "awa.batch.records.short_ids": ["complete as complete_id"],
+            "awa.batch.rows": ["Consequence", "Move", "Times"],
+            "awa.batch.running.trial": ["FLEET"],
+            "awa.batch.wording": ["headline", "reason_in_words", "result"],
+        },
+    )
 
 __all__ = [
     "FLEET",

@@ -13,7 +13,7 @@ and that both branches agree.
 import os
 import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from typing import Any, Final, ForwardRef
 
@@ -84,22 +84,20 @@ class _Placeholder:
 
 
 def exports(
-    namespace: dict[str, Any], unlisted: Sequence[str] = ()
+    namespace: dict[str, Any], by_module: Mapping[str, Sequence[str]], unlisted: Sequence[str] = ()
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
-    """Return `__getattr__` and `__dir__` for the names that the caller imports for type checkers.
+    """Return `__getattr__` and `__dir__` for a module that offers the names of other modules.
 
-    The calling module's code runs once more, with imports that only note where a name comes from.
-    That needs no source file. So the module must contain nothing but `from` imports, `__all__` and
-    this call.
+    `by_module` repeats the imports for type checkers: "Draft as FollowUp" renames a name, and the
+    names under the package's own path are its modules. `dir` leaves out the names in `unlisted`.
     """
     package = namespace["__name__"]
-    noted: dict[str, Any] = {"__builtins__": {"__import__": lambda path, *_: _Origin(path)}}
-    exec(sys._getframe(1).f_code, noted)
-    sources = {
-        alias: (f"{package}.{source[1]}",) if source[0] == package else source
-        for alias, source in noted.items()
-        if isinstance(source, tuple) and alias not in namespace
-    }
+    sources: dict[str, tuple[str, ...]] = {}
+    for path, entries in by_module.items():
+        for entry in entries:
+            original, _, alias = entry.partition(" as ")
+            source = (f"{path}.{original}",) if path == package else (path, original)
+            sources[alias or original] = source
 
     def get(wanted: str) -> Any:
         if wanted not in sources:
@@ -107,13 +105,3 @@ def exports(
         return namespace.setdefault(wanted, load(*sources[wanted]))
 
     return get, lambda: sorted({*namespace, *sources.keys() - set(unlisted)})
-
-
-class _Origin:
-    """Stands in for a module. Each attribute, `TYPE_CHECKING` too, is a pair of path and name."""
-
-    def __init__(self, path: str) -> None:
-        self.__path = path
-
-    def __getattr__(self, attribute: str) -> tuple[str, str]:
-        return self.__path, attribute

@@ -7,6 +7,6 @@ from awa.core import lazy
 if TYPE_CHECKING:
     from awa.dead_letters.service import depth
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(globals(), {"awa.dead_letters.service": ["depth"]})
 
 __all__ = ["depth"]

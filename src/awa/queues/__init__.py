@@ -27,4 +27,18 @@ if TYPE_CHECKING:
         whole_backlog,
     )
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.queues.makeup": ["dominating_tag"],
+            "awa.queues.read": [
+                "Backlog",
+                "Flow",
+                "QueueStatus",
+                "backlog_query",
+                "flow",
+                "status",
+                "whole_backlog",
+            ],
+        },
+    )

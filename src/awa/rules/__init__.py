@@ -29,4 +29,19 @@ if TYPE_CHECKING:
     )
     from awa.rules.reading.values import states_query
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.rules.reading.read": [
+                "active_query",
+                "breaker_fits",
+                "holding",
+                "in_force",
+                "in_words",
+                "may_cover",
+                "troubled_query",
+                "update_gauges",
+            ],
+            "awa.rules.reading.values": ["states_query"],
+        },
+    )

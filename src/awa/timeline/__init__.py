@@ -7,6 +7,6 @@ from awa.core import lazy
 if TYPE_CHECKING:
     from awa.timeline.service import marks
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(globals(), {"awa.timeline.service": ["marks"]})
 
 __all__ = ["marks"]

@@ -12,7 +12,17 @@ if TYPE_CHECKING:
     from awa.workflows.read import add_waits, of_job, parent_of, waits
     from awa.workflows.signals import remove_signal, send_as_operator
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.workflows.blockers": ["blocker"],
+            "awa.workflows.definition": ["AWAITS_KEY"],
+            "awa.workflows.hidden": ["hidden_steps"],
+            "awa.workflows.metrics": ["health_query", "set_gauges"],
+            "awa.workflows.read": ["add_waits", "of_job", "parent_of", "waits"],
+            "awa.workflows.signals": ["remove_signal", "send_as_operator"],
+        },
+    )
 
 __all__ = [
     "AWAITS_KEY",

@@ -20,7 +20,21 @@ if TYPE_CHECKING:
     from awa.workflows.running.worker_store import WorkerStore
     from awa.workflows.service import advance, cancelled, losers, note_handlers_ended
 else:
-    __getattr__, __dir__ = lazy.exports(globals())
+    __getattr__, __dir__ = lazy.exports(
+        globals(),
+        {
+            "awa.workflows.calls.inline": ["Step"],
+            "awa.workflows.calls.threads": ["CURRENT_STEP", "watched"],
+            "awa.workflows.definition": ["AWAITS_KEY", "PARENT_KEY"],
+            "awa.workflows.errors": ["WaitFailed"],
+            "awa.workflows.journal": ["Entry"],
+            "awa.workflows.running.attempt": ["run_workflow"],
+            "awa.workflows.running.continuation": ["Continued", "ResultClasses"],
+            "awa.workflows.running.store": ["DatabaseStore", "Owner", "Store"],
+            "awa.workflows.running.worker_store": ["WorkerStore"],
+            "awa.workflows.service": ["advance", "cancelled", "losers", "note_handlers_ended"],
+        },
+    )
 
 __all__ = [
     "AWAITS_KEY",
