@@ -63,7 +63,7 @@ class ClientBase:
         The default is AWA_DATABASE_URL or DATABASE_URL. The client reads the environment and
         connects at the first call. `listen_url` is a direct URL for notifications, if `database`
         uses a pooler; with `listen=False`, the worker only polls. Frequent statements are prepared
-        unless there is a pooler; `prepare=True` prepares all statements on every connection, and
+        unless there is a pooler; `prepare=True` prepares all statements on pooled connections, and
         `prepare=False` none. `app` identifies the program that declares schedules, see `periodic`.
         `max_attempts` is the default for this client's tasks and inserts, and `backoff` and
         `unknown_args` are the defaults for its tasks. Raises ValidationError.

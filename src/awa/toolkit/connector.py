@@ -176,8 +176,7 @@ class Connector:
         if self._listen_url is None and isinstance(self.database, psycopg_pool.AsyncConnectionPool):
             return partial(pools.connect_like, self.database)
         url = self._listen_url or self.url
-        connect = partial(pools.connect, url, application_name="awa listener", private=True)
-        return partial(connect, prepare=False if self.prepare is False else None)
+        return partial(pools.connect, url, application_name="awa listener", private=True)
 
     @property
     def has_listen_url(self) -> bool:

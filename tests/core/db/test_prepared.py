@@ -10,6 +10,7 @@ from psycopg_pool import AsyncConnectionPool
 import awa
 from awa.core.db import catalog, prepared, run
 from awa.core.db.convert import convert_to_lanes
+from awa.core.db.listener import Listener
 from awa.core.db.migrate import DEFINITIONS, migrate
 from awa.core.db.pool import connect_like
 from tests.fixtures.waiting import eventually
@@ -67,15 +68,42 @@ async def test_only_frequent_statements_are_prepared(client):
 
 
 @pytest.mark.parametrize(("prepare", "statements"), [(None, 1), (True, 2), (False, 0)])
-async def test_explicit_choice_wins_on_all_connections(database_url, prepare, statements):
+async def test_explicit_choice_wins_on_the_connections_of_a_worker(
+    database_url, prepare, statements
+):
+    async with (
+        awa.AsyncClient(database_url, prepare=prepare) as client,
+        await connect_like(client.pool) as workers,
+    ):
+        for _ in range(RUNS):
+            await run.row(workers, "engine/has_ended", {"txid": 1})
+            await run.row(workers, "db/now")
+        assert len(await prepared_on(workers)) == statements
+
+
+async def prepared_by_listener(connect):
+    listener = Listener(connect, lambda channel, payload: None)
+    await listener.open("db/now")
+    try:
+        for _ in range(RUNS):
+            await listener.execute("engine/has_ended", {"txid": 1})
+        async with listener.session() as conn:
+            return await prepared_on(conn)
+    finally:
+        await listener.close()
+
+
+@pytest.mark.parametrize("prepare", [None, True])
+async def test_listener_prepares_nothing(database_url, prepare):
     async with awa.AsyncClient(database_url, prepare=prepare) as client:
-        async with await connect_like(client.pool) as workers:
-            for _ in range(RUNS):
-                await run.row(workers, "engine/has_ended", {"txid": 1})
-                await run.row(workers, "db/now")
-            assert len(await prepared_on(workers)) == statements
-        async with await client._connector.connect_listener() as listener:
-            assert (listener in prepared.connections) is (prepare is not False)
+        assert await prepared_by_listener(client._connector.connect_listener) == []
+        assert await prepared_by_listener(lambda: connect_like(client.pool)) == []
+
+
+async def test_listener_prepares_nothing_although_the_pool_of_the_application_does(database_url):
+    pool = AsyncConnectionPool(database_url, min_size=1, kwargs={"autocommit": True}, open=False)
+    async with pool, awa.AsyncClient(pool) as client:
+        assert await prepared_by_listener(client._connector.connect_listener) == []
 
 
 async def test_pool_of_the_application_keeps_its_own_choice(database_url):

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 
 import psycopg
 
-from awa.core.db import run
+from awa.core.db import prepared, run
 from awa.core.db.silence import disconnect, response_limit
 from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
@@ -47,6 +47,9 @@ class Listener:
     async def open(self, statement: str) -> psycopg.AsyncConnection[Any]:
         """Connect and run `statement`, which contains LISTEN. Raises psycopg.Error or AwaError."""
         connection = await self._connect()
+        # Pgpool-II looks like a direct connection, and can hang if a notification arrives during a
+        # prepared statement.
+        prepared.forbid(connection)
         self.lost.clear()
         self._connection = connection
         connection.add_notify_handler(lambda n: self._on_notify(n.channel, n.payload))

@@ -50,6 +50,12 @@ def allow(conn: psycopg.AsyncConnection[Any]) -> None:
         connections.add(conn)
 
 
+def forbid(conn: psycopg.AsyncConnection[Any]) -> None:
+    """Keep a connection from preparing statements, whatever options it was opened with."""
+    connections.discard(conn)
+    conn.prepare_threshold = None
+
+
 def applies(conn: psycopg.AsyncConnection[Any], statement: object) -> bool:
     """Return whether this connection prepares this statement."""
     named = _NAME.match(statement) if isinstance(statement, str) else None
