@@ -19,6 +19,7 @@ T = TypeVar("T")
 CANDIDATES = ("nobody", "postgres", "daemon")
 COMMAND_TIMEOUT_S = 300
 HINT_URL = "use an existing server with --database-url instead"
+HINT_DATA_DIR = "set AWA_DATA_DIR to a folder that this user can write to"
 _KEPT_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")
 
 
@@ -103,17 +104,21 @@ def require_reach(account: Account, folder: Path) -> None:
         return
     way = [*reversed(folder.parents), folder]
     obstacle = next((step for step in way if not account.can_enter(step)), folder)
+    hint_for_root = f"choose another data folder, such as {default_data_dir()}"
     raise AwaError(
         f"the server runs as the user {account.name}, which has no access to {obstacle}",
-        hint=f"choose another data folder, such as {default_data_dir()}",
+        hint=HINT_DATA_DIR if account.uid is None else hint_for_root,
     )
 
 
 def default_data_dir(name: str = "main") -> Path:
-    """Return the default data folder. As root, it is one that the server's user can reach."""
+    """Return the default data folder. As root, it is one that the server's user can reach.
+
+    It can start with `~`, which `start_server` expands.
+    """
     if os.geteuid() == 0:
         return Path("/var/lib/awa") / name
-    home = os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share"
+    home = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
     return Path(home) / "awa" / name
 
 

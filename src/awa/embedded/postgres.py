@@ -15,7 +15,7 @@ from typing import Self
 from urllib.parse import quote
 
 from awa.core.errors import AwaError
-from awa.embedded.account import Account, choose_account
+from awa.embedded.account import HINT_DATA_DIR, Account, choose_account
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from awa.embedded.folder import DataFolder, prepare_folder, prepare_socket_dir, remove_socket_dir
 from awa.embedded.initdb import has_lz4, make_cluster
@@ -46,9 +46,13 @@ def start_server(
     a long recovery is waited for. Raises AwaError.
     """
     refuse_managed(settings or {})
-    folder = DataFolder(data_dir.expanduser().resolve())
-    account = choose_account(folder.cluster)
-    prepare_folder(folder, account)
+    try:
+        folder = DataFolder(data_dir.expanduser().resolve())
+        account = choose_account(folder.cluster)
+        prepare_folder(folder, account)
+    except (OSError, RuntimeError) as error:  # RuntimeError: the user has no home folder
+        message = f"can't use the data folder {data_dir}: {error}"
+        raise AwaError(message, hint=HINT_DATA_DIR) from error
     found = binaries or find_binaries()
     return Server(folder, account, found, dict(settings or {}), tcp_port, start_timeout_s)
 

@@ -9,8 +9,10 @@ from __future__ import annotations
 import asyncio
 import inspect
 import math
+import os
 from collections.abc import Awaitable, Callable
 from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 import psycopg
@@ -44,6 +46,9 @@ SILENT_NETWORK = {
     "tcp_user_timeout": "30000",
 }
 
+# A file that can't exist. libpq then connects without a client certificate.
+NO_CERTIFICATE: Final = f"{os.devnull}/none"
+
 # The isolation levels that the engine accepts.
 READ_COMMITTED: Final = frozenset({"read committed", "read uncommitted"})
 
@@ -57,7 +62,21 @@ def connection_string(
     """Add time limits and an application name to a URL. Raises ValidationError."""
     timeout_s = math.ceil(connect_timeout_s or CONNECT_TIMEOUT_S)
     defaults = {"connect_timeout": str(timeout_s), "application_name": application_name}
-    return make_conninfo("", **SILENT_NETWORK | defaults | conninfo_to_dict(checked(url)))
+    given = conninfo_to_dict(checked(url))
+    if "service" not in given and _seeks_certificate_in_locked_home():
+        defaults["sslcert"] = NO_CERTIFICATE
+    return make_conninfo("", **SILENT_NETWORK | defaults | given)
+
+
+def _seeks_certificate_in_locked_home() -> bool:
+    """Return whether libpq would give up on TLS, because it can't look into `~/.postgresql`."""
+    if os.environ.get("PGSSLCERT") or os.environ.get("PGSERVICE"):
+        return False
+    try:
+        Path("~/.postgresql").expanduser().stat()
+    except (OSError, RuntimeError) as error:  # RuntimeError: the user has no home folder
+        return isinstance(error, PermissionError)
+    return False
 
 
 def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
@@ -81,10 +100,10 @@ def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
 
 
 async def connect(
-    url: Url, *, application_name: str = "awa", private: bool = False, prepare: bool | None = False
+    url: Url, *, application_name: str = "awa", private: bool = False
 ) -> psycopg.AsyncConnection[Any]:
     """Open a connection in autocommit mode. Raises DatabaseError."""
-    pool = make_pool(url, application_name=application_name, private=private, prepare=prepare)
+    pool = make_pool(url, application_name=application_name, private=private)
     return await pool.connect()
 
 

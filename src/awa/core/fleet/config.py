@@ -8,9 +8,10 @@ import os
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from stat import S_IWOTH
+from stat import S_ISREG, S_IWOTH
 from typing import Any, Final, TypeVar
 
 from awa.core.db.pool import connection_string
@@ -73,7 +74,8 @@ def read_context() -> dict[str, Any]:
     path = context_file()
     if path is None:
         return {}
-    return _parsed(path, _text(path) if path.is_file() else _text_of_pipe(path))
+    is_file = os.path.isfile(path)  # noqa: PTH113 -- Path raises in a locked folder before 3.14
+    return _parsed(path, _text(path) if is_file else _text_of_pipe(path))
 
 
 def _file(path: Path) -> File:
@@ -111,15 +113,34 @@ def context_file() -> Path | None:
     named = os.environ.get(CONTEXT_VARIABLE)
     if named:
         return Path(named)
-    here = Path.cwd()
-    places = [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
-    nearest = next((path for path in (*places, USER_CONTEXT.expanduser()) if path.is_file()), None)
+    nearest = next(filter(_may_exist, _context_places()), None)
     if nearest and _is_planted(nearest.parent):
         raise ValidationError(
             f"{nearest.parent} belongs to another user, in a folder that everyone can write to",
             hint=f"if you trust it, set {CONTEXT_VARIABLE}={nearest}",
         )
     return nearest
+
+
+def _context_places() -> list[Path]:
+    places: list[Path] = []
+    with suppress(OSError):  # the current folder has been deleted
+        here = Path.cwd()
+        places += [folder / PROJECT_CONTEXT for folder in (here, *here.parents)]
+    with suppress(RuntimeError):  # the user has no home folder
+        places.append(USER_CONTEXT.expanduser())
+    return places
+
+
+def _may_exist(path: Path) -> bool:
+    """Return whether there is such a file, or Awa's folder for it exists but is locked.
+
+    Skipping a locked `.awa` could select the database of another context file.
+    """
+    try:
+        return S_ISREG(path.stat().st_mode)
+    except OSError as error:
+        return isinstance(error, PermissionError) and os.path.isdir(path.parent)  # noqa: PTH112
 
 
 def _is_planted(folder: Path) -> bool:
