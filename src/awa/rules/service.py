@@ -157,7 +157,7 @@ async def create(
     rule = Rule.parse(action, spec, filter)
     rule.check_scope(allow_all=allow_all)
     rule.check_value(settings)
-    params = read_expiry(expires_at, rule.lifetime) | {
+    params: dict[str, Any] = read_expiry(expires_at, rule.lifetime) | {
         "id": uuid4(),
         "action": action,
         "spec": Jsonb(rule.spec.to_json()),

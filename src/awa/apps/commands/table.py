@@ -87,7 +87,8 @@ class Commands(TyperGroup):
     """The group of all commands."""
 
     def __init__(self, **attributes: Any) -> None:
-        super().__init__(**attributes | {"commands": _Loader()})
+        attributes["commands"] = _Loader()
+        super().__init__(**attributes)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         return self.commands[cmd_name] if cmd_name in _SOURCES else None

@@ -142,7 +142,7 @@ def purge(
     run_in_turn(context, work)
 
 
-PANELS: Final[dict[str, dict[str, Callable[..., None]]]] = {
+PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
     "Follow an operation": {
         "list": list_operations,
         "show": show,

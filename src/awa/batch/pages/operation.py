@@ -70,10 +70,11 @@ async def operations(
                 target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
             )
     shown = {row["id"] for row, _ in active}
+    functions: dict[str, Any] = wording.TEMPLATE_FUNCTIONS | {"headline": approval.title}
     return render(
         request,
         "batch/operations.html" if part is None else "batch/operation/active.html",
-        **wording.TEMPLATE_FUNCTIONS | {"headline": approval.title},
+        **functions,
         active=active,
         hold=hold,
         history=[as_known(row) for row in rows if row["id"] not in shown],

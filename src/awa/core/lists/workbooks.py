@@ -3,7 +3,7 @@
 import io
 import re
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime, time
 from functools import partial
@@ -117,7 +117,8 @@ def _rows(file: File, data: bytes, archive: ZipFile, sheet: Any) -> Iterator[Row
 
 def _cells(sheet: Any) -> Iterator[Any]:
     sheet.reset_dimensions()  # some programs write a wrong size, which would cut off rows
-    return iter(sheet.iter_rows())
+    rows: Iterable[Any] = sheet.iter_rows()
+    return iter(rows)
 
 
 def _check_size(file: File, cells: int) -> None:

@@ -114,4 +114,5 @@ def _stand_in(
         copy.__cause__ = _stand_in(cause, hide, copies)
     elif len(copies) < CHAIN_MAX_EXCEPTIONS and context is not None:
         copy.__context__ = _stand_in(context, hide, copies)
-    return copy.with_traceback(problem.__traceback__)
+    stand_in: BaseException = copy.with_traceback(problem.__traceback__)
+    return stand_in

@@ -153,7 +153,7 @@ class Backend(BaseBackend):
     def _ended(self, task_id: str, state: str, error: str) -> Meta:
         """Return the state of a task whose job was ended by an operator or by the leader."""
         problem = (TaskRevokedError if state == states.REVOKED else WorkerLostError)(error)
-        meta = {"result": self.prepare_exception(problem), "traceback": None, "children": []}
+        meta: Meta = {"result": self.prepare_exception(problem), "traceback": None, "children": []}
         return {"task_id": task_id, "status": state, "date_done": None, **meta}
 
     def _get_task_meta_for(self, task_id: str) -> Any:
