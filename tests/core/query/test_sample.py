@@ -129,3 +129,29 @@ async def test_jobs_claimed_ahead_do_not_count_as_running(world: World) -> None:
 
 def test_estimates_are_shown_with_three_significant_digits() -> None:
     assert Count(949_871, "about").words() == "about 950,000"
+
+
+@pytest.mark.parametrize("share", [0.001, 0.03, 0.3, 0.9, 1.0])
+async def test_sampled_pages_are_spread_evenly_and_stand_for_all(conn, share: float) -> None:
+    await conn.execute("CREATE TEMP TABLE wide (n int, pad text) WITH (fillfactor = 10)")
+    await conn.execute("INSERT INTO wide SELECT n, repeat('x', 900) FROM generate_series(1, 200) n")
+    sampled = await conn.execute(
+        "SELECT w.n, p.weight FROM awa.sample_pages('wide', %s) p"
+        " JOIN wide w ON w.ctid >= p.first AND w.ctid < p.past",
+        [share],
+    )
+    weights = dict(await sampled.fetchall())
+    assert sum(weights.values()) == pytest.approx(200)
+    newest = sum(weight for n, weight in weights.items() if n > 150)
+    assert newest == pytest.approx(50, abs=1 / share)
+
+
+async def test_estimate_of_completed_jobs_is_right_for_any_size_of_the_sample(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await world.enqueue(4_000)
+    await world.finish(await world.claim(4_000), "recorded")
+    for jobs in 300, 500, 700, 1_000:
+        monkeypatch.setattr(sample, "COMPLETED_SAMPLE_JOBS", jobs)
+        (group,) = await sample.completed(world.conn, JobFilter())
+        assert group["jobs"] == pytest.approx(4_000, rel=0.06)

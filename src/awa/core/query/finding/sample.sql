@@ -13,13 +13,15 @@ SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exa
 
 
 -- name: estimate_completed
--- Returns the number of matching completed jobs, and whether all of them were read.
+-- Returns the number of matching completed jobs, the matching rows of the sample (`hits`), and
+-- whether all jobs were read.
 -- index: those of awa.completed_sample; finished_jobs (finalized_at) of completed jobs
 -- bound: about `sample` rows in lanes, and as many in finished_jobs
 -- params: sample, and those of query/count_backlog
-SELECT coalesce(sum(j.weight) FILTER (WHERE {places} AND {rows}), 0)::bigint AS jobs,
-       count(*) = count(*) FILTER (WHERE j.weight = 1) AS exact
-  FROM ({sampled_completed}) j
+SELECT coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
+       count(*) FILTER (WHERE k.hit AND k.weight IS NOT NULL) AS hits,
+       count(*) = count(*) FILTER (WHERE k.weight = 1) AS exact
+  FROM (SELECT j.weight, {places} AND {rows} AS hit FROM ({sampled_completed}) j OFFSET 0) k
 
 
 -- name: sampled_jobs
@@ -54,12 +56,16 @@ SELECT k.*, 'completed' AS state, NULL::uuid AS runtime_id,
         UNION ALL
         SELECT f.job_id, f.kind, NULL, f.attempt, f.args, coalesce(f.tags, '{{}}'),
                coalesce(f.errors, '[]'), coalesce(f.run_at, f.created_at), f.created_at,
-               f.finalized_at, 1 / p.share, f.queue, f.priority
+               f.finalized_at, f.weight, f.queue, f.priority
           FROM pages p CROSS JOIN LATERAL (
-               SELECT * FROM awa.finished_jobs WHERE p.share = 1 AND state = 'completed'
+               SELECT *, 1::float8 AS weight FROM awa.finished_jobs
+                WHERE p.share = 1 AND state = 'completed'
                UNION ALL
-               SELECT * FROM awa.finished_jobs TABLESAMPLE SYSTEM (100 * p.share) REPEATABLE (0)
-                WHERE p.share < 1 AND state = 'completed' OFFSET 0) f
+               SELECT e.*, s.weight
+                 FROM awa.sample_pages('awa.finished_jobs', p.share) s CROSS JOIN LATERAL (
+                      SELECT * FROM awa.finished_jobs
+                       WHERE ctid >= s.first AND ctid < s.past OFFSET 0) e
+                WHERE p.share < 1 AND e.state = 'completed' OFFSET 0) f
         UNION ALL
         SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
           FROM pages WHERE share < 1) k

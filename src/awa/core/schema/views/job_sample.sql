@@ -84,6 +84,23 @@ CREATE OR REPLACE FUNCTION awa.sample_share(p_table regclass, p_rows int) RETURN
 LANGUAGE sql STABLE
     RETURN least(1, p_rows * 300.0 / greatest(1, pg_relation_size(p_table)));  -- bytes per job
 
+-- Chooses a share of a table's pages: one from each of its equally long parts. The rows of a page
+-- have a ctid from `first` to below `past`. The weights add up to the number of all pages.
+-- TABLESAMPLE decides about each page separately, so it can take too many or too few, and it
+-- repeats that error in each partition.
+CREATE OR REPLACE FUNCTION awa.sample_pages(p_table regclass, p_share float8)
+RETURNS TABLE (first tid, past tid, weight float8)
+LANGUAGE sql STABLE ROWS 100 BEGIN ATOMIC
+    SELECT format('(%s,0)', page)::tid, format('(%s,0)', page + 1)::tid, pages::float8 / parts
+      FROM int8(pg_relation_size(p_table) / current_setting('block_size')::int) pages,
+           int8(ceil(pages * p_share)) parts,
+           generate_series(0, parts - 1) part,
+           int8(part * pages / parts) start,
+           -- The offset varies, so that periodic producers don't bias the sample.
+           hashint8(hashtext(replace(p_table::text, 'awa.', '')) + part) draw,
+           int8(start + abs(draw % ((part + 1) * pages / parts - start))) page;
+END;
+
 -- Returns a sample of the jobs in some states, of some queues and one priority (null: all). weight
 -- is the number of jobs that a row stands for. Running and completed jobs are not supported.
 -- index: those of awa.lane_windows; deferred_jobs (state, queue), finished_jobs (queue)
@@ -127,8 +144,10 @@ LANGUAGE sql STABLE BEGIN ATOMIC
            SELECT d.*, 1::float8 AS weight FROM awa.deferred_jobs d
             WHERE s.few AND d.state = s.state AND nullif(d.state, 'scheduled') IS NOT NULL
            UNION ALL
-           SELECT d.*, 1 / s.share
-             FROM awa.deferred_jobs d TABLESAMPLE SYSTEM (100 * s.share) REPEATABLE (0)
+           SELECT d.*, p.weight
+             FROM awa.sample_pages('awa.deferred_jobs', s.share) p CROSS JOIN LATERAL (
+                  SELECT * FROM awa.deferred_jobs
+                   WHERE ctid >= p.first AND ctid < p.past OFFSET 0) d
             WHERE NOT s.few AND d.state = s.state) d
      WHERE (p_queues IS NULL OR d.queue = ANY (p_queues))
        AND (p_priority IS NULL OR d.priority = p_priority)
@@ -147,8 +166,10 @@ LANGUAGE sql STABLE BEGIN ATOMIC
            SELECT f.*, 1::float8 AS weight FROM awa.finished_jobs f
             WHERE s.few AND f.state = 'failed'
            UNION ALL
-           SELECT f.*, 1 / s.share
-             FROM awa.finished_jobs f TABLESAMPLE SYSTEM (100 * s.share) REPEATABLE (0)
+           SELECT f.*, p.weight
+             FROM awa.sample_pages('awa.finished_jobs', s.share) p CROSS JOIN LATERAL (
+                  SELECT * FROM awa.finished_jobs
+                   WHERE ctid >= p.first AND ctid < p.past OFFSET 0) f
             WHERE NOT s.few AND f.state = s.state) f
      WHERE (p_queues IS NULL OR f.queue = ANY (p_queues))
        AND (p_priority IS NULL OR f.priority = p_priority);

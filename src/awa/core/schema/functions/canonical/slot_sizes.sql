@@ -32,12 +32,16 @@ LANGUAGE sql VOLATILE AS $$
     )
     SELECT r.job_id, r.kind, r.lane_id, r.attempt + 1, r.args, coalesce(r.tags, '{}'),
            coalesce(r.errors, '[]'), coalesce(r.run_at, r.created_at), r.created_at,
-           r.closed_at, 1 / p.share
+           r.closed_at, r.weight
       FROM pages p CROSS JOIN LATERAL (
-           SELECT * FROM awa.ready_entries WHERE p.share = 1 AND closed_at IS NOT NULL
+           SELECT *, 1::float8 AS weight FROM awa.ready_entries
+            WHERE p.share = 1 AND closed_at IS NOT NULL
            UNION ALL
-           SELECT * FROM awa.ready_entries TABLESAMPLE SYSTEM (100 * p.share) REPEATABLE (0)
-            WHERE p.share < 1 AND closed_at IS NOT NULL OFFSET 0) r
+           SELECT e.*, s.weight
+             FROM awa.sample_pages('awa.ready_entries', p.share) s CROSS JOIN LATERAL (
+                  SELECT * FROM awa.ready_entries
+                   WHERE ctid >= s.first AND ctid < s.past OFFSET 0) e
+            WHERE p.share < 1 AND e.closed_at IS NOT NULL OFFSET 0) r
      WHERE r.lane_id = ANY (p_lanes)
     UNION ALL
     SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL

@@ -37,16 +37,20 @@ LANGUAGE sql VOLATILE AS $$
         SELECT least(1, (p_rows / 25 + 1) / greatest(1, sum(n)))::float8 AS share
           FROM unnest(awa.closure_lengths()) n
     ), closures AS MATERIALIZED (
-        SELECT x.slot, x.lane_id, x.seqs, x.jobs, x.closed_at,
+        SELECT x.slot, x.lane_id, x.seqs, x.jobs, x.closed_at, p.weight,
                sum(x.jobs) OVER (ORDER BY hashint8(lower(x.seqs)) ROWS UNBOUNDED PRECEDING) AS upto,
                (sum(x.jobs) OVER () - 1) / p_rows + 1 AS step
-          FROM awa.attempt_closures x
-               TABLESAMPLE SYSTEM ((SELECT 100 * share FROM pages)) REPEATABLE (0)
+          FROM generate_series(0, (SELECT g.slots FROM awa.ring g) - 1) s(slot)
+         CROSS JOIN awa.sample_pages(('awa.attempt_closures_' || s.slot)::regclass,
+                                     (SELECT share FROM pages)) p
+         CROSS JOIN LATERAL (
+               SELECT * FROM awa.attempt_closures k
+                WHERE k.slot = s.slot AND k.ctid >= p.first AND k.ctid < p.past OFFSET 0) x
          WHERE x.outcome = 'completed' AND x.lane_id = ANY (p_lanes)
     )
     SELECT r.job_id, r.kind, r.lane_id, r.attempt + 1, r.args, coalesce(r.tags, '{}'),
            coalesce(r.errors, '[]'), coalesce(r.run_at, r.created_at), r.created_at,
-           c.closed_at, c.step / (SELECT share FROM pages)
+           c.closed_at, c.step * c.weight
       FROM (SELECT *, upto / step - (upto - jobs) / step AS quota FROM closures) c
      CROSS JOIN LATERAL (
            SELECT e.* FROM awa.ready_entries e
