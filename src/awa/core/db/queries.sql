@@ -293,7 +293,10 @@ SELECT current_setting('statement_timeout') AS statement_timeout,
        set_config('statement_timeout', %(statement_ms)s::text, true) AS bounded,
        set_config('work_mem', '32MB', true) AS roomy,
        set_config('jit', 'off', true) AS jit, set_config('enable_seqscan', 'off', true) AS seqscan,
-       set_config('enable_bitmapscan', 'off', true) AS bitmapscan
+       set_config('enable_bitmapscan', 'off', true) AS bitmapscan,
+       -- Ends the query of a client that was killed. Servers on Windows refuse the setting.
+       CASE WHEN version() ~ 'linux|darwin|bsd'
+            THEN set_config('client_connection_check_interval', '1s', true) END AS watched
 
 
 -- name: now
@@ -311,7 +314,10 @@ SELECT 1 FROM pg_catalog.pg_sleep(%(seconds)s::float8)
 -- Makes this transaction read jobs without their large arguments, and with a safe search_path.
 -- params: factor (of the limits; null: no limits)
 SELECT set_config('awa.omit_large', %(factor)s::int::text, true),
-       set_config('search_path', 'pg_catalog, pg_temp', true) AS pinned
+       set_config('search_path', 'pg_catalog, pg_temp', true) AS pinned,
+       -- As in db/bounds.
+       CASE WHEN version() ~ 'linux|darwin|bsd'
+            THEN set_config('client_connection_check_interval', '1s', true) END AS watched
 
 
 -- name: one_snapshot
