@@ -12,8 +12,7 @@ import awa as package
 from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
-from awa.core.errors import TooSlow, ValidationError
-from awa.core.query.advising import listed_jobs, near_matches
+from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import list_jobs
 from awa.toolkit.cli.session import connections
@@ -24,11 +23,6 @@ from tests.fixtures.pages import Visitor
 from tests.fixtures.two_databases import TwoDatabases
 
 ACCEPT, IGNORE = {"near_matches": "accept"}, {"near_matches": "ignore"}
-
-
-@pytest.fixture(autouse=True)
-def _patient_listings(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(near_matches, "LISTING_MAX_MS", 60_000)
 
 
 def listing(*values: Any, path: str = "n") -> dict[str, Any]:
@@ -100,26 +94,6 @@ async def test_a_value_with_the_value_of_a_job_in_it_is_never_accepted(
         with pytest.raises(ValidationError, match="a word in the value"):
             await preview(conn, "cancel", listing(listed) | option, {})
     assert (await preview(conn, "cancel", listing(listed) | IGNORE, {}))["total_matched"] == 0
-
-
-async def test_a_search_that_runs_out_of_time_uses_the_newest_jobs_and_says_so(
-    conn: Conn, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await add(conn, "old", 1, 2, "new")
-    next_range = listed_jobs.next_range
-
-    async def only_first(conn: Conn, where: Any, below_id: int, _: int) -> tuple[int, int]:
-        if below_id < 100:
-            raise TooSlow("too slow")
-        return await next_range(conn, where, below_id, 2)
-
-    monkeypatch.setattr(listed_jobs, "next_range", only_first)
-    with pytest.raises(ValidationError, match="jobs have “new”"):
-        await submit(conn, "cancel", listing("NEW"), {})
-    operation = await submit(conn, "cancel", listing("OLD"), {})
-    assert "Not all jobs were searched" in operation["warnings"][0]
-    with pytest.raises(TooSlow):
-        await submit(conn, "cancel", listing("OLD") | ACCEPT, {})
 
 
 async def test_true_selects_a_boolean(conn: Conn, runner: Runner) -> None:

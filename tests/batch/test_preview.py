@@ -11,7 +11,7 @@ from awa.batch.undoing.undo import preview_undo
 from awa.core.errors import ValidationError
 from awa.core.settings import Settings
 from awa.core.units.formatting import size
-from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, operate, value
+from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, operate
 
 
 async def test_preview_returns_count_sample_breakdown_and_cost(conn: Conn) -> None:
@@ -72,17 +72,6 @@ async def test_preview_counts_ineligible_jobs_by_state(conn: Conn) -> None:
     await claim_jobs(conn, "default", 4)
     seen = await preview(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     assert (seen["total_matched"], seen["ineligible"]) == (6, {"running": 4})
-
-
-async def test_preview_omits_ineligible_jobs_if_counting_takes_too_long(
-    conn: Conn, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await add_jobs(conn, 2_000)
-    await claim_jobs(conn, "default", 2_000)
-    monkeypatch.setattr(batch, "INELIGIBLE_MAX_MS", 1)
-    seen = await preview(conn, "set_priority", {"kind": "work"}, {"priority": 1})
-    assert (seen["total_matched"], seen["ineligible"]) == (0, None)
-    assert await value(conn, "SHOW statement_timeout") == "0"
 
 
 async def test_preview_of_an_empty_filter_counts_all_jobs(conn: Conn) -> None:

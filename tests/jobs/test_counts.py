@@ -78,7 +78,7 @@ async def test_completed_jobs_behind_a_backlog_are_counted_or_estimated(
     found = await query_count.count(world.conn, wanted)
     assert found == Count(pytest.approx(1_500, rel=0.35), "about")  # type: ignore[arg-type]
     none = await query_count.count(world.conn, wanted.model_copy(update={"tag": "u"}))
-    assert (bounded(none), (none + Count(7)).words()) == ("~0", "about 7")
+    assert (bounded(none), (none + Count(7)).words()) == ("?", "about 7")
 
 
 def test_count_states_whether_it_is_exact() -> None:

@@ -5,6 +5,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
+from awa.core.paging import BY_JOB
 from awa.jobs import read as jobs
 from tests.fixtures.engine import World
 from tests.fixtures.pages import TOKENS, Visit, Visitor
@@ -106,12 +107,12 @@ async def test_empty_page_of_an_unfinished_search_offers_to_continue(
     await world.enqueue(kind="rare")
 
     async def out_of_time(*_: object, **__: object) -> jobs.Page:
-        return jobs.Page([], "further")
+        return jobs.Page([], BY_JOB.encode(7))
 
     monkeypatch.setattr("awa.jobs.fleet.list_jobs", out_of_time)
     page = await console.get("/jobs", q="kind:rare")
     further = page.one("a", class_="primary")
-    assert parse_qs(urlsplit(further.attributes["href"]).query)["cursor"] == ["further"]
+    assert parse_qs(urlsplit(further.attributes["href"]).query)["cursor"] == [BY_JOB.encode(7)]
 
 
 async def test_search_without_results_says_so(console: Visitor, world: World) -> None:

@@ -314,7 +314,8 @@ class PreviewSummary(TypedDict):
     times: Annotated[Times, "when the jobs are due or have ended, before and after the change"]
     ineligible: Annotated[
         dict[str, int] | None,
-        "jobs that match but can't be changed, by state; null if counting takes too long",
+        "jobs that match but can't be changed, by state. A warning names the states that "
+        "weren't counted, and this is then null instead of empty",
     ]
     unmatched: NotRequired[
         Annotated[Unmatched, "with a list of values or ids: those that select no job, by reason"]

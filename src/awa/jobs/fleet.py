@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from awa import workflows
+from awa.core.checks import JOB_ID_MAX
 from awa.core.db import reading, run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
@@ -15,6 +16,7 @@ from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, sol
 from awa.core.job import Job
 from awa.core.paging import BY_JOB, Cursor
 from awa.core.query.advising import history, near_matches, remarks
+from awa.core.query.advising.listed_jobs import Found
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes, count, walk
 from awa.core.query.hiding.masking import Mask
@@ -69,10 +71,17 @@ async def _merged_page(
     return read.Page(rows, _BY_DATABASE.encode(cursors) if cursors.keys() & pages else None)
 
 
+def positions(target: Target, cursor: str) -> dict[str, int]:
+    """Return the id below which a search continues, for each database that has more jobs."""
+    cursors = _BY_DATABASE.decode(cursor) if is_fleet(target) else None
+    cursors = cursors or dict.fromkeys(as_databases(target), cursor)
+    return {name: BY_JOB.decode(own) or JOB_ID_MAX for name, own in cursors.items()}
+
+
 async def counts_by_state(
     target: Target, given: JobFilter, *, waiting: int | None = None, exact: bool = False
 ) -> dict[str, Count]:
-    """Count the matching jobs by state. With `exact`, only completed jobs are estimated."""
+    """Count the matching jobs by state. With `exact`, nothing is estimated."""
     at_most = count.ALL_JOBS if exact else count.AT_MOST_JOBS
     counts = await each(
         target, lambda conn: count.counts_by_state(conn, given, at_most=at_most, waiting=waiting)
@@ -108,12 +117,18 @@ async def jobs_for_program(
     """Return the jobs that match a filter or a search and more `fields`, with their results."""
     async with reading.omitting_large(conn, reading.PYTHON_FACTOR):
         wanted = await _with_fields(conn, filter, fields)
-        listed = await near_matches.for_listing(conn, wanted, is_first_page=before_id is None)
+        listed = await near_matches.settle(conn, wanted)
         remarks.log(listed.remarks)
         jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
+        if before_id is None:
+            remarks.log(await near_matches.about_page(conn, wanted, _found(jobs, limit)))
         ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
         results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
     return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
+
+
+def _found(jobs: list[Job[Any]], limit: int) -> Found:
+    return Found([job.id for job in jobs], is_all=len(jobs) < limit)
 
 
 async def _with_fields(
@@ -148,16 +163,19 @@ async def jobs_for_reader(
 ) -> Listing:
     """Return jobs with placeholders for large values, and explain an empty result."""
     async with reading.omitting_large(conn):
-        check = near_matches.settle if before_id else near_matches.for_export
-        wanted = (settled := await check(conn, chosen)).filter
+        settled = await near_matches.settle(conn, chosen)
+        wanted = settled.filter
         jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
+        misses = []
+        if before_id is None:
+            misses = await near_matches.check_page(conn, chosen, wanted, _found(jobs, limit))
         warnings = remarks.about_spelling(wanted)
         if not jobs or wanted.tags_none or wanted.exclude:
             warnings = await remarks.about(conn, wanted)
         is_empty = not (jobs or before_id)
         return Listing(
             jobs,
-            [*warnings, *settled.remarks],
+            [*warnings, *settled.remarks, *misses],
             await workflows.waits(conn, [job.id for job in jobs]),
             [*await history.other_states(conn, wanted), *history.advice(wanted)]
             if is_empty

@@ -13,17 +13,26 @@ from fastapi.responses import JSONResponse
 from awa import batch, callbacks, rules, workflows
 from awa.core.checks import PRIORITY_FIRST, PRIORITY_LAST
 from awa.core.db.run import Connection, Row
-from awa.core.errors import AwaError, Conflict, TooSlow, ValidationError, invalid_field
+from awa.core.errors import (
+    AwaError,
+    Conflict,
+    DatabaseError,
+    TooSlow,
+    ValidationError,
+    invalid_field,
+)
 from awa.core.fleet.nodes import node_of
 from awa.core.json import loads_strictly
 from awa.core.query.advising import history, near_matches, remarks, search_values
+from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import too_few_to_estimate
 from awa.core.query.searching import search, search_text, search_words
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count, total
 from awa.jobs import change as jobs
-from awa.jobs import fleet, headings, read, table, whereabouts
+from awa.jobs import continuing, fleet, headings, read, table, whereabouts
 from awa.jobs.causes.panels import Panels, panels_of
+from awa.jobs.continuing import PAGE_ROWS
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import job_url, new_operation_url
@@ -31,6 +40,7 @@ from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import sort_of
+from awa.toolkit.fleet import Target
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_actor
 from awa.toolkit.http.fleet import select_job, target_of, unreachable
@@ -61,7 +71,6 @@ def read_search(text: str) -> SearchInput:
         return SearchInput(text, None, problems)
 
 
-PAGE_ROWS: Final = 50
 _JOB_ID: Final = re.compile(r"[0-9]{1,19}")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
@@ -81,6 +90,7 @@ class _Results:
     error: str | None = None
     warnings: Sequence[str] = ()
     hints: Sequence[str] = ()
+    progress: continuing.Progress | None = None
     panels: Panels = field(default_factory=Panels)
 
     def matching(self, wanted: search.Search) -> Count | None:
@@ -101,16 +111,40 @@ class _Results:
 @router.get("/jobs")
 @needs(Right.READ)
 async def jobs_page(
-    request: Request, q: str = "", cursor: str | None = None, exact: str = ""
+    request: Request,
+    q: str = "",
+    cursor: str | None = None,
+    exact: str = "",
+    part: str | None = None,
 ) -> Response:
-    """Show the list, or the errors of the search. `exact` counts jobs instead of sampling them."""
+    """Show the list, or the errors of the search. `exact` counts jobs instead of sampling them.
+
+    `part` is the next step of an unfinished search.
+    """
     entered = read_search(q)
     if _JOB_ID.fullmatch(entered.text):
         return go_to(request, job_url(request, int(entered.text)))
     if entered.search is None:
         return _page(request, entered, _Results(), cursor, status=422)
-    results = await _find(request, entered.search, cursor, exact=bool(exact))
-    results = replace(results, panels=await panels_of(request, entered.search, results.rows or ()))
+    async with target_of(request, Use.SEARCH) as target:
+        settled = await near_matches.settle(target, entered.search.filter)
+        wanted, page = replace(entered.search, filter=settled.filter), None
+        if step := continuing.STEP.decode(part):
+            below, shown = step
+            page = await continuing.next_page(
+                target, wanted.filter, below, shown, mask=mask_of(request)
+            )
+            if unreachable(request) and not set(shown).issubset(page.found.ids):
+                raise DatabaseError("a database with jobs on this page can't be reached")
+            if page.found.ids == shown and (progress := await continuing.progress(target, page)):
+                return render(request, "jobs/search_progress.html", progress=progress)
+        results = await _find(request, target, wanted, cursor, page, exact=bool(exact))
+        warnings = [*results.warnings, *settled.remarks]
+        if cursor is None and results.rows is not None and results.progress is None:
+            found = read.Page(results.rows, results.next_cursor).found
+            warnings += await near_matches.about_page(target, entered.search.filter, found)
+    panels = await panels_of(request, entered.search, results.rows or ())
+    results = replace(results, warnings=warnings, panels=panels)
     return _page(request, entered, results, cursor, status=503 if results.rows is None else 200)
 
 
@@ -147,43 +181,56 @@ async def change(request: Request, q: str = "", scope: str = "", op_kind: str = 
 
 
 async def _find(
-    request: Request, wanted: search.Search, cursor: str | None, *, exact: bool
+    request: Request,
+    target: Target,
+    wanted: search.Search,
+    cursor: str | None,
+    page: read.Page | None,
+    *,
+    exact: bool,
 ) -> _Results:
-    page: read.Page | None = None
+    """Search and count the jobs. A continued search has its `page` already."""
     by_state: dict[str, Count] | None = None
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
-    async with target_of(request, Use.SEARCH) as target:
-        listed = await near_matches.for_listing(target, wanted.filter, is_first_page=cursor is None)
-        wanted = replace(wanted, filter=listed.filter)
-        try:
-            page = await fleet.list_jobs(target, wanted.filter, sort=sort, **paging)
-            if wanted.filter.state == "running":
-                await fleet.add_workers(target, page.rows)
-            await workflows.add_waits(target, page.rows)
-            if not page.rows and cursor is None:
-                similar = await fleet.similar_searches(target, wanted)
-        except TooSlow as refusal:
-            slow = refusal
-        try:
-            waiting = page.waiting if page else None
-            by_state = await fleet.counts_by_state(
-                target, wanted.filter, waiting=waiting, exact=exact
-            )
-        except TooSlow as refusal:
-            slow = slow or refusal
-        if page is None:
-            return _Results(by_state=by_state, slow=slow)
-        error = await example_error(target, wanted.filter, [job["id"] for job in page.rows[:1]])
-        is_short = cursor is None and (not page.rows or wanted.filter.ids)
-        gaps = unreachable(request)
-        warnings = remarks.about_spelling(wanted.filter)
-        if is_short:
-            warnings = await remarks.about(target, wanted.filter, without=gaps)
-        warnings += listed.remarks
-        is_empty = cursor is None and not page.rows
-        hints = await history.hints(target, wanted.filter, without=gaps) if is_empty else []
-    return _Results(page.rows, page.next_cursor, by_state, slow, similar, error, warnings, hints)
+    try:
+        page = page or await fleet.list_jobs(target, wanted.filter, sort=sort, **paging)
+        if wanted.filter.state == "running":
+            await fleet.add_workers(target, page.rows)
+        await workflows.add_waits(target, page.rows)
+        if not page.rows and cursor is None:
+            similar = await fleet.similar_searches(target, wanted)
+    except TooSlow as refusal:
+        slow = refusal
+    try:
+        waiting = page.waiting if page else None
+        by_state = await fleet.counts_by_state(target, wanted.filter, waiting=waiting, exact=exact)
+    except TooSlow as refusal:
+        slow = slow or refusal
+    if page is None:
+        return _Results(by_state=by_state, slow=slow)
+    if by_state and cursor is None:
+        by_state = continuing.corrected(by_state, wanted.filter, page)
+    results = _Results(page.rows, page.next_cursor, by_state, slow, similar)
+    if page.is_unfinished(PAGE_ROWS) and results.matching(wanted) == Count(len(page.rows)):
+        results = replace(results, next_cursor=None)  # the count shows that there are no others
+    else:
+        results = replace(results, progress=await continuing.progress(target, page))
+    return await _explained(request, target, wanted.filter, results, is_first=cursor is None)
+
+
+async def _explained(
+    request: Request, target: Target, given: JobFilter, results: _Results, *, is_first: bool
+) -> _Results:
+    """Add the error of a cause, and the reasons why a first page may lack jobs."""
+    rows, gaps = results.rows or [], unreachable(request)
+    error = await example_error(target, given, [job["id"] for job in rows[:1]])
+    warnings = remarks.about_spelling(given)
+    if is_first and (not rows or given.ids):
+        warnings = await remarks.about(target, given, without=gaps)
+    is_empty = is_first and not rows and results.progress is None
+    hints = await history.hints(target, given, without=gaps) if is_empty else []
+    return replace(results, error=error, warnings=warnings, hints=hints)
 
 
 def _page(

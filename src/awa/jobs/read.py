@@ -16,6 +16,7 @@ from awa.core.engine.change import check_job_id
 from awa.core.engine.concurrency_keys import concurrency_of
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.paging import BY_JOB
+from awa.core.query.advising.listed_jobs import Found
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import NARROW_HINT, Walk
 from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
@@ -117,7 +118,7 @@ async def detail(
     job, masked = mask.row(job | {"result": result})
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
     was_edited = any(change["change"].startswith("edited") for change in changes)
-    whole = shown(job | related | {"was_edited": was_edited}, mask)
+    whole: dict[str, Any] = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,
         "masked": masked or repeats_step,
@@ -160,6 +161,15 @@ class Page:
     rows: list[Row]
     next_cursor: str | None
     waiting: int | None = None
+
+    @property
+    def found(self) -> Found:
+        """What the search has found, if this is its first page."""
+        return Found([row["id"] for row in self.rows], is_all=self.next_cursor is None)
+
+    def is_unfinished(self, limit: int) -> bool:
+        """Return whether the search stopped at its time limit before the page was full."""
+        return self.next_cursor is not None and len(self.rows) < limit
 
 
 async def page(

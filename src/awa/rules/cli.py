@@ -19,6 +19,7 @@ from awa.rules import render, service
 from awa.rules.defining.actions import Rule, read_expiry
 from awa.rules.defining.definitions import DEFINITIONS, Action
 from awa.rules.reading.read import StoredRule
+from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Cursor, Limit, OnlyPreview, with_flags, with_parameters
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
@@ -313,7 +314,8 @@ def _create(
     async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. No rule was created."
         if flags.only_preview or not flags.yes:
-            seen = await service.preview(session.databases, action, spec, rule.filter)
+            async with activity(session.out, "Counting jobs"):
+                seen = await service.preview(session.databases, action, spec, rule.filter)
             _show_preview(context, session.out, seen)
             if flags.only_preview:
                 return

@@ -34,6 +34,7 @@ from awa.batch.watching.progress import NO_LEADER_TEXT
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
+from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, selection_again, with_list
 from awa.toolkit.cli.options import options_of, refuse_repeated
@@ -211,7 +212,13 @@ def bound(
 ) -> Callable[..., Awaitable[T]]:
     """Bind a preview or a submission to the session's databases and plan limits."""
     limits = session.client.settings.plan_limits
-    return partial(session.call, function, *args, plan_limits=limits, **options)
+    call = partial(session.call, function, *args, plan_limits=limits, **options)
+
+    async def with_activity(*more: Any, **more_options: Any) -> T:
+        async with activity(session.out, "Counting jobs"):
+            return await call(*more, **more_options)
+
+    return with_activity
 
 
 async def confirm_and_submit(

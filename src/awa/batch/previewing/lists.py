@@ -43,9 +43,17 @@ async def previewed(
     given = JobFilter.parse(filter)
     settled = await near_matches.settle(target, given)
     seen = await preview(settled.filter)
-    if given.near_matches is None:
-        near_matches.refuse(given, seen["unmatched"].get("similar", {}))
+    report = seen["unmatched"]
+    if given.near_matches is None and _has_unchecked_similar(report):
+        await near_matches.check_to_the_end(target, listed_jobs.in_any_state(given))
+    elif given.near_matches is None:
+        near_matches.refuse(given, report.get("similar", {}))
     return seen | {"warnings": settled.remarks + seen["warnings"]}
+
+
+def _has_unchecked_similar(report: Unmatched) -> bool:
+    """Return whether a value that resembles that of a job may still have a job of its own."""
+    return not report.get("similar", {}).keys().isdisjoint(report["unchecked"])
 
 
 async def to_submit(
@@ -84,10 +92,11 @@ async def with_values(conn: Connection, stored: Row) -> Row:
 
 async def look_up(
     conn: Connection, given: JobFilter, eligible: sql.Composable, params: Params
-) -> tuple[JobFilter, Unmatched]:
+) -> tuple[JobFilter, Unmatched, list[str]]:
     """Compare a filter's list with the `eligible` jobs. Raises ValidationError for an unknown list.
 
-    Returns an equivalent filter, which has the ids of the jobs if they are few, and the report.
+    Returns an equivalent filter, which has the ids of the jobs if they are few, the report, and
+    a warning if the search for near matches is unfinished.
     """
     await listed_jobs.check_list(conn, given)
     statement = run.statement("previewing/list_eligible").format(
@@ -98,17 +107,15 @@ async def look_up(
     others = [value for value in await listed_jobs.values_of(conn, given) if value not in matched]
     ids = [job_id for row in rows for job_id in row["ids"]]
     narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
-    return narrowed, _shown(await _explained(conn, given, others))
+    in_any_state = listed_jobs.in_any_state(given)
+    compared = await listed_jobs.compare(conn, in_any_state, others, PRESENT_MAX_MS)
+    return narrowed, _shown(_explained(given, others, compared)), near_matches.unfinished(compared)
 
 
-async def _explained(conn: Connection, given: JobFilter, values: list[str]) -> Row:
+def _explained(given: JobFilter, values: list[str], compared: listed_jobs.Comparison) -> Row:
     """Return the report about values that have no eligible job."""
     path = None if given.args_in is None else given.args_in["path"]
     report: Row = {"path": path, **{reason: [] for reason in REASONS}}
-    if not values:
-        return report
-    others = listed_jobs.in_any_state(given)
-    compared = await listed_jobs.compare(conn, others, values, PRESENT_MAX_MS)
     missing = set(compared.missing)
     report["no_job" if compared.is_complete else "unchecked"] = compared.missing
     report["not_eligible"] = [value for value in values if value not in missing]
@@ -137,8 +144,10 @@ def merged(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
 
 def warnings(given: JobFilter, report: Unmatched | None) -> list[str]:
     """Return the `summary` of a report, and the similar values that jobs have."""
+    if report is None:
+        return []
     return summary(given, report) + near_matches.remarks(
-        given, report.get("similar", {}) if report else {}
+        given, report.get("similar", {}), is_complete=not _has_unchecked_similar(report)
     )
 
 

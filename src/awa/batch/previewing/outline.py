@@ -12,6 +12,7 @@ from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
 from awa.batch.previewing.facts import Fact
+from awa.batch.previewing.left_out import NOT_COUNTED
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting import unchecked
 from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
@@ -40,6 +41,11 @@ class Outline:
     breakdown: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     sample: Sequence[dict[str, Any]] = ()
 
+    @property
+    def has_uncounted(self) -> bool:
+        """Whether more jobs may be left out than were counted."""
+        return any(note.text.startswith(NOT_COUNTED) for note in self.left_out)
+
 
 def outline(preview: Mapping[str, Any]) -> Outline:
     """Return the outline of an operation's, an undo's or a rule's preview."""
@@ -49,7 +55,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     ]
     # For programs that read only the warnings, these repeat each consequence.
     shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated)
-    shown_apart += (other_states.LEAD, LARGE_ARGS_WARNING)
+    shown_apart += (other_states.LEAD, NOT_COUNTED, LARGE_ARGS_WARNING)
     warnings = [Note(c["text"], c["without"]) for c in consequences if not c["skip_reason"]]
     warnings += [Note(text) for text in preview["warnings"] if not text.startswith(shown_apart)]
     warnings += [
@@ -118,16 +124,15 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
     """Yield sentences about the jobs that need no change, and those that can't be changed."""
     if noop := preview["noop"]:
         yield wording.unchanged(preview.get("op_kind"), preview.get("spec") or {}, noop)
-    ineligible = preview.get("ineligible", {})
-    if ineligible is None:
-        yield "Jobs that match but can't be changed. Counting them would take too long."
-    elif preview.get("op_kind") == UNDO:
+    ineligible = preview.get("ineligible") or {}
+    if preview.get("op_kind") == UNDO:
         for reason, jobs in sorted(ineligible.items()):
             ends = " The report counts each as an error." if reason == "unique_conflict" else ""
             yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
         only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
         yield next(only, f"Because of their state: {other_states.in_words(ineligible)}.")
+    yield from (text for text in preview["warnings"] if text.startswith(NOT_COUNTED))
 
 
 def _without_terms(notes: list[Note]) -> list[Note]:

@@ -23,6 +23,7 @@ from awa.batch.previewing import consequence_words as words
 from awa.batch.previewing import (
     groups,
     indirect_stops,
+    left_out,
     lists,
     moves,
     not_waiting,
@@ -62,7 +63,7 @@ from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes
 from awa.core.query.hiding.stored_filters import masked_spec
-from awa.core.query.sql import Predicate, compile_filter
+from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity, size
@@ -112,6 +113,8 @@ class Part:
     """The kind's own warnings, whose numbers can't be added to those of other databases."""
     why: str | None = None
     """The reason for an approval that only the jobs give."""
+    uncounted: frozenset[JobState] = frozenset()
+    """The states that are missing from `ineligible`."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
@@ -122,8 +125,9 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     """Count and sample the jobs that the operation would change now.
 
     An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
-    changed; it is None if counting them takes longer than half a second. `plan_token` is None for a
-    database role that may not submit. Raises `ValidationError` as `submit` does, and `TooSlow`.
+    changed. A warning names the states that weren't counted, and it is then None instead
+    of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
+    as `submit` does, and `TooSlow`.
     """
     of_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
     return await with_policy(target, await lists.previewed(target, filter, of_filter))
@@ -140,14 +144,16 @@ async def preview_jobs(
         operation = ParsedOperation.parse(op_kind, filter, spec)
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
-        about_names = partial(remarks.about, databases, operation.filter, operation.subject.spec)
-        # Counting leaves a short time limit in the caller's transaction, so the names come first.
-        # A fleet checks them afterwards, so that it waits only once for a database that is down.
-        warnings = await about_names() if not is_fleet(databases) else []
-        seen = added_up(await gather(databases, partial(preview_part, operation, **limits)))
-        if is_fleet(databases):
-            warnings += [] if is_subset else await _unlisted_warnings(databases, seen)
-            warnings += await about_names(without=seen["unreachable"])
+        parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
+        names = await remarks.check(
+            databases, operation.filter, operation.subject.spec, without=parts.unreachable
+        )
+        if names.matches_nothing:  # so there was nothing to count
+            for name, part in parts.results.items():
+                parts.results[name] = replace(part.having(ineligible={}), uncounted=frozenset())
+        seen, warnings = added_up(parts), names.remarks
+        if is_fleet(databases) and not is_subset:
+            warnings = await _unlisted_warnings(databases, seen) + warnings
     if not seen["unchecked"]:  # so no job is too large for the filter
         warnings = [text for text in warnings if text not in operation.filter.warnings()[-1:]]
     warnings += unchecked.warnings(seen["unchecked"])
@@ -178,18 +184,24 @@ async def preview_part(
             skipped = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
     if operation.filter.has_list and among is None:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
-            given, report = await lists.look_up(conn, operation.filter, jobs.jobs, jobs.params)
+            given, report, unfinished = await lists.look_up(
+                conn, operation.filter, jobs.jobs, jobs.params
+            )
+        warnings += unfinished
         jobs = matching(operation.spec, given)
+    ineligible = left_out.LeftOut(conn, operation.spec, operation.filter, among)
     part = await preview_candidates(
         conn,
         operation.subject,
         Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
         candidates(operation.spec, given).only(among),
-        partial(_ineligible, conn, operation, predicate, among),
+        lambda _: ineligible.running(),
         plan_limits=plan_limits,
         max_ms=max_ms,
         findings=partial(operation.spec.findings, partial(jobs.read, conn)),
     )
+    if rule is None:
+        part = await _with_other_states(conn, part, ineligible)
     costs: list[FilterCost] = [
         {"field": name, "cost": condition.cost, "note": condition.note}
         for name, condition in predicate.conditions.items()
@@ -214,6 +226,16 @@ async def preview_part(
     )
 
 
+async def _with_other_states(conn: Connection, part: Part, ineligible: left_out.LeftOut) -> Part:
+    """Add the ineligible jobs that aren't running."""
+    counts, uncounted = await ineligible.others(
+        partial(rows_if_quick, conn), is_empty=not part.seen["total_matched"]
+    )
+    counts |= part.seen["ineligible"] or {}
+    known = None if uncounted and not counts else dict(sorted(counts.items()))
+    return replace(part.having(ineligible=known), uncounted=frozenset(uncounted))
+
+
 def added_up(gathered: Gathered[Part]) -> Preview:
     """Return the preview of all databases, in the form that `parts.py` describes."""
     parts = gathered.check().results
@@ -234,6 +256,8 @@ def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
     change = next(iter(parts.values())).change
     if seen["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
         findings.append(_record_size(seen["total_matched"]))
+    if uncounted := {state for part in parts.values() for state in part.uncounted}:
+        findings.append(left_out.warning(uncounted))
     findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
     warnings = moves.warnings(seen["moves"]) + seen["warnings"] + findings
     return words.added_to(seen | {"warnings": warnings}, change, counted)
@@ -268,7 +292,7 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
         },
         "moves": moves.added_up({name: part["moves"] for name, part in parts.items()}),
         "times": times.added_up(values(rows, "times")),
-        "ineligible": total(rows, "ineligible") if is_complete else None,
+        "ineligible": total(rows, "ineligible") or ({} if is_complete else None),
         "estimate": {
             "duration_s": max(values(estimates, "duration_s")),
             "rate_per_s": total(estimates, "rate_per_s"),
@@ -435,27 +459,10 @@ async def rows_if_quick(
 ) -> list[Row] | None:
     """Return the rows, or None if reading them takes longer than half a second."""
     try:
-        async with conn.transaction():
+        async with conn.transaction(force_rollback=True):  # which restores the caller's time limit
             await run.row(conn, "batch/bounds", {"statement_ms": INELIGIBLE_MAX_MS})
             return await read()
     except AwaError as error:
         if classify(error) is Failure.TRY_AGAIN:
             return None
         raise
-
-
-async def _ineligible(
-    conn: Connection, operation: ParsedOperation, predicate: Predicate, among: str | None, _: Counts
-) -> Counts | None:
-    """Count matching jobs in other states, and dead letters if the kind skips them."""
-    given = operation.filter
-    if given.state not in (None, JobState.FAILED) or given.matches_nothing():
-        return {}
-    statement = run.statement("previewing/preview_ineligible").format(filter=predicate.sql)
-    params = predicate.params | {
-        "eligible": sorted(operation.spec.states),
-        "letters": operation.spec.jobs.letters,
-        "among": among,
-    }
-    rows = await rows_if_quick(conn, lambda: run.rows_of(conn, statement, params))
-    return None if rows is None else {row["state"]: row["jobs"] for row in rows}

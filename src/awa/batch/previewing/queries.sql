@@ -1,17 +1,28 @@
 -- name: preview_ineligible
 -- Counts the matching jobs that aren't eligible, by state.
--- index: that of awa.jobs
--- bound: all jobs stored; the caller sets a short statement timeout
--- params: eligible (states), letters (whether the kind changes dead letters), among (ids; null:
---         any), and those of the filter
+-- index: that of {jobs}
+-- bound: the jobs in the counted states; the caller sets a time limit
+-- params: counted and eligible (states), letters (whether the kind changes dead letters), among
+--         (ids; null: any), and those of the filter
 SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN 'dead_letter'
             ELSE j.state END AS state, count(*) AS jobs
-  FROM awa.jobs j
- WHERE {filter} AND (j.state <> ALL (%(eligible)s::text[]) OR j.state = 'failed'
+  FROM {jobs} j
+ WHERE j.state = ANY (%(counted)s::text[]) AND {filter}
+   AND (j.state <> ALL (%(eligible)s::text[]) OR j.state = 'failed'
            AND %(letters)s <> EXISTS (SELECT FROM awa.dlq_entries q WHERE q.job_id = j.id))
    AND (%(among)s::int8multirange IS NULL OR j.id <@ %(among)s::int8multirange)
  GROUP BY j.state
  ORDER BY j.state
+
+
+-- name: has_long_history
+-- Returns a row if some {lanes} have more than max_rows rows.
+-- index: ready_entries (lane_id, lane_seq)
+-- bound: max_rows
+-- params: max_rows, and those of the filter
+SELECT true AS is_long FROM awa.ready_entries r
+ WHERE r.lane_id = ANY (ARRAY(SELECT j.lane_id FROM awa.lanes j WHERE {lanes}))
+OFFSET %(max_rows)s LIMIT 1
 
 
 -- name: several_ticks

@@ -7,6 +7,16 @@ SELECT ARRAY(SELECT v.value FROM awa.list_values v WHERE v.list = %(name)s
 
 
 -- name: listed_in_range
+-- Returns the keys of the matching jobs in a range of ids.
+-- index: that of awa.job_places
+-- bound: the range
+-- params: from_id, below_id, and those of the filter. {key} is the text that the list is compared
+--         with.
+SELECT DISTINCT {key} AS value FROM awa.job_places j
+ WHERE j.id >= %(from_id)s AND j.id < %(below_id)s AND {filter}
+
+
+-- name: similar_in_range
 -- Returns the keys of the matching jobs in a range of ids whose letters and digits are wanted.
 -- index: that of awa.job_places
 -- bound: the range

@@ -301,7 +301,7 @@ def bounded(count: Count | int | None) -> str:
     if not count.jobs and count.bound == "about":
         return "0"
     if count == NONE_SAMPLED:
-        return "~0"
+        return "?"
     before, after = {"exact": ("", ""), "at_least": ("", "+"), "about": ("~", "")}[count.bound]
     return f"{before}{number(count.rounded)}{after}"
 

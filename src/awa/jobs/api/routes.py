@@ -87,17 +87,19 @@ async def list_jobs(
     """
     async with target_of(request, Use.SEARCH) as target:
         wanted = await from_query(request, target)
-        listed = await near_matches.for_listing(target, wanted, is_first_page=not cursor)
         page = await fleet.list_jobs(
             target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
         )
-        warnings = listed.remarks + (
+        warnings = [] if cursor else await near_matches.about_page(target, wanted, page.found)
+        warnings += (
             remarks.about_spelling(wanted)
             if page.rows or cursor
             else await remarks.about(target, wanted, without=unreachable(request))
         )
         listing: dict[str, Any] = {"items": page.rows, "next_cursor": page.next_cursor}
-        if not (page.rows or cursor or page.next_cursor):
+        if page.is_unfinished(limit):
+            warnings.append("The search is unfinished. Continue it with next_cursor.")
+        elif not (page.rows or cursor):
             listing |= history.field(
                 await history.hints(target, wanted, without=unreachable(request))
             )

@@ -13,6 +13,7 @@ from awa.core.units.formatting import counted, quantity, share
 from awa.jobs.causes import groups
 from awa.jobs.causes.groups import Groups
 from awa.jobs.causes.why import Explanation, Remedy, explain, read_since
+from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, run
@@ -41,12 +42,13 @@ def count(
 
     async def work(session: Session) -> None:
         mask = _mask()
-        counts = await session.call(
-            groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact
-        )
-        warnings = await session.call(
-            hints.about_groups, wanted, counts, mask=mask, without=session.errors
-        )
+        async with activity(session.out, "Counting jobs"):
+            counts = await session.call(
+                groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact
+            )
+            warnings = await session.call(
+                hints.about_groups, wanted, counts, mask=mask, without=session.errors
+            )
         if session.out.as_json:
             session.out.json(remarks.added(counts, warnings))
         else:
@@ -104,7 +106,8 @@ def why(
     wanted, start = read_search(context, words), read_since(since, None)
 
     async def work(session: Session) -> None:
-        explanation = await session.call(explain, wanted, mask=_mask(), since=start)
+        async with activity(session.out, "Comparing jobs"):
+            explanation = await session.call(explain, wanted, mask=_mask(), since=start)
         warnings = wanted.warnings()
         if not explanation["failures"]:
             warnings = await session.call(remarks.about, wanted, without=session.errors)

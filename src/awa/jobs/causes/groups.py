@@ -32,7 +32,9 @@ VALUE_MAX_CHARS: Final = 2_000
 # From each database. The values of further groups are cut to the length that a table shows.
 VALUES_MAX_BYTES: Final = 8 * 1024 * 1024
 # So many jobs are counted exactly if their value needn't be parsed or looked up.
-CHEAP_MAX_JOBS: Final = 500_000
+CHEAP_MAX_JOBS: Final = 3_000_000
+# Somebody has asked for these numbers, so they may take longer than other queries.
+EXACT_TIME_SHARE: Final = 2.5
 NAMED: Final = ("state", "kind", "queue", "tags", "release", "cause")
 """The values that need no name of a tag or an argument."""
 BY_EXAMPLES: Final = "state, kind, queue, release, cause, tag:tenant, arg:customer.id, or tags"
@@ -129,6 +131,7 @@ def _matches(given: JobFilter, by: str) -> Matches:
         parts={"values": run.statement(f"causes/values_of_{values}")},
         sample_jobs=SAMPLE_JOBS if is_cheap else COSTLY_SAMPLE_JOBS,
         exact_max_jobs=CHEAP_MAX_JOBS if is_cheap else AT_MOST_JOBS,
+        exact_time_share=EXACT_TIME_SHARE,
     )
 
 

@@ -10,6 +10,7 @@ from awa.core.formats.tables import CSV
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity
 from awa.jobs.export import Export, format_named
+from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, with_list
 from awa.toolkit.cli.progress import progress
@@ -51,7 +52,8 @@ def export(
 
     async def work(session: Session) -> None:
         databases = session.databases
-        jobs = await Export.begin(databases, given, form)
+        async with activity(session.out, "Searching jobs"):
+            jobs = await Export.begin(databases, given, form)
         if unmatched is not None:
             name = given.args_in["path"] if given.args_in else "job_id"
             with written(unmatched, "unmatched") as file:

@@ -34,6 +34,7 @@ from awa.jobs.cli.stored_jobs import UnneededYes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.edit import edit_job_args
 from awa.jobs.step_results import without_hidden_steps
+from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Limit, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
@@ -174,7 +175,11 @@ def list_jobs(
         require_choice(context, allow_all=False)
 
     async def work(session: Session) -> None:
-        pages = await session.parts(fleet.jobs_for_reader, chosen, limit=limit, before_id=before_id)
+        session.if_interrupted = "Interrupted. The search is unfinished."
+        async with activity(session.out, "Searching jobs"):
+            pages = await session.parts(
+                fleet.jobs_for_reader, chosen, limit=limit, before_id=before_id
+            )
         for out, listing in pages:
             _list(context, out, listing, limit)
 

@@ -42,6 +42,7 @@ async def other_states(
     wider = given.model_copy(update={"state": None, "states": None})
     if wider == given or wider.is_empty() or wider.has_list:
         return []
+    command = shlex.join(["awa", "job", "list", write(wider)])
     predicate = compile_filter(wider)
     statement = run.statement("advising/states").format(filter=predicate.sql)
 
@@ -52,13 +53,12 @@ async def other_states(
     asked = {name: one for name, one in as_databases(target).items() if name not in without}
     try:
         parts = (await gather(asked, count)).results.values()
-    except TooSlow:  # it is only a hint
-        return []
+    except TooSlow:
+        return [f"Jobs in other states weren't counted. To search them too: {command}"]
     jobs = sum((Counter({row["state"]: row["jobs"] for row in rows}) for rows in parts), Counter())
     if not jobs:
         return []
     counts = ", ".join(f"{count:,} {state}" for state, count in sorted(jobs.items()))
-    command = shlex.join(["awa", "job", "list", write(wider)])
     return [f"The search matches only jobs in other states: {counts}. To list them: {command}"]
 
 

@@ -1,10 +1,14 @@
-"""Compare the values of a filter's list with the jobs of one database, within a time limit."""
+"""Compare the values of a filter's list with the jobs of one database, within a time limit.
 
+The values themselves are searched first, because that is cheap. Only those without a job are then
+compared with the letters and digits of every job's value.
+"""
+
+import math
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
@@ -16,16 +20,18 @@ from psycopg.types.json import Jsonb
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.reading import bounded
-from awa.core.db.run import Connection
+from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding import progress
 from awa.core.query.finding.walk import EVERYWHERE, NARROW_HINT, next_range
 from awa.core.query.hiding.masking import hidden_from_filters
-from awa.core.query.listed import VALUE_MAX_CHARS
+from awa.core.query.listed import VALUE_MAX_CHARS, ArgsIn
 from awa.core.query.sql import ARG_KEY, compile_filter
 
 SEARCH_MAX_MS: Final = 10_000
+RANGE_MAX_MS: Final = 60_000
 RANGE_FIRST_ROWS: Final = 5_000
 RANGE_MAX_ROWS: Final = 200_000
 RANGE_GROWTH: Final = 4
@@ -46,6 +52,20 @@ class Comparison:
     """For a missing value: those of jobs with the letters and digits of it, or of a word in it."""
     is_complete: bool = True
     """False if jobs that weren't searched may have a missing value."""
+    has_all_similar: bool = True
+    """False if jobs that weren't searched may have a similar value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The jobs that a search has found already. Their values needn't be searched again."""
+
+    ids: Sequence[int] = ()
+    is_all: bool = False
+    """True if no other job matches."""
+
+
+NOT_SEARCHED: Final = Found()
 
 
 def letters_and_digits(value: str) -> str:
@@ -56,7 +76,7 @@ def letters_and_digits(value: str) -> str:
     return "".join(char for char in folded if unicodedata.category(char)[0] in "LMN")
 
 
-def key_of(given: JobFilter) -> sql.SQL:
+def key_of(given: JobFilter) -> sql.Composable:
     """Return the text of the job `j` that the filter's list is compared with."""
     return sql.SQL("j.id::text" if given.args_in is None else ARG_KEY)
 
@@ -87,17 +107,34 @@ async def check_list(conn: Connection, given: JobFilter) -> None:
 
 
 async def compare(
-    conn: Connection, given: JobFilter, values: Sequence[str], max_ms: int | None = None
+    conn: Connection,
+    given: JobFilter,
+    values: Sequence[str],
+    max_ms: int | None = None,
+    *,
+    found: Found = NOT_SEARCHED,
+    must_complete: bool = False,
 ) -> Comparison:
     """Look for these values of a checked list among the jobs that match the rest of the filter.
 
-    The search begins with the newest jobs, and ends when no value is missing or the time is up.
+    Each of the two searches may take `max_ms`. With `must_complete`, the search for the values
+    themselves goes on to its end, or raises TooSlow.
     """
-    forms = {value: _forms(value) for value in values}
-    keys, is_complete = await _keys(conn, given, forms, max_ms or SEARCH_MAX_MS)
-    missing = [value for value in values if value not in keys]
-    if not missing or given.args_in is None:
-        return Comparison(missing, is_complete=is_complete)
+    max_ms = SEARCH_MAX_MS if max_ms is None else max_ms
+    search = _Search(conn, given, values)
+    await search.among(found.ids)
+    is_complete = found.is_all or await search.exact(math.inf if must_complete else max_ms)
+    if not search.missing or given.args_in is None:
+        return Comparison(search.missing, is_complete=is_complete)
+    has_all_similar = await search.similar(max_ms)  # which finds equal values too
+    similar = await _similar_by_value(conn, given, search.missing, search.keys)
+    return Comparison(search.missing, similar, is_complete or has_all_similar, has_all_similar)
+
+
+async def _similar_by_value(
+    conn: Connection, given: JobFilter, missing: Sequence[str], keys: Collection[str]
+) -> dict[str, list[str]]:
+    """Return for each missing value the keys that resemble it, and that the list doesn't have."""
     listed, mask = set(await values_of(conn, given)), hidden_from_filters.get()
     by_form = defaultdict[str, list[str]](list)
     for key in sorted(keys):
@@ -107,11 +144,11 @@ async def compare(
     by_form.pop("", None)
     similar = {}
     for value in missing:
-        whole, *words = forms[value]
+        whole, *words = _forms(value)
         alike = by_form.get(whole) or [key for word in words for key in by_form.get(word, ())]
         if unselected := [key for key in dict.fromkeys(alike) if key not in listed]:
             similar[value] = unselected
-    return Comparison(missing, similar, is_complete)
+    return similar
 
 
 def merged(parts: Iterable[Comparison], *, is_complete: bool = True) -> Comparison:
@@ -125,7 +162,8 @@ def merged(parts: Iterable[Comparison], *, is_complete: bool = True) -> Comparis
         if (keys := {key for part in parts for key in part.similar.get(value, ())})
     }
     is_complete = is_complete and all(part.is_complete for part in parts)
-    return Comparison(missing, similar, is_complete or not missing)
+    has_all_similar = all(part.has_all_similar for part in parts)
+    return Comparison(missing, similar, is_complete or not missing, has_all_similar or not missing)
 
 
 def _forms(value: str) -> list[str]:
@@ -135,32 +173,80 @@ def _forms(value: str) -> list[str]:
     return [letters_and_digits(text) for text in (value, *words)]
 
 
-async def _keys(
-    conn: Connection, given: JobFilter, forms: dict[str, list[str]], max_ms: int
-) -> tuple[set[str], bool]:
-    """Return the keys of jobs that have one of the forms, and whether the search has ended."""
-    rest, key = given.model_copy(update={"args_in": None}), key_of(given)
-    predicate = compile_filter(rest)
-    if given.args_in is not None and not given.large_args:
-        key = sql.SQL(f"CASE WHEN awa.args_are_small(j.args) THEN {ARG_KEY} END")
-    statement = run.statement("query/listed_in_range").format(key=key, filter=predicate.sql)
-    wanted = dict.fromkeys(form for own in forms.values() for form in own)
-    params = predicate.params | {
-        "f_args_in_path": given.args_in and given.args_in["path"],
-        "wanted": orjson.dumps(wanted).decode(),
-        "max_chars": VALUE_MAX_CHARS,
-    }
-    keys, missing = set[str](), set(forms)
-    below_id, rows, until_s = JOB_ID_MAX, RANGE_FIRST_ROWS, monotonic() + max_ms / 1000
-    with suppress(TooSlow):  # the result says so
-        while missing and below_id > 1 and (left_ms := int((until_s - monotonic()) * 1000)) > 0:
-            async with bounded(conn, "searching all jobs", NARROW_HINT, max_ms=left_ms):
-                from_id = (
-                    1 if given.ids else (await next_range(conn, EVERYWHERE, below_id, rows))[1]
-                )
-                bounds = {"from_id": from_id, "below_id": below_id}
-                page = await run.rows_of(conn, statement, params | bounds)
-            keys.update(row["value"] for row in page if letters_and_digits(row["value"]) in wanted)
-            missing -= keys
+class _Search:
+    """Collects the `keys` of jobs, newest first, until no value is `missing`."""
+
+    def __init__(self, conn: Connection, given: JobFilter, values: Sequence[str]) -> None:
+        self.keys = set[str]()
+        self.missing = list(values)
+        self._conn = conn
+        self._given = given
+
+    async def among(self, ids: Sequence[int]) -> None:
+        """Read the keys of these jobs."""
+        if ids:
+            by_id = self._given.model_copy(update={"ids": list(ids)})
+            async with bounded(
+                self._conn, "searching these jobs", NARROW_HINT, max_ms=RANGE_MAX_MS
+            ):
+                self._add(await self._equal_keys(by_id, {"from_id": 1, "below_id": JOB_ID_MAX}))
+
+    async def exact(self, max_ms: float) -> bool:
+        """Search for the missing values. Returns False if the time was up."""
+        return await self._walk(lambda bounds: self._equal_keys(self._given, bounds), max_ms)
+
+    async def similar(self, max_ms: float) -> bool:
+        """Search for the letters and digits of missing values. Returns False if the time was up."""
+        given, key = self._given, key_of(self._given)
+        rest = compile_filter(given.model_copy(update={"args_in": None}))
+        if not given.large_args:
+            key = sql.SQL("CASE WHEN awa.args_are_small(j.args) THEN {} END").format(key)
+        statement = run.statement("query/similar_in_range").format(key=key, filter=rest.sql)
+        wanted = dict.fromkeys(form for value in self.missing for form in _forms(value))
+        params = rest.params | {
+            "f_args_in_path": given.args_in and given.args_in["path"],
+            "wanted": orjson.dumps(wanted).decode(),
+            "max_chars": VALUE_MAX_CHARS,
+        }
+
+        async def read(bounds: Row) -> list[str]:
+            rows = await run.rows_of(self._conn, statement, params | bounds)
+            return [row["value"] for row in rows if letters_and_digits(row["value"]) in wanted]
+
+        return await self._walk(read, max_ms)
+
+    async def _equal_keys(self, given: JobFilter, bounds: Row) -> list[str]:
+        if given.args_in is not None:
+            missing = ArgsIn(path=given.args_in["path"], values=self.missing)
+            given = given.model_copy(update={"args_in": missing})
+        predicate = compile_filter(given)
+        statement = run.statement("query/listed_in_range").format(
+            key=key_of(given), filter=predicate.sql
+        )
+        rows = await run.rows_of(self._conn, statement, predicate.params | bounds)
+        return [row["value"] for row in rows]
+
+    async def _walk(self, read: Callable[[Row], Awaitable[list[str]]], max_ms: float) -> bool:
+        """Add the keys of one range of ids after the other. Returns False if the time was up."""
+        below_id, rows, until_s = JOB_ID_MAX, RANGE_FIRST_ROWS, monotonic() + max_ms / 1000
+        while self.missing and below_id > 1:
+            left_ms = int(min((until_s - monotonic()) * 1000, RANGE_MAX_MS))
+            if left_ms <= 0:
+                return False
+            try:
+                async with bounded(self._conn, "searching all jobs", NARROW_HINT, max_ms=left_ms):
+                    from_id = 1
+                    if not self._given.ids:
+                        _, from_id = await next_range(self._conn, EVERYWHERE, below_id, rows)
+                    self._add(await read({"from_id": from_id, "below_id": below_id}))
+            except TooSlow:
+                if math.isinf(max_ms):
+                    raise
+                return False
+            progress.advance(rows)
             below_id, rows = from_id, min(rows * RANGE_GROWTH, RANGE_MAX_ROWS)
-    return keys, not missing or below_id <= 1
+        return True
+
+    def _add(self, keys: Iterable[str]) -> None:
+        self.keys.update(keys)
+        self.missing = [value for value in self.missing if value not in self.keys]

@@ -3,6 +3,8 @@
 A near match is a job's value that has the same letters and digits as a value without a job. The
 filter field `near_matches` decides about them. It is settled before a filter is used or stored:
 accepted values are replaced by those of the jobs, so every later comparison is exact.
+
+A list is never refused because a search has run out of time before it reached the job of a value.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,7 +18,7 @@ from awa.core.errors import FieldProblem, TooSlow, ValidationError, shortened
 from awa.core.fleet.gather import Databases, gather
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs
-from awa.core.query.advising.listed_jobs import Comparison, letters_and_digits
+from awa.core.query.advising.listed_jobs import NOT_SEARCHED, Comparison, Found, letters_and_digits
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
@@ -29,6 +31,10 @@ SHOWN_MAX_MATCHES: Final = 3
 SHOWN_MAX_CHARS: Final = 60
 _ACCEPT: Final = 'add near:accept to the search (or --accept-near, or "near_matches": "accept")'
 _IGNORE: Final = "to leave them out, add near:ignore"
+UNFINISHED: Final = (
+    "The search for near matches stopped at its time limit. Older jobs may have a value of the "
+    "list in another spelling."
+)
 
 Similar = Mapping[str, Sequence[str]]
 
@@ -53,7 +59,7 @@ async def settle(target: Connection | Databases, given: JobFilter) -> Settled:
     values, compared = await _compare(
         target, listed_jobs.in_any_state(exact), ACCEPT_MAX_MS, needs_all=True
     )
-    if not compared.is_complete:
+    if not compared.has_all_similar:
         slow = f"finding all near matches would take longer than {ACCEPT_MAX_MS / 1000:g} s"
         raise TooSlow(slow, hint=f"correct the list, or {NARROW_HINT}")
     near = _near(compared.similar)
@@ -70,34 +76,67 @@ async def for_change(target: Connection | Databases, given: JobFilter) -> Settle
     """As `settle`, but compare a list of values with the jobs unless the filter has decided."""
     if given.near_matches or given.args_in is None:
         return await settle(target, given)
-    _, compared = await _compare(target, listed_jobs.in_any_state(given))
-    refuse(given, compared.similar)
-    return Settled(given, [] if compared.is_complete else _misses(given, compared))
+    compared = await _checked(target, listed_jobs.in_any_state(given))
+    misses = [] if compared.is_complete else _misses(given, compared)
+    return Settled(given, misses + unfinished(compared))
 
 
 async def for_export(target: Connection | Databases, given: JobFilter) -> Settled:
-    """As `for_change`, and name the values or ids that select no job."""
+    """As `for_change`, and name the values or ids that select no job.
+
+    An export reads all jobs anyway, so the search for these values has no time limit.
+    """
     settled = await settle(target, given)
     if not given.has_list:
         return settled
-    _, compared = await _compare(target, settled.filter)
+    _, compared = await _compare(target, settled.filter, must_complete=True)
     if given.near_matches is None:
         refuse(given, compared.similar)
-    about = [*_misses(given, compared), *remarks(given, compared.similar)]
     missing = list(map(shown_value, compared.missing))
-    return Settled(settled.filter, settled.remarks + about, missing)
+    return Settled(settled.filter, settled.remarks + _report(given, compared), missing)
 
 
-async def for_listing(
-    target: Connection | Databases, given: JobFilter, *, is_first_page: bool
-) -> Settled:
-    """As `settle`, and point out the near matches that a short search finds."""
-    if given.near_matches or given.args_in is None or not is_first_page:
-        return await settle(target, given)
+async def check_page(
+    conn: Connection, given: JobFilter, settled: JobFilter, found: Found
+) -> list[str]:
+    """Name the values or ids without a job, after a first page. Raises as `refuse`."""
+    if not given.has_list:
+        return []
+    if given.near_matches is None:
+        return _report(given, await _checked(conn, settled, found))
+    _, compared = await _compare(conn, settled, found=found)
+    return _report(given, compared)
+
+
+async def about_page(target: Connection | Databases, given: JobFilter, found: Found) -> list[str]:
+    """Point out the near matches that a short search finds, after a first page."""
+    if given.near_matches or given.args_in is None:
+        return []
     listed = listed_jobs.in_any_state(given)
-    _, compared = await _compare(target, listed, LISTING_MAX_MS, needs_list=False)
-    advice = ["To select these jobs too, add near:accept."] if _near(compared.similar) else []
-    return Settled(given, [*remarks(given, compared.similar), *advice])
+    found = Found(found.ids, found.is_all and not (given.state or given.states))
+    _, compared = await _compare(target, listed, LISTING_MAX_MS, found=found, needs_list=False)
+    about = remarks(given, compared.similar, is_complete=compared.is_complete)
+    if compared.is_complete and _near(compared.similar):
+        about.append("To select these jobs too, add near:accept.")
+    return about
+
+
+async def _checked(
+    target: Connection | Databases, given: JobFilter, found: Found = NOT_SEARCHED
+) -> Comparison:
+    """Compare a list with the jobs. Raises as `refuse`."""
+    _, compared = await _compare(target, given, found=found)
+    if compared.similar and not compared.is_complete:
+        return await check_to_the_end(target, given)
+    refuse(given, compared.similar)
+    return compared
+
+
+async def check_to_the_end(target: Connection | Databases, given: JobFilter) -> Comparison:
+    """Decide about a list whose unfinished search has found similar values. Raises as `refuse`."""
+    _, compared = await _compare(target, given, must_complete=True)
+    refuse(given, compared.similar)
+    return compared
 
 
 def refuse(given: JobFilter, similar: Similar) -> None:
@@ -114,9 +153,25 @@ def refuse(given: JobFilter, similar: Similar) -> None:
     )
 
 
-def remarks(given: JobFilter, similar: Similar) -> list[str]:
+def remarks(given: JobFilter, similar: Similar, *, is_complete: bool) -> list[str]:
     """Return sentences about the jobs with similar values, which the filter leaves out."""
+    if similar and not is_complete:
+        text = (
+            f"The search for {quantity(len(similar), 'value')} of the list is unfinished. Jobs "
+            f"with similar values are left out: {_pairs(given, similar)}."
+        )
+        return [text]
     return [f"{sentence}. These jobs are left out." for sentence in _sentences(given, similar)]
+
+
+def unfinished(compared: Comparison) -> list[str]:
+    """Return a sentence if values have no job, and their near matches may be unknown."""
+    return [UNFINISHED] if compared.is_complete and not compared.has_all_similar else []
+
+
+def _report(given: JobFilter, compared: Comparison) -> list[str]:
+    similar = remarks(given, compared.similar, is_complete=compared.is_complete)
+    return [*_misses(given, compared), *similar, *unfinished(compared)]
 
 
 async def _compare(
@@ -124,6 +179,8 @@ async def _compare(
     given: JobFilter,
     max_ms: int | None = None,
     *,
+    found: Found = NOT_SEARCHED,
+    must_complete: bool = False,
     needs_all: bool = False,
     needs_list: bool = True,
 ) -> tuple[list[str], Comparison]:
@@ -134,7 +191,9 @@ async def _compare(
         if needs_list:
             await listed_jobs.check_list(conn, given)
         values = await listed_jobs.values_of(conn, given)
-        return values, await listed_jobs.compare(conn, given, values, max_ms)
+        return values, await listed_jobs.compare(
+            conn, given, values, max_ms, found=found, must_complete=must_complete
+        )
 
     gathered = (await gather(target, compare_part)).check()
     if needs_all:

@@ -29,6 +29,14 @@ SHOWN_MAX_COUNT: Final = 10
 CHECKED_MAX_COUNT: Final = 20
 RELEASES_SHOWN_COUNT: Final = 3
 NO_WORKER: Final = "The jobs will wait there until you start a worker for it."
+_UNKNOWN: Final = {
+    "queue": "There is no queue {!r}.",
+    "kind": "No job and no worker has the kind {!r}.",
+}
+_UNCHECKED: Final = {
+    "queue": "Checking that the queue {} exists took too long.",
+    "kind": "No recent job and no worker has the kind {!r}. Checking older jobs took too long.",
+}
 
 R = TypeVar("R", bound=Mapping[str, Any])
 Noun: TypeAlias = Literal["queue", "kind"]
@@ -45,6 +53,11 @@ class _Unknown:
     has_other_type: bool = False
     """True for an argument that exists, but only as a list, an object or null."""
 
+    def rules_out(self, name: str | None, any_of: Collection[str] | None) -> bool:
+        """Return whether certainly no job has this name, or one of these names."""
+        lacks_all = bool(any_of) and set(any_of or ()).issubset(self.values)
+        return self.is_sure and (name in self.values or lacks_all)
+
     def hint(self, name: str) -> str:
         close = nearest(name, self.known)
         return f" Did you mean {close!r}?" if close else ""
@@ -60,6 +73,15 @@ class _Findings:
     of_target: list[str]
 
 
+@dataclass(frozen=True, slots=True)
+class Checked:
+    """The remarks about a filter."""
+
+    remarks: list[str]
+    matches_nothing: bool = False
+    """True if the filter needs a kind or a queue that certainly no job has."""
+
+
 async def about(
     target: Connection | Databases,
     filter: JobFilter | Mapping[str, Any] | None,
@@ -73,6 +95,17 @@ async def about(
     In a fleet, it is enough if one database knows a name of the filter. The target queue needs a
     worker in each. `without` names databases that are known to be unreachable.
     """
+    return (await check(target, filter, spec, without=without)).remarks
+
+
+async def check(
+    target: Connection | Databases,
+    filter: JobFilter | Mapping[str, Any] | None,
+    spec: Mapping[str, Any] | None = None,
+    *,
+    without: Collection[str] = (),
+) -> Checked:
+    """As `about`, and also return whether the names rule out every job."""
     given, queue = JobFilter.parse(filter), (spec or {}).get("queue")
     named = (given, *given.exclusions)
     queues = [name for part in named for name in (part.queue, *(part.queues or ())) if name]
@@ -80,7 +113,7 @@ async def about(
     path = given.args_in["path"] if given.args_in else None
     of_release = await _about_release(target, given.release, without=without)
     if not (queues or kinds or given.ids or queue or path or exclusions.has_any(given)):
-        return [*of_release, *about_spelling(given), *given.warnings()]
+        return Checked([*of_release, *about_spelling(given), *given.warnings()])
 
     async def find(_: str, conn: Connection) -> _Findings:
         return _Findings(
@@ -98,16 +131,22 @@ async def about(
     where = f"{', '.join(found)}: " if len(found) < len(databases) else ""
     parts = found.values()
     arguments = _unknown_in_all([part.arguments for part in parts])
+    unknown_queues = _unknown_in_all([part.queues for part in parts])
+    unknown_kinds = _unknown_in_all([part.kinds for part in parts])
     of_filter = [
-        *_name_remarks("queue", _unknown_in_all([part.queues for part in parts])),
-        *_name_remarks("kind", _unknown_in_all([part.kinds for part in parts])),
+        *_name_remarks("queue", unknown_queues),
+        *_name_remarks("kind", unknown_kinds),
         *_id_remarks(_unknown_in_all([part.ids for part in parts]), len(set(given.ids or ()))),
         *(_argument_remark(name, arguments) for name in arguments.values),
         *exclusions.remarks([part.idle for part in parts]),
     ]
     of_target = by_database({name: part.of_target for name, part in found.items()})
     of_filter = [where + remark for remark in of_filter]
-    return [*of_target, *of_filter, *of_release, *about_spelling(given), *given.warnings()]
+    return Checked(
+        [*of_target, *of_filter, *of_release, *about_spelling(given), *given.warnings()],
+        unknown_queues.rules_out(given.queue, given.queues)
+        or unknown_kinds.rules_out(given.kind, given.kinds),
+    )
 
 
 def about_spelling(given: JobFilter) -> list[str]:
@@ -154,11 +193,11 @@ async def about_target(conn: Connection, queue: str, *, needs_worker: bool = Fal
     Without `needs_worker`, a missing worker is mentioned only if other queues have one.
     """
     unknown = await _unknown_names(conn, "queue", [queue])
-    if unknown.values:
+    if unknown.values and unknown.is_sure:
         hint = unknown.hint(queue)
         return [f"The queue {queue} does not exist yet and has no worker.{hint} {NO_WORKER}"]
     (found,) = await run.rows(conn, "advising/target_queue", {"queue": queue})
-    remarks = []
+    remarks = _name_remarks("queue", unknown)
     if found["paused"]:
         by = f" by {found['paused_by']}" if found["paused_by"] else ""
         remarks.append(f"The queue {queue} is paused{by}. The jobs will wait until it is resumed.")
@@ -173,7 +212,9 @@ async def about_setting(conn: Connection, queue: str) -> list[str]:
         async with bounded(conn, "looking up the queue", "try again", max_ms=NAMES_MAX_MS):
             unknown = await _unknown_names(conn, "queue", [queue])
     except TooSlow:  # a pause must not wait for a lock on the jobs
-        return [f"Checking that the queue {queue} exists took too long."]
+        unknown = _Unknown([queue], is_sure=False)
+    if not unknown.is_sure:
+        return _name_remarks("queue", unknown)
     return [f"This queue is new: {name}.{unknown.hint(name)}" for name in unknown.values]
 
 
@@ -335,11 +376,8 @@ def _argument_remark(path: str, unknown: _Unknown) -> str:
 
 def _name_remarks(noun: Noun, unknown: _Unknown) -> list[str]:
     names = list(unknown.values)
-    if noun == "queue":
-        start = "There is no queue"
-    else:
-        start = f"No {'job' if unknown.is_sure else 'recent job'} and no worker has the kind"
-    remarks = [f"{start} {name!r}.{unknown.hint(name)}" for name in names[:SHOWN_MAX_COUNT]]
+    sentence = (_UNKNOWN if unknown.is_sure else _UNCHECKED)[noun]
+    remarks = [sentence.format(name) + unknown.hint(name) for name in names[:SHOWN_MAX_COUNT]]
     if more := len(names) - len(remarks):
         remarks.append(f"Unknown {noun}s that aren't listed here: {more:,}.")
     return remarks

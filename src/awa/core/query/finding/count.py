@@ -2,6 +2,7 @@
 
 Waiting, running and failed jobs are counted up to a limit, and then estimated from a sample.
 Completed jobs of whole queues and kinds come from the leader's statistics, others from a sample.
+With `ALL_JOBS`, everything is counted.
 An estimate never exceeds the total of its state in the same queues.
 """
 
@@ -17,7 +18,7 @@ from awa.core.query.finding.sample import Counts, Sample
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.sql import Split, compile_filter
 from awa.core.states import JobState
-from awa.core.units.formatting import NONE_SAMPLED, STATES, ZERO, Bound, Count, total
+from awa.core.units.formatting import STATES, ZERO, Bound, Count, total
 
 AT_MOST_JOBS: Final = 120_000
 # Lower, because filters on arguments have to parse them.
@@ -59,8 +60,10 @@ async def counts_by_state(
         known = {} if waiting is None else {"available": Count(waiting)}
         counts = merged((known, *(await run_queries(conn, queries)).values()))
         counts = await counting.estimated(conn, counts)
+        if at_most == ALL_JOBS:
+            counts["completed"] = await counting.all_completed(conn)
         # The statistics can't show that there is exactly no completed job.
-        if not counting.has_stats or not counts["completed"].jobs or await _has_kept_jobs(conn):
+        elif not counting.has_stats or not counts["completed"].jobs or await _has_kept_jobs(conn):
             counts["completed"] = await counting.sampled_completed(conn)
     return {str(state): counts[str(state)] for state in STATES}
 
@@ -170,7 +173,16 @@ class Counting:
             if (recorded := (await run_query(conn, whole))["completed"]).jobs:
                 sample.fit(groups, recorded)
         estimate = sample.count_of(groups)
-        return estimate if estimate.exact or estimate.jobs else NONE_SAMPLED
+        if estimate.exact or groups[0]["hits"] >= sample.COMPLETED_MIN_HITS:
+            return estimate
+        return Count(groups[0]["hits"], "at_least")
+
+    async def all_completed(self, conn: Connection) -> Count:
+        """Return the exact number of completed jobs."""
+        predicate = compile_filter(self._given)
+        statement = run.statement("finding/count_completed").format(filter=predicate.sql)
+        (row,) = await run.rows_of(conn, statement, predicate.params)
+        return Count(row["jobs"])
 
     async def _recount(self, conn: Connection, state: str, seen: Count, population: int) -> Count:
         """Count exactly if the sample has too few matches and there aren't too many jobs."""

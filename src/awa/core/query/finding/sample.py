@@ -16,6 +16,8 @@ SAMPLE_JOBS: Final = 30_000
 COMPLETED_SAMPLE_JOBS: Final = 5_000
 # Matches come in runs, so an estimate from fewer of them can be wrong by a large factor.
 ESTIMATE_MIN_HITS: Final = 400
+# Completed jobs are sampled one by one, so fewer are enough: the error is then about a fifth.
+COMPLETED_MIN_HITS: Final = 25
 # A few jobs in other states are always read whole, so a sample without them shows there are none.
 _MISSABLE_STATES: Final = ("available", "scheduled", "cancelled")
 

@@ -1,10 +1,11 @@
 // Select some jobs, the whole page, or all matches.
 
 import { $, $$, number, on, things } from "./dom.js";
+import { continueSearch } from "./search.js";
 
-const form = $("[data-selection]");
-
-if (form) {
+const startSelection = () => {
+  const form = $("[data-selection]");
+  if (!form) return;
   const words = $("[data-selection-words]", form);
   const page = $("[data-select-page]", form);
   const all = $("[data-select-all]", form);
@@ -89,4 +90,7 @@ if (form) {
   });
   on(window, "pageshow", show);
   show();
-}
+};
+
+startSelection();
+continueSearch(startSelection);

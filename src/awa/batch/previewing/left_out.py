@@ -1,0 +1,101 @@
+"""Count the matching jobs that an operation leaves out because of their state.
+
+Running jobs are few, and are always counted. The others may be millions, so the preview counts them
+only if that is quick, and otherwise says that it hasn't.
+"""
+
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from psycopg import sql
+
+from awa.batch.kinds.base import Kind
+from awa.batch.selecting.candidates import Counts
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.query.filter import JobFilter
+from awa.core.query.sql import Split, compile_filter
+from awa.core.states import JobState
+
+# More rows can't be read in time, so trying would only delay the preview.
+HISTORY_MAX_ROWS: Final = 500_000
+NOT_COUNTED: Final = "Not counted: "
+
+IfQuick = Callable[[Callable[[], Awaitable[list[Row]]]], Awaitable[list[Row] | None]]
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """The jobs of a filter that a kind can't change. A continuation looks only `among` some ids."""
+
+    conn: Connection
+    spec: Kind
+    given: JobFilter
+    among: str | None
+
+    async def running(self) -> Counts:
+        """Count the running jobs."""
+        if JobState.RUNNING not in self._states():
+            return {}
+        return _by_state(await self._read({JobState.RUNNING}, "running_jobs"))
+
+    async def others(self, if_quick: IfQuick, *, is_empty: bool) -> tuple[Counts, set[JobState]]:
+        """Return the counts of the other states, and the states that weren't counted.
+
+        If the operation `is_empty`, these counts explain why, so they are always tried.
+        """
+        states = self._states() - {JobState.RUNNING}
+        completed = states & {JobState.COMPLETED}
+        counts: Counts = {}
+        uncounted = set[JobState]()
+        if completed and not is_empty and await self._has_long_history():
+            uncounted |= completed
+        for group in filter(None, (states - completed, completed - uncounted)):
+            rows = await if_quick(partial(self._read, group))
+            if rows is None:
+                uncounted |= group
+            else:
+                counts |= _by_state(rows)
+        return counts, uncounted
+
+    def _states(self) -> set[JobState]:
+        """Return the states to count. A kind changes either dead letters or other failed jobs."""
+        given = self.given
+        if given.state not in (None, JobState.FAILED) or given.matches_nothing():
+            return set()
+        searched = {given.state} if given.state else set(given.states or JobState)
+        return searched - (self.spec.states - {JobState.FAILED})
+
+    async def _has_long_history(self) -> bool:
+        if self.given.ids is not None:
+            return False
+        lanes = Split.of(self.given).places
+        statement = run.statement("previewing/has_long_history").format(lanes=lanes.sql)
+        params = lanes.params | {"max_rows": HISTORY_MAX_ROWS}
+        return bool(await run.rows_of(self.conn, statement, params))
+
+    async def _read(self, states: Collection[JobState], view: str = "jobs") -> list[Row]:
+        predicate = compile_filter(self.given)
+        statement = run.statement("previewing/preview_ineligible").format(
+            jobs=sql.Identifier("awa", view), filter=predicate.sql
+        )
+        params = {
+            "counted": sorted(states),
+            "eligible": sorted(self.spec.states),
+            "letters": self.spec.jobs.letters,
+            "among": self.among,
+        }
+        return await run.rows_of(self.conn, statement, predicate.params | params)
+
+
+def _by_state(rows: list[Row]) -> Counts:
+    return {row["state"]: row["jobs"] for row in rows}
+
+
+def warning(uncounted: Collection[JobState]) -> str:
+    """Return the sentence about the states that weren't counted."""
+    *first, last = sorted(uncounted)
+    states = f"{', '.join(first)} or {last}" if first else last
+    return f"{NOT_COUNTED}any {states} jobs that match but can't be changed."
