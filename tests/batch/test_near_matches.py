@@ -13,6 +13,7 @@ from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
 from awa.core.errors import ValidationError
+from awa.core.query.advising import near_matches
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import list_jobs
 from awa.toolkit.cli.session import connections
@@ -94,6 +95,24 @@ async def test_a_value_with_the_value_of_a_job_in_it_is_never_accepted(
         with pytest.raises(ValidationError, match="a word in the value"):
             await preview(conn, "cancel", listing(listed) | option, {})
     assert (await preview(conn, "cancel", listing(listed) | IGNORE, {}))["total_matched"] == 0
+
+
+async def test_near_matches_are_found_however_json_spells_them(conn: Conn) -> None:
+    spellings = {
+        "1e3": "#1000",
+        "25E+2 ": "#2500",
+        "7e-2": "#0.07",
+        "12.50": "#12.5",
+        r'"\u0051x"': "qx",
+        r'"a\/\"b\tc"': "ABC",
+        '"\uff37\uff39"': "wy",  # full-width letters
+        "false": "FALSE",
+    }
+    for stored in spellings:
+        await value(conn, "SELECT awa.enqueue('ship', %s::json)", f'{{"n": {stored}}}')
+    for listed in spellings.values():
+        with pytest.raises(ValidationError, match="jobs have"):
+            await near_matches.for_change(conn, JobFilter.parse(listing(listed)))
 
 
 async def test_true_selects_a_boolean(conn: Conn, runner: Runner) -> None:

@@ -13,10 +13,12 @@ from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.selecting.candidates import matching
 from awa.batch.submitting.submit import submit
+from awa.core.checks import JOB_ID_MAX
 from awa.core.db import reading, run
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import history, listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.walk import next_range
 from awa.jobs import fleet
 from awa.toolkit.cli.session import connections
 from tests.batch.kit import add_jobs, claim_jobs, operate, value
@@ -33,6 +35,12 @@ def list_command(conn, *values, limit=20):
     )
 
 
+async def expire_after_first_range(conn, places, below_id, rows):
+    if below_id < JOB_ID_MAX:
+        await run.rows_of(conn, CANCELLED)
+    return await next_range(conn, places, below_id, rows)
+
+
 @pytest.fixture
 async def old_job(conn, monkeypatch):
     """Add a running job with 4321, which searches with a time limit don't reach, and newer jobs."""
@@ -42,13 +50,11 @@ async def old_job(conn, monkeypatch):
     oldest = await value(conn, "SELECT min(id) FROM awa.jobs")
     walk = listed_jobs._Search._walk
 
-    async def only_newest(self, read, max_ms):
-        async def read_in_time(bounds):
-            if bounds["from_id"] <= oldest and not math.isinf(max_ms):
-                await run.rows_of(self._conn, CANCELLED, {})
-            return await read(bounds)
-
-        return await walk(self, read_in_time, max_ms)
+    async def only_newest(self, given, prefilter, max_ms):
+        with monkeypatch.context() as patch:
+            if not math.isinf(max_ms):
+                patch.setattr(listed_jobs, "next_range", expire_after_first_range)
+            return await walk(self, given, prefilter, max_ms)
 
     monkeypatch.setattr(listed_jobs, "RANGE_FIRST_ROWS", 2)
     monkeypatch.setattr(listed_jobs._Search, "_walk", only_newest)
@@ -83,16 +89,16 @@ async def test_unfinished_search_for_a_value_says_so(conn, api):
     assert "is unfinished" in page.json()["warnings"][0]
 
 
+@pytest.mark.usefixtures("old_job")
 async def test_unfinished_search_for_near_matches_says_so(conn, monkeypatch):
-    await add_jobs(conn, 1, args={"n": "old"})
-    expire(monkeypatch, "query/similar_in_range")
-    assert near_matches.UNFINISHED in (await list_command(conn, "OLD")).warnings
+    exact = listed_jobs._Search.exact
+    monkeypatch.setattr(listed_jobs._Search, "exact", lambda self, _: exact(self, math.inf))
+    assert near_matches.UNFINISHED in (await list_command(conn, "none")).warnings
     for call in preview, submit:
-        assert (
-            near_matches.UNFINISHED in (await call(conn, "cancel", listing("OLD"), {}))["warnings"]
-        )
+        result = await call(conn, "cancel", listing("none"), {})
+        assert near_matches.UNFINISHED in result["warnings"]
         with pytest.raises(TooSlow):
-            await call(conn, "cancel", listing("OLD") | {"near_matches": "accept"}, {})
+            await call(conn, "cancel", listing("none") | {"near_matches": "accept"}, {})
 
 
 async def test_value_that_was_found_is_not_searched_again(conn, client, api, console, monkeypatch):

@@ -16,6 +16,7 @@ from awa.batch.selecting.candidates import Counts
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.suspects import Narrowed, narrow
 from awa.core.query.sql import Split, compile_filter
 from awa.core.states import JobState
 
@@ -39,7 +40,7 @@ class LeftOut:
         """Count the running jobs."""
         if JobState.RUNNING not in self._states():
             return {}
-        return _by_state(await self._read({JobState.RUNNING}, "running_jobs"))
+        return _by_state(await self._read({JobState.RUNNING}))
 
     async def others(self, if_quick: IfQuick, *, is_empty: bool) -> tuple[Counts, set[JobState]]:
         """Return the counts of the other states, and the states that weren't counted.
@@ -76,10 +77,14 @@ class LeftOut:
         params = lanes.params | {"max_rows": HISTORY_MAX_ROWS}
         return bool(await run.rows_of(self.conn, statement, params))
 
-    async def _read(self, states: Collection[JobState], view: str = "jobs") -> list[Row]:
-        predicate = compile_filter(self.given)
+    async def _read(self, states: set[JobState]) -> list[Row]:
+        if states == {JobState.COMPLETED} and self.given.ids is None:
+            found = await narrow(self.conn, self.given.model_copy(update={"states": list(states)}))
+        else:
+            view = "running_jobs" if states == {JobState.RUNNING} else "jobs"
+            found = Narrowed(sql.Identifier("awa", view), compile_filter(self.given))
         statement = run.statement("previewing/preview_ineligible").format(
-            jobs=sql.Identifier("awa", view), filter=predicate.sql
+            jobs=found.jobs, filter=found.predicate.sql
         )
         params = {
             "counted": sorted(states),
@@ -87,7 +92,7 @@ class LeftOut:
             "letters": self.spec.jobs.letters,
             "among": self.among,
         }
-        return await run.rows_of(self.conn, statement, predicate.params | params)
+        return await run.rows_of(self.conn, statement, found.predicate.params | params)
 
 
 def _by_state(rows: list[Row]) -> Counts:

@@ -178,6 +178,9 @@ async def preview_part(
     warnings = await causes.merged_errors(conn, operation.filter)
     given, report = operation.filter, None
     jobs = matching(operation.spec, given).only(among)
+    if jobs.search:
+        async with jobs.reading(conn, max_ms, "nothing was changed"):
+            jobs = await jobs.narrowed(conn, with_unchecked=True)
     skipped = 0
     if operation.filter.compares_args:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
@@ -188,13 +191,14 @@ async def preview_part(
                 conn, operation.filter, jobs.jobs, jobs.params
             )
         warnings += unfinished
-        jobs = matching(operation.spec, given)
+        if given.ids is not None:
+            jobs = matching(operation.spec, given)
     ineligible = left_out.LeftOut(conn, operation.spec, operation.filter, among)
     part = await preview_candidates(
         conn,
         operation.subject,
         Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
-        candidates(operation.spec, given).only(among),
+        candidates(operation.spec, given).only(among) if operation.spec.jobs.comparison else jobs,
         lambda _: ineligible.running(),
         plan_limits=plan_limits,
         max_ms=max_ms,

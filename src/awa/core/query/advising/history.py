@@ -13,10 +13,10 @@ from awa.core.errors import TooSlow
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.suspects import narrow
 from awa.core.query.hiding.masking import may_search_anywhere
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
-from awa.core.query.sql import compile_filter
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import format_span
 
@@ -43,12 +43,14 @@ async def other_states(
     if wider == given or wider.is_empty() or wider.has_list:
         return []
     command = shlex.join(["awa", "job", "list", write(wider)])
-    predicate = compile_filter(wider)
-    statement = run.statement("advising/states").format(filter=predicate.sql)
 
     async def count(_: str, conn: Connection) -> list[Row]:
         async with bounded(conn, "counting other states", "try again", max_ms=STATES_MAX_MS):
-            return await run.rows_of(conn, statement, predicate.params)
+            found = await narrow(conn, wider)
+            statement = run.statement("advising/states").format(
+                jobs=found.jobs, filter=found.predicate.sql
+            )
+            return await run.rows_of(conn, statement, found.predicate.params)
 
     asked = {name: one for name, one in as_databases(target).items() if name not in without}
     try:

@@ -22,7 +22,7 @@ SELECT least(awa.lanes_completed_since(),
 -- name: states
 -- Counts the matching jobs by state.
 -- bound: the whole store; the caller sets a time limit
-SELECT j.state::text, count(*) AS jobs FROM awa.jobs j WHERE {filter} GROUP BY j.state
+SELECT j.state::text, count(*) AS jobs FROM {jobs} j WHERE {filter} GROUP BY j.state
 
 
 -- name: has_kept_jobs

@@ -8,8 +8,8 @@ import math
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from time import monotonic
 from typing import Final
 
@@ -20,15 +20,16 @@ from psycopg.types.json import Jsonb
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.reading import bounded
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.errors import TooSlow
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding import progress
-from awa.core.query.finding.walk import EVERYWHERE, NARROW_HINT, next_range
+from awa.core.query.finding import progress, suspects
+from awa.core.query.finding.walk import NARROW_HINT, next_range
 from awa.core.query.hiding.masking import hidden_from_filters
 from awa.core.query.listed import VALUE_MAX_CHARS, ArgsIn
-from awa.core.query.sql import ARG_KEY, compile_filter
+from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.sql import ARG_KEY, Predicate, compile_filter
 
 SEARCH_MAX_MS: Final = 10_000
 RANGE_MAX_MS: Final = 60_000
@@ -36,6 +37,8 @@ RANGE_FIRST_ROWS: Final = 5_000
 RANGE_MAX_ROWS: Final = 200_000
 RANGE_GROWTH: Final = 4
 VALUE_MAX_WORDS: Final = 10
+# With more texts, parsing the arguments is faster than searching them for each.
+PATTERNS_MAX_COUNT: Final = 20
 
 _ASCII_OTHERS: Final = re.compile(r"[^0-9a-z]+")
 _BETWEEN_WORDS: Final = re.compile(r"[\s,;:=|]+")
@@ -174,60 +177,57 @@ def _forms(value: str) -> list[str]:
 
 
 class _Search:
-    """Collects the `keys` of jobs, newest first, until no value is `missing`."""
+    """Reads jobs, newest first, until no value is `missing`. `keys` are the similar values."""
 
     def __init__(self, conn: Connection, given: JobFilter, values: Sequence[str]) -> None:
         self.keys = set[str]()
         self.missing = list(values)
         self._conn = conn
         self._given = given
+        self._path = {"f_args_in_path": given.args_in and given.args_in["path"]}
+        self._wanted: Collection[str] = ()
 
     async def among(self, ids: Sequence[int]) -> None:
         """Read the keys of these jobs."""
         if ids:
-            by_id = self._given.model_copy(update={"ids": list(ids)})
-            async with bounded(
-                self._conn, "searching these jobs", NARROW_HINT, max_ms=RANGE_MAX_MS
-            ):
-                self._add(await self._equal_keys(by_id, {"from_id": 1, "below_id": JOB_ID_MAX}))
+            async with bounded(self._conn, "reading these jobs", NARROW_HINT, max_ms=RANGE_MAX_MS):
+                await self._read_keys(self._given, ids)
 
     async def exact(self, max_ms: float) -> bool:
         """Search for the missing values. Returns False if the time was up."""
-        return await self._walk(lambda bounds: self._equal_keys(self._given, bounds), max_ms)
+        return await self._walk(self._given, self._has_missing_value, max_ms)
 
     async def similar(self, max_ms: float) -> bool:
         """Search for the letters and digits of missing values. Returns False if the time was up."""
-        given, key = self._given, key_of(self._given)
-        rest = compile_filter(given.model_copy(update={"args_in": None}))
-        if not given.large_args:
-            key = sql.SQL("CASE WHEN awa.args_are_small(j.args) THEN {} END").format(key)
-        statement = run.statement("query/similar_in_range").format(key=key, filter=rest.sql)
+        rest = self._given.model_copy(update={"args_in": None})
         wanted = dict.fromkeys(form for value in self.missing for form in _forms(value))
-        params = rest.params | {
-            "f_args_in_path": given.args_in and given.args_in["path"],
+        searched = list(wanted) if len(wanted) <= PATTERNS_MAX_COUNT else [""]
+        params = {
+            "large_args": bool(self._given.large_args),
+            "patterns": [f"%{'%'.join(form)}%" for form in searched],
             "wanted": orjson.dumps(wanted).decode(),
             "max_chars": VALUE_MAX_CHARS,
         }
-
-        async def read(bounds: Row) -> list[str]:
-            rows = await run.rows_of(self._conn, statement, params | bounds)
-            return [row["value"] for row in rows if letters_and_digits(row["value"]) in wanted]
-
-        return await self._walk(read, max_ms)
-
-    async def _equal_keys(self, given: JobFilter, bounds: Row) -> list[str]:
-        if given.args_in is not None:
-            missing = ArgsIn(path=given.args_in["path"], values=self.missing)
-            given = given.model_copy(update={"args_in": missing})
-        predicate = compile_filter(given)
-        statement = run.statement("query/listed_in_range").format(
-            key=key_of(given), filter=predicate.sql
+        of_rest = compile_prefilter(rest)
+        is_similar = run.statement("query/may_be_similar").format(key=key_of(self._given))
+        prefilter = replace(
+            of_rest,
+            sql=sql.SQL("{} AND {}").format(of_rest.sql, is_similar),
+            params=of_rest.params | self._path | params,
         )
-        rows = await run.rows_of(self._conn, statement, predicate.params | bounds)
-        return [row["value"] for row in rows]
+        self._wanted = wanted
+        return await self._walk(rest, lambda: prefilter, max_ms)
 
-    async def _walk(self, read: Callable[[Row], Awaitable[list[str]]], max_ms: float) -> bool:
-        """Add the keys of one range of ids after the other. Returns False if the time was up."""
+    def _has_missing_value(self) -> Predicate:
+        if self._given.args_in is None:
+            return compile_prefilter(self._given)
+        missing = ArgsIn(path=self._given.args_in["path"], values=self.missing)
+        return compile_prefilter(self._given.model_copy(update={"args_in": missing}))
+
+    async def _walk(
+        self, given: JobFilter, prefilter: Callable[[], Predicate], max_ms: float
+    ) -> bool:
+        """Read one range of ids after the other. Returns False if the time was up."""
         below_id, rows, until_s = JOB_ID_MAX, RANGE_FIRST_ROWS, monotonic() + max_ms / 1000
         while self.missing and below_id > 1:
             left_ms = int(min((until_s - monotonic()) * 1000, RANGE_MAX_MS))
@@ -235,18 +235,32 @@ class _Search:
                 return False
             try:
                 async with bounded(self._conn, "searching all jobs", NARROW_HINT, max_ms=left_ms):
-                    from_id = 1
-                    if not self._given.ids:
-                        _, from_id = await next_range(self._conn, EVERYWHERE, below_id, rows)
-                    self._add(await read({"from_id": from_id, "below_id": below_id}))
+                    below_id = await self._read_range(given, prefilter(), below_id, rows)
             except TooSlow:
                 if math.isinf(max_ms):
                     raise
                 return False
             progress.advance(rows)
-            below_id, rows = from_id, min(rows * RANGE_GROWTH, RANGE_MAX_ROWS)
+            rows = min(rows * RANGE_GROWTH, RANGE_MAX_ROWS)
         return True
 
-    def _add(self, keys: Iterable[str]) -> None:
-        self.keys.update(keys)
-        self.missing = [value for value in self.missing if value not in self.keys]
+    async def _read_range(
+        self, given: JobFilter, prefilter: Predicate, below_id: int, rows: int
+    ) -> int:
+        """Read the keys of the matching jobs among the next rows. Returns the range's lowest id."""
+        places, from_id = suspects.tables_of(given), 1
+        if given.ids is None:
+            _, from_id = await next_range(self._conn, places, below_id, rows)
+        if ids := await suspects.in_range(self._conn, prefilter, from_id, below_id, places=places):
+            await self._read_keys(given, ids)
+        return from_id
+
+    async def _read_keys(self, given: JobFilter, ids: Sequence[int]) -> None:
+        predicate = compile_filter(given.model_copy(update={"ids": list(ids)}))
+        statement = run.statement("query/listed_keys").format(
+            key=key_of(self._given), filter=predicate.sql
+        )
+        rows = await run.rows_of(self._conn, statement, predicate.params | self._path)
+        keys = {row["value"] for row in rows if row["value"] is not None}
+        self.keys.update(key for key in keys if letters_and_digits(key) in self._wanted)
+        self.missing = [value for value in self.missing if value not in keys]

@@ -13,7 +13,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding import sample
+from awa.core.query.finding import sample, suspects
 from awa.core.query.finding.sample import Counts, Sample
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.sql import Split, compile_filter
@@ -179,9 +179,12 @@ class Counting:
 
     async def all_completed(self, conn: Connection) -> Count:
         """Return the exact number of completed jobs."""
-        predicate = compile_filter(self._given)
-        statement = run.statement("finding/count_completed").format(filter=predicate.sql)
-        (row,) = await run.rows_of(conn, statement, predicate.params)
+        completed = self._given.model_copy(update={"state": JobState.COMPLETED})
+        found = await suspects.narrow(conn, completed)
+        statement = run.statement("finding/count_all").format(
+            jobs=found.jobs, filter=found.predicate.sql
+        )
+        (row,) = await run.rows_of(conn, statement, found.predicate.params)
         return Count(row["jobs"])
 
     async def _recount(self, conn: Connection, state: str, seen: Count, population: int) -> Count:

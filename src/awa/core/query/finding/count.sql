@@ -1,4 +1,4 @@
--- name: count_completed
--- Counts the matching completed jobs.
--- bound: the whole store; the caller sets a time limit
-SELECT count(*) AS jobs FROM awa.jobs j WHERE j.state = 'completed' AND {filter}
+-- name: count_all
+-- Counts the matching jobs.
+-- bound: all of {jobs}; the caller sets a time limit
+SELECT count(*) AS jobs FROM {jobs} j WHERE {filter}
