@@ -110,7 +110,7 @@ END $$;
 -- jobs. The next pass begins when there is a new rule or value, or after twenty times the duration
 -- of the last pass. It also runs the watcher, which a leader of the previous release wouldn't call.
 -- index: those of awa.watch_rules, awa.sweep_lane and awa.sweep_deferred
--- bound: p_limit rows, and one probe for each lane with a rule
+-- bound: p_limit rows, and one probe for each used lane with a rule
 CREATE OR REPLACE FUNCTION awa.sweep_rules(p_limit int) RETURNS int
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 DECLARE
@@ -140,9 +140,10 @@ BEGIN
         sweep.positions := '{}'; sweep.rules := in_force;
         sweep.began_at := now_; sweep.ended_at := NULL;
     END IF;
-    FOR lane IN SELECT l.lane_id FROM awa.lanes l
-                 WHERE EXISTS (SELECT FROM awa.enforced_rules r WHERE r.id = ANY (in_force)
-                                  AND (r.queues IS NULL OR l.queue = ANY (r.queues)))
+    FOR lane IN SELECT * FROM awa.used_lanes(ARRAY(
+                    SELECT l.lane_id FROM awa.lanes l
+                     WHERE EXISTS (SELECT FROM awa.enforced_rules r WHERE r.id = ANY (in_force)
+                                      AND (r.queues IS NULL OR l.queue = ANY (r.queues)))))
                  ORDER BY random() LOOP
         step := awa.sweep_lane(lane, coalesce((sweep.positions ->> lane::text)::bigint, 0),
                                p_limit - walked);

@@ -23,7 +23,7 @@ SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
 -- position and were committed after the snapshot `seen`. Each row has this statement's snapshot.
 -- index: ready_entries (lane_id, lane_seq) and (lane_id, txid, lane_seq)
 -- bound: the jobs that arrived since, and those of `recent` earlier transactions; two probes per
---        lane and partition, and one more for each older transaction that has ended since
+--        used lane and partition, and one more for each older transaction that has ended since
 -- params: after_position, upto_position, seen (null: unknown), recent
 -- Counts new jobs, and those that have just become due or been admitted by their concurrency key.
 -- Jobs that an operator moves are left out, because they say nothing about the rate to expect.
@@ -39,7 +39,7 @@ WITH unseen AS MATERIALIZED (
     SELECT u.txid, u.txid FROM unseen u WHERE NOT u.is_recent
 )
 SELECT l.queue, sum(k.jobs)::bigint AS jobs, pg_current_snapshot()::text AS seen
-  FROM awa.lanes l
+  FROM (SELECT * FROM awa.lanes WHERE lane_id = ANY (ARRAY(SELECT awa.used_lanes()))) l
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs
          FROM ((SELECT r.lane_seq, r.job_id, r.concurrency_key, r.run_at, r.ready_at
@@ -87,8 +87,10 @@ SELECT s.until AS since, s.last_position, s.blocks, s.seen::text AS last_seen,
 -- params: until, last_position, seen, blocks, keep_s
 WITH old AS (
     DELETE FROM awa.activity a
-        WHERE a.at < %(until)s::timestamptz - make_interval(secs => %(keep_s)s)
-           OR a.at > %(until)s::timestamptz + interval '1 minute'
+     -- With two ends for each range, a generic plan uses the index too.
+     WHERE (a.at > '-infinity'
+            AND a.at < %(until)s::timestamptz - make_interval(secs => %(keep_s)s))
+        OR (a.at > %(until)s::timestamptz + interval '1 minute' AND a.at < 'infinity')
 )
 UPDATE awa.activity_state s SET until = %(until)s, last_position = %(last_position)s,
     seen = %(seen)s::text::pg_snapshot, blocks = %(blocks)s WHERE s.one
@@ -135,7 +137,7 @@ SELECT (SELECT extract(epoch FROM clock_timestamp() - s.until)::float8
           FROM awa.activity_state s) AS age_s,
        (SELECT sum(a.seconds)::float8 FROM awa.activity a
          WHERE a.scope = 'all'
-           AND a.at > clock_timestamp() - make_interval(secs => %(since_s)s)) AS seconds
+           AND a.at > statement_timestamp() - make_interval(secs => %(since_s)s)) AS seconds
 
 
 -- name: activity_histograms
@@ -148,7 +150,8 @@ SELECT k.name, array_agg(k.pickup ORDER BY k.bucket) AS pickup,
   FROM (SELECT a.name, h.bucket, sum(h.pickup)::bigint AS pickup, sum(h.run)::bigint AS run
           FROM awa.activity a
          CROSS JOIN LATERAL unnest(a.pickup, a.run) WITH ORDINALITY h(pickup, run, bucket)
-         WHERE a.scope = %(scope)s AND a.at > clock_timestamp() - make_interval(secs => %(since_s)s)
+         WHERE a.scope = %(scope)s
+           AND a.at > statement_timestamp() - make_interval(secs => %(since_s)s)
            AND (%(names)b::text[] IS NULL OR a.name = ANY (%(names)b::text[]))
          GROUP BY a.name, h.bucket) k
  GROUP BY k.name
@@ -164,7 +167,7 @@ SELECT date_trunc('minute', i.at - make_interval(secs => i.seconds / 2)) AS minu
        a.arrived, a.started, a.completed, a.failed, a.retried, a.cancelled, a.pickup
   FROM awa.activity i
   LEFT JOIN awa.activity a ON a.scope = %(scope)s AND a.at = i.at AND a.name = %(name)s
- WHERE i.scope = 'all' AND i.at > clock_timestamp() - make_interval(secs => %(since_s)s)
+ WHERE i.scope = 'all' AND i.at > statement_timestamp() - make_interval(secs => %(since_s)s)
  ORDER BY i.at
 
 
@@ -178,6 +181,6 @@ SELECT a.name, sum(a.arrived)::bigint AS arrived, sum(a.started)::bigint AS star
        sum(a.failed)::bigint AS failed, sum(a.retried)::bigint AS retried,
        sum(a.cancelled)::bigint AS cancelled
   FROM awa.activity a
- WHERE a.scope = %(scope)s AND a.at > clock_timestamp() - make_interval(secs => %(since_s)s)
+ WHERE a.scope = %(scope)s AND a.at > statement_timestamp() - make_interval(secs => %(since_s)s)
    AND (%(names)b::text[] IS NULL OR a.name = ANY (%(names)b::text[]))
  GROUP BY a.name

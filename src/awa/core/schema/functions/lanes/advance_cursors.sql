@@ -22,7 +22,8 @@ BEGIN
          CROSS JOIN LATERAL (SELECT t.last_seq FROM awa.ready_tombstones t
                               WHERE t.lane_id = h.lane_id AND t.first_seq <= e.lane_seq
                               ORDER BY t.first_seq DESC LIMIT 1) d
-         WHERE h.last_dead >= h.cursor AND d.last_seq >= e.lane_seq
+         WHERE h.lane_id = ANY (ARRAY(SELECT awa.used_lanes()))
+           AND h.last_dead >= h.cursor AND d.last_seq >= e.lane_seq
          LIMIT p_lanes_max);
     FOREACH lane IN ARRAY lanes LOOP
         moved := moved + awa.advance_cursor(lane)::int;

@@ -1,7 +1,7 @@
 -- Reads the claims that haven't been checked yet. Returns for each lane the last claim read, the
 -- number of claims read, and the claims that have open attempts.
 -- index: lane_claims and attempt_closures (lane_id, claim_no)
--- bound: p_limit claims; two probes per lane
+-- bound: p_limit claims; two probes per used lane
 -- A lane's claims commit in the order of their numbers, so none is missed, whatever its time says.
 CREATE OR REPLACE FUNCTION awa.unchecked_claims(p_limit int)
 RETURNS TABLE (lane_id int, claim_no bigint, claims bigint, open_nos bigint[])
@@ -16,7 +16,7 @@ BEGIN
                p_limit - coalesce(sum(h.claim_no - f.claim_no + 1) OVER (
                    ORDER BY l.lane_id ROWS UNBOUNDED PRECEDING EXCLUDE CURRENT ROW), 0)::bigint
                    AS room
-          FROM awa.lanes l LEFT JOIN awa.checked_claims k ON k.lane_id = l.lane_id
+          FROM awa.used_lanes() l(lane_id) LEFT JOIN awa.checked_claims k ON k.lane_id = l.lane_id
          CROSS JOIN LATERAL (SELECT c.lane_id, c.claim_no FROM awa.lane_claims c
                               WHERE c.lane_id = l.lane_id
                                 AND c.claim_no > coalesce(k.claim_no, 0)

@@ -64,3 +64,28 @@ LANGUAGE sql VOLATILE
                 WHEN awa.is_stored_route(p_ordering_key)
                 THEN split_part(p_ordering_key, ':', 2)::int % p_shards
                 ELSE (hashtextextended(p_ordering_key, 0) & 2147483647)::int % p_shards END;
+
+-- Returns the lanes that have rows in the calling statement's snapshot, in ascending order.
+-- index: ready_entries (lane_id, lane_seq)
+-- bound: one probe for each lane that has rows, and at most one for each given lane
+-- params: lanes (null: all)
+-- Lanes are never deleted, because an enqueue may be about to use one. Each probe finds the next
+-- lane with a row, and so passes all unused lanes before it.
+CREATE OR REPLACE FUNCTION awa.used_lanes(p_lanes int[] DEFAULT NULL) RETURNS SETOF int
+LANGUAGE plpgsql STABLE ROWS 10
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    lane int;
+    next_used int := -1;
+BEGIN
+    FOR lane IN SELECT l.lane_id FROM awa.lanes l WHERE p_lanes IS NULL
+                 UNION SELECT unnest(p_lanes) ORDER BY 1 LOOP
+        IF lane > next_used THEN
+            SELECT r.lane_id INTO next_used FROM awa.ready_entries r WHERE r.lane_id >= lane
+             ORDER BY r.lane_id, r.lane_seq LIMIT 1;
+            EXIT WHEN NOT FOUND;
+        END IF;
+        IF lane = next_used THEN RETURN NEXT lane; END IF;
+    END LOOP;
+END $$;

@@ -21,8 +21,10 @@ LANGUAGE sql STABLE ROWS 100000 BEGIN ATOMIC
            NULL::timestamptz, NULL::timestamptz, NULL::uuid, s.enqueue_shard,
            r.metadata -> '_awa_progress', r.lane_id, r.lane_seq, r.slot
       FROM (SELECT l.* FROM awa.lanes l
-             WHERE (p_queues IS NULL OR l.queue = ANY (p_queues))
-               AND (p_priority IS NULL OR l.priority = p_priority) OFFSET 0) s
+             WHERE l.lane_id = ANY (ARRAY(SELECT awa.used_lanes(ARRAY(
+                       SELECT k.lane_id FROM awa.lanes k
+                        WHERE (p_queues IS NULL OR k.queue = ANY (p_queues))
+                          AND (p_priority IS NULL OR k.priority = p_priority))))) OFFSET 0) s
      CROSS JOIN LATERAL (
            SELECT e.* FROM awa.ready_entries e WHERE e.lane_id = s.lane_id AND e.claim_id IS NULL
            OFFSET 0) r;
@@ -40,6 +42,6 @@ SELECT r.lane_id, r.lane_seq, r.job_id, r.kind, r.attempt, r.args, r.tags, r.err
 CREATE OR REPLACE FUNCTION awa.lane_stretches(p_lanes int[] DEFAULT NULL)
 RETURNS TABLE (lane_id int, first_seq bigint, past_seq bigint, dead int8multirange)
 LANGUAGE sql STABLE AS $$
-    SELECT l.lane_id, 0::bigint, 9223372036854775807, NULL::int8multirange FROM awa.lanes l
-     WHERE p_lanes IS NULL OR l.lane_id = ANY (p_lanes);
+    SELECT l.lane_id, 0::bigint, 9223372036854775807, NULL::int8multirange
+      FROM awa.used_lanes(p_lanes) l(lane_id);
 $$;

@@ -1,7 +1,8 @@
 -- Returns the ranges of positions that no claim has taken: past the cursor, pending or late. Every
--- row from first_seq to below past_seq waits, unless it has a tombstone.
--- index: those of awa.lane_heads and awa.late_rows
--- bound: the lanes' heads, and the late rows
+-- row from first_seq to below past_seq waits, unless it has a tombstone. An unused lane has no
+-- range.
+-- index: those of awa.used_lanes, awa.lane_heads and awa.late_rows
+-- bound: the heads of used lanes, and the late rows
 -- params: lanes (null: all)
 -- The low estimate keeps the planner from compiling the queries of awa.jobs (JIT).
 CREATE OR REPLACE FUNCTION awa.lane_spans(p_lanes int[])
@@ -15,7 +16,7 @@ BEGIN
     WITH heads AS MATERIALIZED (
         SELECT h.lane_id, h.cursor, h.seen, h.owed, h.last_dead, g.trusted_from
           FROM awa.lane_heads h CROSS JOIN awa.ring g
-         WHERE p_lanes IS NULL OR h.lane_id = ANY (p_lanes)
+         WHERE h.lane_id = ANY (ARRAY(SELECT awa.used_lanes(p_lanes)))
     ), late AS (
         SELECT k.lane_id, range_agg(int8range(k.lane_seq, k.lane_seq + 1)) AS seqs
           FROM (SELECT array_agg(h.lane_id) AS lanes, array_agg(h.cursor) AS cursors,
