@@ -37,8 +37,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/prune",
-                "IF live IS NOT NULL AND awa.has_closures_since(p_slot, p_keep_from) THEN RETURN "
-                "'young'; END IF;",
+                "IF awa.has_closures_at(p_slot, live, p_keep_from) THEN RETURN 'young'; END IF;",
                 "",
             ),
         ),

@@ -6,9 +6,11 @@
 --         (null: now). Returns more (call again in another transaction), pruned or empty.
 CREATE OR REPLACE FUNCTION awa.prune_slot(
     p_slot int, p_keep_s float8, p_carry_limit int, p_now timestamptz DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     rows_limit constant int := 5000;
+    -- An index can use a variable, but not a call of the clock.
+    now_ constant timestamptz := coalesce(p_now, clock_timestamp());
     deleted_jobs int;
     notes int;
 BEGIN
@@ -16,18 +18,17 @@ BEGIN
     -- The longest period of a rate limit is one day.
     DELETE FROM awa.limited_claims c WHERE c.ctid = ANY (ARRAY(
         SELECT k.ctid FROM awa.limited_claims k
-         WHERE k.claimed_at < coalesce(p_now, clock_timestamp()) - interval '1 day'
+         WHERE k.claimed_at < now_ - interval '1 day'
          LIMIT rows_limit));
     DELETE FROM awa.past_places p WHERE p.ctid = ANY (ARRAY(
         SELECT k.ctid FROM awa.past_places k
-         WHERE k.left_at <= coalesce(p_now, clock_timestamp()) - make_interval(secs => p_keep_s)
+         WHERE k.left_at <= now_ - make_interval(secs => p_keep_s)
          LIMIT rows_limit));
     GET DIAGNOSTICS notes = ROW_COUNT;
     WITH deleted AS (
         DELETE FROM awa.ready_entries r
          USING (SELECT k.lane_id, k.lane_seq FROM awa.ready_entries k
-                 WHERE k.closed_at IS NOT NULL AND k.closed_at <= coalesce(p_now,
-                     clock_timestamp()) - make_interval(secs => p_keep_s)
+                 WHERE k.closed_at <= now_ - make_interval(secs => p_keep_s)
                  ORDER BY k.closed_at LIMIT rows_limit FOR UPDATE SKIP LOCKED) k
          WHERE r.lane_id = k.lane_id AND r.lane_seq = k.lane_seq
         RETURNING r.lane_id, r.kind

@@ -118,7 +118,7 @@ BEGIN
     IF NOT awa.lanes_headed_in(p_slot, NULL) <@ lanes THEN RETURN 'busy'; END IF;
     IF awa.has_newer_rows(p_slot, count_snapshot) THEN RETURN 'busy'; END IF;
     -- Jobs may have ended since they were counted. The retention period applies to them too.
-    IF live IS NOT NULL AND awa.has_closures_since(p_slot, p_keep_from) THEN RETURN 'young'; END IF;
+    IF awa.has_closures_at(p_slot, live, p_keep_from) THEN RETURN 'young'; END IF;
     PERFORM awa.carry_live(p_slot, live_lanes, live);
     PERFORM awa.carry_heads(p_slot, awa.lanes_headed_in(p_slot, NULL));
     UPDATE awa.ring_slots s SET retired_txid = pg_current_xact_id(), seen_at = NULL,

@@ -31,13 +31,50 @@ $$;
 
 -- Returns whether an attempt on one of the slot's rows ended after this time. Times in the future
 -- are from before the clock was set back, and would keep the slot until then.
--- bound: the closures of the slot
+-- bound: the slot's closures, backwards in growing steps until one is found
+-- Closures are appended, so a scan from the start would pass all expired ones in each check.
 CREATE OR REPLACE FUNCTION awa.has_closures_since(p_slot int, p_since timestamptz) RETURNS boolean
-LANGUAGE sql VOLATILE AS $$
-    SELECT EXISTS (SELECT FROM awa.attempt_closures x WHERE x.slot = p_slot
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan SET enable_seqscan = off
+SET jit = off AS $$
+DECLARE
+    first_page bigint := pg_relation_size(('awa.attempt_closures_' || p_slot)::regclass)
+                         / current_setting('block_size')::bigint;
+    step_pages bigint := 1;
+    first_row tid;
+    past_row tid := '(4294967295,0)';
+BEGIN
+    LOOP
+        first_page := greatest(0, first_page - step_pages);
+        first_row := format('(%s,0)', first_page);
+        IF EXISTS (SELECT FROM awa.attempt_closures x
+                    WHERE x.slot = p_slot AND x.ctid >= first_row AND x.ctid < past_row
                       AND x.closed_at > p_since
-                      AND x.closed_at < clock_timestamp() + interval '1 minute');
-$$;
+                      AND x.closed_at < clock_timestamp() + interval '1 minute') THEN
+            RETURN true;
+        END IF;
+        EXIT WHEN first_page = 0;
+        past_row := first_row;
+        step_pages := step_pages * 4;
+    END LOOP;
+    RETURN false;
+END $$;
+
+-- As awa.has_closures_since, for the claims of some positions of the slot.
+-- index: lane_claims gist (seqs), attempt_closures (lane_id, claim_no)
+-- bound: the given positions, because the caller's exclusive lock blocks all claims
+CREATE OR REPLACE FUNCTION awa.has_closures_at(p_slot int, p_seqs bigint[], p_since timestamptz)
+    RETURNS boolean
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM (SELECT DISTINCT k.* FROM unnest(p_seqs) u(seq) CROSS JOIN LATERAL (
+                            SELECT c.lane_id, c.claim_no FROM awa.lane_claims c
+                             WHERE c.slot = p_slot AND c.jobs > 0 AND c.seqs @> u.seq OFFSET 0) k) c
+         CROSS JOIN LATERAL (SELECT x.closed_at FROM awa.attempt_closures x
+                              WHERE x.slot = p_slot AND x.lane_id = c.lane_id
+                                AND x.claim_no = c.claim_no OFFSET 0) x
+         WHERE x.closed_at > p_since AND x.closed_at < clock_timestamp() + interval '1 minute');
+END $$;
 
 -- Returns whether the slot has rows that the snapshot doesn't show.
 -- index: ready_entries (lane_id, txid, lane_seq)
