@@ -17,6 +17,7 @@ from awa.core.errors import AwaError, DatabaseError
 from awa.core.telemetry.metrics import metrics_text, read_metrics, registry
 from awa.monitoring import fleet, service
 from awa.monitoring.figures import kinds
+from awa.monitoring.figures.finished import FinishedCounts
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import ServerContext, reading, served, with_etag
 from awa.toolkit.http.fleet import databases_of, problems_of, target_of
@@ -230,16 +231,23 @@ CACHE_MAX_AGE_S = 1.0
 
 
 async def overview(context: ServerContext) -> dict[str, Any]:
-    """Return the overview, at most `CACHE_MAX_AGE_S` old. Callers must not change it."""
+    """Return the live overview. Callers must not change it.
 
-    async def read() -> dict[str, Any]:
-        left_out: dict[str, str] = {}
-        databases = databases_of(context, ServerContext.reading, left_out)
-        return await fleet.overview(
-            databases, context.name, left_out, stale_after_s=context.settings.stale_after_s
-        )
-
+    It is at most `CACHE_MAX_AGE_S` old, except for large counts of finished jobs.
+    """
+    read = partial(_read_overview, context, context.finished_counts)
     return await context.recent.get("overview", CACHE_MAX_AGE_S, read)
+
+
+async def _read_overview(
+    context: ServerContext, finished: dict[str, FinishedCounts]
+) -> dict[str, Any]:
+    left_out: dict[str, str] = {}
+    databases = databases_of(context, ServerContext.reading, left_out)
+    stale_after_s = context.settings.stale_after_s
+    return await fleet.overview(
+        databases, context.name, left_out, stale_after_s=stale_after_s, finished=finished
+    )
 
 
 stats_router = api_router("/api/stats", "statistics")
@@ -273,7 +281,10 @@ _STATS_EXAMPLE: dict[str, Any] = {
 @needs(Right.READ)
 async def show_overview(request: Request) -> Response:
     """Return throughput, backlog, latency, operations, runtimes, storage, and the diagnosis."""
-    return with_etag(request, await overview(served(request)))
+    context = served(request)
+    # Scripts check the effect of a change here, so they don't get kept counts.
+    read = partial(_read_overview, context, finished={})
+    return with_etag(request, await context.recent.get("stats", CACHE_MAX_AGE_S, read))
 
 
 POLL_INTERVAL_S = 2.0

@@ -15,6 +15,7 @@ from awa.core.fleet.placement import citus_node, citus_nodes_outside, in_differe
 from awa.core.telemetry.metrics import Family, Gauge, capturing
 from awa.core.units.formatting import STATES, known_sum, quantity, total
 from awa.monitoring import service
+from awa.monitoring.figures.finished import FinishedCounts
 from awa.monitoring.findings import Finding, Severity, by_severity, report
 from awa.toolkit.fleet import Target, takes_target
 
@@ -27,15 +28,24 @@ _up = Gauge(
 
 
 async def overview(
-    target: Target, name: str | None, left_out: Mapping[str, str], *, stale_after_s: float
+    target: Target,
+    name: str | None,
+    left_out: Mapping[str, str],
+    *,
+    stale_after_s: float,
+    finished: dict[str, FinishedCounts],
 ) -> Row:
     """Return the overview of a fleet, or of one database that has this `name` in its fleet.
 
-    `left_out` has the reasons to show for the databases that fail.
+    `left_out` has the reasons to show for the databases that fail. `finished` keeps counts for the
+    next call, by database.
     """
-    outcome = await gather(
-        target, lambda member, conn: _read(conn, member or name, stale_after_s=stale_after_s)
-    )
+
+    async def read(member: str, conn: Connection) -> Row:
+        counts = finished.setdefault(member, FinishedCounts())
+        return await _read(conn, member or name, stale_after_s=stale_after_s, finished=counts)
+
+    outcome = await gather(target, read)
     reasons = {down: left_out.get(down, "the database is too busy") for down in outcome.errors}
     return outcome.merged(lambda parts: _totals(parts.results, reasons))
 
@@ -60,8 +70,14 @@ async def storage(conn: Connection) -> Row:
     return row
 
 
-async def _read(conn: Connection, name: str | None, *, stale_after_s: float) -> Row:
-    seen: Row = dict(await service.overview(conn, stale_after_s=stale_after_s))
+async def _read(
+    conn: Connection,
+    name: str | None,
+    *,
+    stale_after_s: float,
+    finished: FinishedCounts | None = None,
+) -> Row:
+    seen: Row = dict(await service.overview(conn, stale_after_s=stale_after_s, finished=finished))
     if name is not None:
         seen |= await identity(conn)
         diagnosis = seen["diagnosis"]

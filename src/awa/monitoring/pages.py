@@ -97,6 +97,8 @@ async def overview_page(request: Request) -> Response:
         crashes = await crash_findings.count(conn)
         stale = {"stale_s": served(request).settings.stale_after_s}
         (workers,) = await run.rows(conn, "monitoring/runtime_counts", stale)
+    # Grouping the failures counts the finished jobs too, so it follows the pace of that count.
+    causes_keep_s = max(counts.keep_s for counts in served(request).finished_counts.values())
     return render(
         request,
         "monitoring/overview.html",
@@ -112,7 +114,7 @@ async def overview_page(request: Request) -> Response:
         sparks={name: _spark(series, name) for name in ("started", "completed", "failed")},
         throughput=failures.attempts_chart(series, marks),
         failing_per_s=failures.failed_attempts(seen["throughput"]),
-        causes=await failures.recent_causes(request),
+        causes=await failures.recent_causes(request, keep_s=causes_keep_s),
         pickup=_pickup(series, marks),
         minutes=len(series),
         has_figures=any(minute["started_per_s"] is not None for minute in series),

@@ -17,6 +17,7 @@ from awa.core.query.hiding.stored_filters import mask_filters
 from awa.core.units.formatting import STATES, Count, total
 from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.monitoring.figures import metrics
+from awa.monitoring.figures.finished import FinishedCounts
 from awa.monitoring.findings import report
 
 
@@ -80,24 +81,34 @@ class Overview(TypedDict):
     diagnosis: Row
 
 
-async def overview(conn: Connection, *, stale_after_s: float = runtimes.STALE_AFTER_S) -> Overview:
-    """Return the overview. Raises TooSlow."""
+async def overview(
+    conn: Connection,
+    *,
+    stale_after_s: float = runtimes.STALE_AFTER_S,
+    finished: FinishedCounts | None = None,
+) -> Overview:
+    """Return the overview. A caller that repeats it passes the same `finished`. Raises TooSlow."""
+    finished = finished or FinishedCounts()
+    counting = Counting(JobFilter())
+    places = counting.elsewhere()
+    if kept := finished.current():
+        del places["finished"]
+    else:
+        places["finished"] = finished.query()
     async with bounded(conn, "the overview", "try again in a moment"):
-        results = await run_queries(conn, {**diagnosis.queries(stale_after_s), **_queries()})
+        results = await run_queries(conn, diagnosis.queries(stale_after_s) | places | _queries())
         waiting = await queues.whole_backlog(conn, None, results["lanes"])
         results |= await queue_findings.sample_backlogs(conn, results, waiting)
-        counts = merged(results[place] for place in ("deferred", "running", "finished", "noted"))
-        results["counts"] = await Counting(JobFilter()).estimated(conn, counts)
+        counts = await counting.estimated(conn, merged(results[place] for place in places))
+    if not kept:
+        finished.keep(counts)
+    results["counts"] = counts | (kept or {})
     return _seen(results, waiting)
 
 
 def _queries() -> dict[str, Query[Any]]:
-    """Return the queries that the diagnosis doesn't need.
-
-    Waiting jobs are counted once, by queue.
-    """
+    """Return the queries that the diagnosis doesn't need, apart from the counts of jobs."""
     return {
-        **Counting(JobFilter()).elsewhere(),
         "operations": Query("monitoring/open_operations", {"max_rows": OPERATIONS_MAX_ROWS}, list),
         "done": statistics.sums("all", None, statistics.NOW_S),
         "notes": statistics.notes("all", ""),

@@ -20,9 +20,12 @@ CACHE_MAX_AGE_S: Final = 5.0
 
 
 async def recent_causes(
-    request: Request, *, queue: str | None = None, kind: str | None = None
+    request: Request, *, queue: str | None = None, kind: str | None = None, keep_s: float = 0
 ) -> list[Row] | None:
-    """Return the causes for the macro `causes`, which reports None as a timeout."""
+    """Return the causes for the macro `causes`, which reports None as a timeout.
+
+    They are reused for `CACHE_MAX_AGE_S`, or for `keep_s` if that is longer.
+    """
     context = served(request)
     # A caller can request any queue or kind, so these reads count towards its share of the pool.
     actor = actor_of(request) if queue or kind else None
@@ -34,7 +37,7 @@ async def recent_causes(
         except TooSlow:
             return None
 
-    return await context.recent.get(("causes", queue, kind), CACHE_MAX_AGE_S, read)
+    return await context.recent.get(("causes", queue, kind), max(CACHE_MAX_AGE_S, keep_s), read)
 
 
 async def example_error(

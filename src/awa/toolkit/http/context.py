@@ -67,6 +67,8 @@ class ServerContext:
     connector: Connector | None = None
     live: WatchRegistry = field(default_factory=WatchRegistry)
     recent: Recent = field(default_factory=Recent)
+    finished_counts: dict[str, Any] = field(default_factory=dict)
+    """What the live overview has last counted, by database."""
     throttle: Throttle = field(default_factory=Throttle)
     shares: Shares = field(default_factory=Shares)
     new_names: NewNames = field(default_factory=lambda: NewNames(KNOWN_MAX_ROWS))
