@@ -63,10 +63,11 @@ UPDATE awa.callbacks c SET if_completed = u.if_completed, if_failed = u.if_faile
 -- bound: max_rows, the oldest first
 -- params: keep_s, max_rows, now (null: the database's clock)
 DELETE FROM awa.callbacks c
- WHERE c.callback_id IN (SELECT k.callback_id FROM awa.callbacks k
-                          WHERE k.resolved_at < coalesce(%(now)s::timestamptz, now())
-                                                - make_interval(secs => %(keep_s)s::float8)
-                          ORDER BY k.resolved_at LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED)
+ WHERE c.callback_id = ANY (ARRAY(
+       SELECT k.callback_id FROM awa.callbacks k
+        WHERE k.resolved_at < coalesce(%(now)s::timestamptz, now())
+                              - make_interval(secs => %(keep_s)s::float8)
+        ORDER BY k.resolved_at LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED))
 
 
 -- name: use_callback

@@ -16,6 +16,7 @@ UPDATE awa.cron_ticks t
                        THEN d.now + least(greatest((d.now - j.created_at) / 10, '5 s'), '5 min') END
   FROM due d LEFT JOIN LATERAL awa.find_job(d.job_id) j ON true
  WHERE t.name = d.name AND t.tick = d.tick
+   AND t.check_at <= coalesce(%(now)s::timestamptz, now())  -- so that the join reads no old ticks
 
 
 -- name: forget_created_ticks

@@ -170,7 +170,7 @@ SELECT k.kind, k.queue, (
 
 -- name: returned_in_backlogs
 -- Returns the same as maintaining/unknown_kinds, for the returned jobs that are available again.
--- index: those of awa.lane_backlog_of and awa.parked_backlog_of; runtimes is small
+-- index: those of awa.lane_backlog_of and awa.parked_backlog_of; runtimes_unsettled
 -- bound: for each queue, max_rows jobs in lanes and as many that are parked
 -- params: queues, max_rows
 SELECT k.*, w.*
@@ -260,7 +260,7 @@ SELECT o.id, o.op_kind, o.state, o.filter, o.spec, o.total_matched, o.processed,
 
 -- name: owed_follow_ups
 -- Returns pending on_failed hooks by kind, and whether an active runtime knows the kind.
--- index: owed_follow_ups (kind, id); runtimes is small
+-- index: owed_follow_ups (kind, id); runtimes_unsettled
 -- bound: the oldest `limit` hooks
 -- params: stale_s (time without heartbeats after which a runtime counts as dead), limit
 SELECT o.kind, count(*) AS owed, extract(epoch
@@ -319,7 +319,7 @@ SELECT w.queue, sum(w.jobs)::bigint AS jobs, count(*) AS slots,
 
 -- name: runtime_counts
 -- Returns the numbers of active and stale runtimes by role.
--- bound: the runtimes of the last hours
+-- bound: the live runtimes
 -- params: stale_s (seconds without a heartbeat)
 SELECT count(*) AS alive, count(*) FILTER (WHERE NOT t.fresh) AS stale,
        count(*) FILTER (WHERE t.fresh AND 'worker' = ANY (t.roles)) AS workers,
@@ -336,7 +336,7 @@ SELECT count(*) AS alive, count(*) FILTER (WHERE NOT t.fresh) AS stale,
 
 -- name: runtime_trouble
 -- Returns runtimes that can't run all their jobs or send no heartbeats, the latter first.
--- bound: the runtimes of the last hours; max_rows come back
+-- bound: the live runtimes; max_rows come back
 -- params: stale_s (seconds without a heartbeat), max_rows
 SELECT t.host, t.pid, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
        t.silent_s > %(stale_s)s AS stale, t.silent_s

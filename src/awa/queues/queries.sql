@@ -195,7 +195,7 @@ WITH waiting AS (
     SELECT l.queue, count(*) AS jobs
       FROM awa.runtimes r
      CROSS JOIN LATERAL awa.open_attempts(r.id, r.open_since - interval '1 second') o
-      JOIN awa.lanes l ON l.lane_id = o.lane_id GROUP BY 1
+      JOIN awa.lanes l ON l.lane_id = o.lane_id WHERE NOT r.settled GROUP BY 1
 ), done AS (
     SELECT k.queue, k.jobs FROM awa.completed_kept() k
 ), waits AS (

@@ -33,7 +33,7 @@ ON CONFLICT (id) DO NOTHING
 
 -- name: delete_old
 -- Deletes records of the rule that ended first, if its retention is over, and then the rule.
--- index: rules (ended_at), rule_jobs primary key, deferred_jobs_held
+-- index: rules (ended_at), rule_jobs primary key, deferred_jobs_held, rule_events_by_time
 -- bound: limit rows
 -- params: keep_s, limit, now (null: the clock)
 WITH old AS MATERIALIZED (
@@ -60,7 +60,7 @@ WITH old AS MATERIALIZED (
     DELETE FROM awa.rule_events e
      WHERE e.at < awa.audit_horizon() AND EXISTS (SELECT FROM deleted)
        AND (e.rule_id IN (SELECT id FROM deleted)
-            OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = e.rule_id))
+            OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = e.rule_id OFFSET 0))
 )
 SELECT EXISTS (SELECT FROM old) AS found
 
@@ -284,6 +284,6 @@ SELECT r.id, r.action, r.guards_up_to IS NOT NULL AS is_operation, p.problem, c.
 
 -- name: unclosed
 -- Returns a rule that has ended and isn't closed yet.
--- index: rules (ended_at)
+-- index: rules_unclosed
 SELECT r.id FROM awa.rules r WHERE r.ended_at IS NOT NULL AND r.closed_at IS NULL
  ORDER BY r.ended_at LIMIT 1

@@ -76,9 +76,11 @@ SELECT (SELECT count(*) FROM gone) AS items, (SELECT count(*) FROM ended) AS ope
 SELECT o.id
   FROM awa.batch_operations o
  WHERE o.state IN ('completed', 'cancelled', 'failed') AND o.retention_until IS NOT NULL
-   AND CASE WHEN %(before)s::timestamptz IS NULL
-            THEN o.retention_until <= coalesce(%(now)s::timestamptz, clock_timestamp())
-            ELSE o.finalized_at < %(before)s::timestamptz END
+   -- An index can use the value of a subquery, but not a call of the clock.
+   AND o.retention_until <= (SELECT CASE WHEN %(before)s::timestamptz IS NULL
+                                         THEN coalesce(%(now)s::timestamptz, clock_timestamp())
+                                         ELSE 'infinity' END)
+   AND (%(before)s::timestamptz IS NULL OR o.finalized_at < %(before)s::timestamptz)
    AND NOT EXISTS (SELECT FROM awa.batch_operations u
                     WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running',
                                                            'paused', 'cancelling'))

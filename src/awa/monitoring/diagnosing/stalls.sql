@@ -8,8 +8,12 @@
 WITH serving AS MATERIALIZED (
     SELECT q.queue, r.id, r.state, r.started_at, r.ended_at, r.lost_slots, r.lost_kinds,
            r.vouched_at >= r.heartbeat_at AS is_silent
-      FROM awa.runtimes r, jsonb_object_keys(r.queues) q(queue)
-     WHERE 'worker' = ANY (r.roles) AND (r.state = 'alive' OR r.ended_at > now() - interval '1 hour')
+      FROM (SELECT * FROM awa.runtimes WHERE state = 'alive'
+            UNION ALL
+            SELECT * FROM awa.runtimes
+             WHERE state <> 'alive' AND ended_at > now() - interval '1 hour') r,
+           jsonb_object_keys(r.queues) q(queue)
+     WHERE 'worker' = ANY (r.roles)
 ), served AS (
     SELECT s.queue, min(s.started_at) AS since, array_agg(s.id) AS workers,
            sum(s.lost_slots) AS lost_slots, bool_and(s.is_silent IS TRUE) AS is_silent,
@@ -60,7 +64,7 @@ SELECT b.queue, b.kind, coalesce(k.run, '{}') AS run, coalesce(q.run, '{}') AS q
 -- Returns how long ago a worker last shut down, the queues whose pause or hold has just ended (null
 -- stands for all), and those in which limit rules have long held jobs, which have no backlog age.
 -- index: deferred_jobs_held, events_without_jobs, rules primary key
--- bound: the runtimes of the last hours, the events of start_s, max_rows jobs of each limit rule
+-- bound: the runtimes that ended last, the events of start_s, max_rows jobs of each limit rule
 -- params: start_s (the time that a worker may take to start), max_rows
 WITH recent AS MATERIALIZED (
     SELECT e.action, e.subject FROM awa.events e

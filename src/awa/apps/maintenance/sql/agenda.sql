@@ -3,8 +3,8 @@
 -- because planning its query takes much longer than running it.
 -- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
 --        (next_fire_at), the partial indexes of active operations, workflow_inbox and cron_ticks;
---        workflow_chores (due_at); runtimes is small
--- bound: the active operations and the runtimes
+--        workflow_chores (due_at); runtimes_unsettled; rules (ended_at), rules_unclosed
+-- bound: the active operations and the unsettled runtimes
 -- params: stale_after_s (see awa.rescue), has_deadline (one passes before the next check),
 --         keep_rules_s, undo_s (see awa.workflow_undo_s)
 -- An ended runtime is examined until it is settled.
@@ -30,9 +30,11 @@ SELECT extract(epoch FROM (
        CASE WHEN EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL)
                  OR (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
                       ORDER BY d.held_by LIMIT 1) IS NOT NULL THEN -1::float8 END AS rules,
-       (SELECT extract(epoch FROM min(r.ended_at + CASE WHEN r.closed_at IS NULL THEN '0 s' ELSE
-                   make_interval(secs => p_keep_rules_s) END) - k.now)::float8
-          FROM awa.rules r WHERE r.ended_at IS NOT NULL) AS "rule-retention",
+       extract(epoch FROM least(
+           (SELECT min(r.ended_at) FROM awa.rules r
+             WHERE r.ended_at IS NOT NULL AND r.closed_at IS NULL),
+           (SELECT min(r.ended_at) FROM awa.rules r) + make_interval(secs => p_keep_rules_s)
+       ) - k.now)::float8 AS "rule-retention",
        extract(epoch FROM (
            SELECT min(c.due_at) FROM awa.cron_jobs c
             WHERE c.paused_at IS NULL AND c.retired_at IS NULL) - k.now)::float8 AS cron,

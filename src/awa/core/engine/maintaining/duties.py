@@ -320,7 +320,10 @@ async def delete_jobs(
     """Delete ended jobs, and the unique keys that have outlived theirs."""
     jobs = await retain_finished(conn, keep_s=keep_s, completed_keep_s=completed_keep_s, now=now)
     params = {"max_rows": DELETE_MAX_JOBS, "now": now}
-    return max(jobs, await run.count(conn, "maintaining/release_kept_keys", params))
+    keys = await run.count(conn, "maintaining/release_kept_keys", params)
+    # Marked letters don't count as work, so that many old ones are spread over several runs.
+    await run.count(conn, "maintaining/mark_kept_letters", {**params, "keep_s": keep_s})
+    return max(jobs, keys)
 
 
 CARRY_LIMIT = 1_000

@@ -7,23 +7,23 @@ SELECT EXISTS (SELECT FROM awa.parked_jobs) AS parked
 -- name: forget_runtimes
 -- Deletes runtimes that ended long ago and have no open attempts.
 -- moves: deletes rows of awa.runtimes; a trigger copies workers to awa.past_runtimes
--- index: seq scan of runtimes, a table of tens to thousands of rows
+-- index: runtimes_ended
 -- bound: limit rows
 -- params: keep_s, limit, now (null: the clock)
 -- The rescue finds attempts through the runtime's row, so the row stays until all are ended.
 DELETE FROM awa.runtimes r
- USING (SELECT k.id FROM awa.runtimes k
+ WHERE r.id = ANY (ARRAY(
+        SELECT k.id FROM awa.runtimes k
          WHERE k.state <> 'alive' AND k.settled
            AND k.ended_at < coalesce(%(now)s::timestamptz,
                                      now()) - make_interval(secs => %(keep_s)s)
-         ORDER BY k.ended_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED) old
- WHERE r.id = old.id
+         ORDER BY k.ended_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED))
 
 
 -- name: forget_past_runtimes
 -- Deletes the runtimes that no job refers to any more, and the releases that have none left.
 -- moves: deletes rows of awa.past_runtimes and awa.releases
--- index: past_runtimes (ended_at) and (release), finished_jobs (finalized_at)
+-- index: past_runtimes (ended_at) and (release), runtimes_by_release, finished_jobs (finalized_at)
 -- bound: limit rows, and the releases
 -- params: keep_s (the longest retention of jobs), limit, now (null: the clock)
 -- Dead letters and jobs with `keep` can stay for any time, so the oldest ended job decides as well.
@@ -33,16 +33,19 @@ WITH unused AS (
      WHERE r.release IN (
            SELECT k.release FROM awa.releases k
             WHERE k.paused_at IS NULL
-              AND NOT EXISTS (SELECT FROM awa.known_runtimes t WHERE t.release = k.release)
+              -- The range and the order keep the planner from reading all runtimes.
+              AND k.release IS DISTINCT FROM (SELECT t.release FROM awa.known_runtimes t
+                                               WHERE t.release >= k.release
+                                               ORDER BY t.release LIMIT 1)
               FOR UPDATE SKIP LOCKED)
 )
 DELETE FROM awa.past_runtimes p
- WHERE p.id IN (
+ WHERE p.id = ANY (ARRAY(
        SELECT k.id FROM awa.past_runtimes k
         WHERE k.ended_at < least(coalesce(%(now)s::timestamptz, now()),
                                  (SELECT min(f.finalized_at) FROM awa.finished_jobs f))
                            - make_interval(secs => %(keep_s)s)
-        ORDER BY k.ended_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED)
+        ORDER BY k.ended_at LIMIT %(limit)s FOR UPDATE SKIP LOCKED))
 
 
 -- name: forget_sessions
@@ -109,10 +112,27 @@ WITH ended AS (
 DELETE FROM awa.unique_keys k USING ended e WHERE k.key = e.key AND k.job_id = e.job_id
 
 
+-- name: mark_kept_letters
+-- Takes dead letters that have outlived the retention of failed jobs out of finished_jobs_expiring.
+-- index: finished_jobs_expiring, dlq_entries primary key
+-- bound: max_rows, the oldest first
+-- params: keep_s, max_rows, now (null: the database's clock)
+UPDATE awa.finished_jobs f SET kept_as_letter = true
+ WHERE f.job_id = ANY (ARRAY(
+       SELECT k.job_id
+         FROM (SELECT o.job_id FROM awa.finished_jobs o
+                WHERE o.state <> 'completed' AND o.kept_as_letter IS NULL
+                  AND o.finalized_at < coalesce(%(now)s::timestamptz, now())
+                                       - make_interval(secs => %(keep_s)s::float8)
+                  AND awa.halts_key(o.concurrency_key, o.state, o.metadata) IS NOT TRUE
+                ORDER BY o.finalized_at LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED) k
+        WHERE EXISTS (SELECT FROM awa.dlq_entries d WHERE d.job_id = k.job_id OFFSET 0)))
+
+
 -- name: retain_finished
 -- Deletes ended jobs after their retention. Dead letters have a retention of their own.
 -- moves: failed | cancelled | completed -> gone
--- index: finished_jobs_completed, finished_jobs (finalized_at); job_results primary key
+-- index: finished_jobs_completed, finished_jobs_expiring; job_results primary key
 -- bound: max_rows, the oldest of each kind first
 -- params: keep_s, completed_keep_s, max_rows, now (null: the database's clock)
 WITH recorded AS (
@@ -129,18 +149,18 @@ WITH recorded AS (
      ORDER BY f.kept_until LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED
 ), others AS (
     SELECT f.job_id FROM awa.finished_jobs f
-     WHERE f.state <> 'completed'
+     WHERE f.state <> 'completed' AND f.kept_as_letter IS NULL
        AND f.finalized_at < coalesce(%(now)s::timestamptz,
                                      now()) - make_interval(secs => %(keep_s)s::float8)
-       AND NOT EXISTS (SELECT FROM awa.dlq_entries d WHERE d.job_id = f.job_id)
+       AND NOT EXISTS (SELECT FROM awa.dlq_entries d WHERE d.job_id = f.job_id OFFSET 0)
        AND awa.halts_key(f.concurrency_key, f.state, f.metadata) IS NOT TRUE
      ORDER BY f.finalized_at LIMIT %(max_rows)s FOR UPDATE SKIP LOCKED
 ), deleted AS MATERIALIZED (
     DELETE FROM awa.finished_jobs f
-     WHERE f.job_id IN (SELECT k.job_id FROM (SELECT r.job_id FROM recorded r
-                                              UNION ALL SELECT l.job_id FROM kept l
-                                              UNION ALL SELECT o.job_id FROM others o) k
-                         LIMIT %(max_rows)s)
+     WHERE f.job_id = ANY (ARRAY(SELECT r.job_id FROM recorded r
+                                 UNION ALL SELECT l.job_id FROM kept l
+                                 UNION ALL SELECT o.job_id FROM others o
+                                 LIMIT %(max_rows)s))
     RETURNING f.job_id, f.unique_key, f.queue, f.state, f.parent_step, f.kept_until,
               CASE WHEN f.parent_step IS NOT NULL THEN f.errors -> -1 END AS error
 ), results AS (

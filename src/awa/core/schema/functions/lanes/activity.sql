@@ -6,14 +6,15 @@
 CREATE OR REPLACE FUNCTION awa.activity_started(p_since timestamptz, p_until timestamptz,
                                                 p_claims_max int, p_jobs_max int)
 RETURNS TABLE (queue text, jobs bigint, kind text, weight float8, ms float8)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH claims AS MATERIALIZED (
         SELECT c.lane_id, c.claim_no, c.slot, c.claimed_at, c.jobs, c.seqs
-          FROM awa.runtimes t
+          FROM (SELECT r.id FROM awa.runtimes r WHERE NOT r.settled
+                 UNION
+                SELECT r.id FROM awa.runtimes r WHERE r.ended_at > p_since - interval '1 hour') t
          CROSS JOIN LATERAL (SELECT k.* FROM awa.lane_claims k
                               WHERE k.runtime_id = t.id AND k.claimed_at > p_since
                                 AND k.claimed_at <= p_until AND k.jobs > 0 OFFSET 0) c
-         WHERE t.heartbeat_at > p_since - interval '1 hour'
     ), sample AS MATERIALIZED (
         SELECT c.*, lower(c.seqs) + floor(random() * (upper(c.seqs) - lower(c.seqs)))::bigint
                AS first_seq
@@ -49,7 +50,7 @@ CREATE OR REPLACE FUNCTION awa.activity_ended(
     p_slot int, p_from tid, p_since timestamptz, p_until timestamptz, p_closures_max int,
     p_jobs_max int)
 RETURNS TABLE (queue text, outcome text, jobs bigint, kind text, weight float8, ms float8)
-LANGUAGE sql VOLATILE AS $$
+LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH ended AS MATERIALIZED (
         SELECT x.lane_id, x.claim_no, x.closed_at, x.outcome, x.jobs, x.seqs
           FROM awa.attempt_closures x

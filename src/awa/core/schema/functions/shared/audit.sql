@@ -131,13 +131,14 @@ CREATE OR REPLACE TRIGGER note_deleted AFTER DELETE ON awa.batch_operation_items
 
 -- Deletes a deleted operation's events, where the role is allowed to. If some stay, a final event
 -- records what the operation was. Later calls delete them when they are old enough.
--- bound: reads the events of all operations, a few for each
+-- index: batch_operation_events (operation_id, id) and (at)
+-- bound: the events of this operation, and those before the horizon
 CREATE OR REPLACE FUNCTION awa.purge_events() RETURNS trigger
-LANGUAGE plpgsql VOLATILE AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     DELETE FROM awa.batch_operation_events e
      WHERE (e.at < awa.audit_horizon() OR (e.operation_id = old.id AND awa.is_owner()))
-       AND NOT EXISTS (SELECT FROM awa.batch_operations o WHERE o.id = e.operation_id);
+       AND NOT EXISTS (SELECT FROM awa.batch_operations o WHERE o.id = e.operation_id OFFSET 0);
     INSERT INTO awa.batch_operation_events (operation_id, actor, from_state, to_state, changes)
     SELECT old.id, awa.actor(), old.state, 'purged',
            jsonb_build_object('op_kind', old.op_kind, 'filter', old.filter, 'spec', old.spec,

@@ -11,7 +11,8 @@ LANGUAGE sql VOLATILE SET jit = off AS $$
     SELECT k.runtime_id, k.lane_id, k.claim_no, k.lane_seq, e.job_id, k.open_since
       FROM (SELECT o.*, CASE WHEN r.state = 'alive' THEN r.open_since END AS open_since
               FROM awa.all_open_attempts(p_unchecked_max) o
-              LEFT JOIN awa.runtimes r ON r.id = o.runtime_id
+              LEFT JOIN LATERAL (SELECT * FROM awa.runtimes WHERE id = o.runtime_id OFFSET 0) r
+                ON true
              WHERE r.id IS NULL OR r.settled
                 -- An old transaction can keep a runtime that has ended from being settled.
                 OR (r.state <> 'alive' AND o.claimed_at < r.open_since - interval '1 second'
