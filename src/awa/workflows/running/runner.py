@@ -40,7 +40,7 @@ async def run_replay(replay: Replay) -> Replay:
     if not can_read_frames():
         raise AwaError(
             f"Awa can't replay workflows on this version of Python: {sys.version}",
-            hint="upgrade Awa, or run this worker on Python 3.11 to 3.14",
+            hint="upgrade Awa, or run this worker on Python 3.11 to 3.15",
         )
     drop_repeated_lines()
     token, root = CURRENT_REPLAY.set(replay), replay.branches.root
