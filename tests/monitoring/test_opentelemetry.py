@@ -4,6 +4,9 @@ import json
 import subprocess
 import sys
 from contextvars import Context
+from importlib.metadata import version
+
+from packaging.version import Version
 
 from awa.core.telemetry import metrics
 
@@ -49,8 +52,10 @@ def test_exports_have_all_counters_and_gauges_and_the_same_buckets(database_url,
         (point,) = exported[name]
         assert (point["attributes"], point["value"]) == ({"queue": "default"}, value)
     (claims,) = exported["awa_claim_duration_seconds"]
-    assert claims["explicit_bounds"] == list(metrics.DURATION_BUCKETS_S)
-    assert claims["bucket_counts"][2] == 1
+    assert (claims["count"], claims["sum"]) == (1, 0.0015)
+    if Version(version("opentelemetry-api")) >= Version("1.30"):
+        assert claims["explicit_bounds"] == list(metrics.DURATION_BUCKETS_S)
+        assert claims["bucket_counts"][2] == 1
 
 
 def test_values_of_a_database_are_labelled_in_a_fleet_and_expire(monkeypatch):

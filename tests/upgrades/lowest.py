@@ -5,13 +5,13 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-EXTRAS = ("server", "celery")
+EXTRAS = ("server", "celery", "notify", "reload", "xlsx")
 # Their versions follow from those of the packages that need them.
 FOLLOWING = {"opentelemetry-semantic-conventions", "psycopg-binary", "pydantic-core"}
 # The oldest kombu that Celery accepts, and packages whose newest releases need more than our bounds.
 INDIRECT = {
     "click": "8.2.1",
-    "opentelemetry-sdk": "1.30.0",
+    "opentelemetry-sdk": "1.24.0",
     "kombu": "5.3.0",
     "anyio": "4.8.0",
     "typing-inspection": "0.4.2",

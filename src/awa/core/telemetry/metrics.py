@@ -228,9 +228,12 @@ class Duration:
             name, about, labels, registry=registry, buckets=DURATION_BUCKETS_S
         )
         self._child = cache(self._prometheus.labels)
-        self._otel = _meter.create_histogram(
-            name, "s", about, explicit_bucket_boundaries_advisory=DURATION_BUCKETS_S
-        )
+        try:
+            self._otel = _meter.create_histogram(
+                name, "s", about, explicit_bucket_boundaries_advisory=DURATION_BUCKETS_S
+            )
+        except TypeError:  # before OpenTelemetry 1.30, only the application can choose buckets
+            self._otel = _meter.create_histogram(name, "s", about)
 
     def observe(self, seconds: float, *values: str) -> None:
         """Record a duration, with a value for each label in order."""
