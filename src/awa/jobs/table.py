@@ -9,6 +9,7 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.suspects import Narrowed, narrow
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.sql import Split, compile_filter
 from awa.jobs.read import Page
@@ -61,14 +62,18 @@ async def sorted_page(
 
     No index has these orders, so the cursor is simply the number of jobs on earlier pages.
     """
-    predicate, skipped = compile_filter(given), BY_JOB.decode(cursor) or 0
+    source, skipped = _STATES[given.state][0], BY_JOB.decode(cursor) or 0
     order = COLUMNS[sort.removeprefix("-")][1] + (" DESC" if sort.startswith("-") else "")
-    statement = run.statement("jobs/sorted").format(
-        source=sql.SQL(_STATES[given.state][0]), predicate=predicate.sql, order=sql.SQL(order)
-    )
     params = {**Split.of(given).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):
-        fetched = await run.rows_of(conn, statement, {**predicate.params, **params})
+        if source == "awa.jobs":
+            found = await narrow(conn, given)
+        else:
+            found = Narrowed(sql.SQL(source), compile_filter(given))
+        statement = run.statement("jobs/sorted").format(
+            source=found.jobs, predicate=found.predicate.sql, order=sql.SQL(order)
+        )
+        fetched = await run.rows_of(conn, statement, found.predicate.params | params)
     rows, following = BY_JOB.page(fetched, limit, lambda _: skipped + limit)
     return Page([mask.row(row)[0] for row in rows], following)
 

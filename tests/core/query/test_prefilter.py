@@ -14,6 +14,7 @@ from awa.batch.selecting import unchecked
 from awa.core.checks import JOB_ID_MAX
 from awa.core.db import run
 from awa.core.db.pool import connection
+from awa.core.query import prefilter
 from awa.core.query.filter import NOT_IN_EXCLUSIONS, JobFilter
 from awa.core.query.finding import suspects, walk
 from awa.core.query.prefilter import compile_prefilter
@@ -100,6 +101,7 @@ async def test_no_spelling_of_an_argument_is_lost(conn, world):
         assert await passing(conn, given, with_unchecked=True) >= matches, given
 
 
+REMAINS = "SELECT ARRAY(SELECT name::bigint FROM awa.remains_in_jobs(ARRAY[%s], 1, 1000))"
 MENTIONS = [
     "UPDATE awa.ready_entries SET args = %s::json WHERE job_id = %s",
     """UPDATE awa.ready_entries SET errors = jsonb_build_array(jsonb_build_object(
@@ -124,6 +126,7 @@ async def test_no_mention_is_lost(conn, world, store):
         given = JobFilter.parse({"anywhere": str(wanted)})
         matches = await selected(conn, compile_filter(given))
         assert await passing(conn, given) == matches, wanted
+        assert set(await value(conn, REMAINS, str(wanted))) >= matches, wanted
         found |= matches
     assert len(found) > len(ids) / 5
 
@@ -204,6 +207,16 @@ async def test_narrowing_keeps_any_number_of_matches(conn, pool, world, monkeypa
         found = await suspects.narrow(conn, given)
         matches = await selected(conn, compile_filter(given))
         assert await selected(conn, found.predicate, found.jobs) == matches != set(), given
+
+
+@pytest.mark.parametrize("loaded_max", [0, 10])
+async def test_stored_lists_pass_their_jobs(conn, world, monkeypatch, loaded_max):
+    monkeypatch.setattr(prefilter, "LOADED_MAX_VALUES", loaded_max)
+    (listed,) = await world.enqueue(args_json='{"a": 1}')
+    await world.enqueue(args_json='{"a": 2}')
+    name = await value(conn, "SELECT awa.store_list('a', '[1]')")
+    for fields in ({"ids_in": name}, {"args_in": {"path": "a", "list": name}}):
+        assert await passing(conn, JobFilter.parse(fields)) == {listed}
 
 
 async def test_page_continues_past_suspects_that_do_not_match(conn, world):

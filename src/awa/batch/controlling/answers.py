@@ -52,6 +52,7 @@ async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
     """Refuse a request that an older release has counted, if it would fail at its limit."""
     _, selected = await _jobs(conn, operation)
     async with selected.reading(conn, PREVIEW_MAX_MS, "nothing was approved"):
+        selected = await selected.narrowed(conn)
         count, _ = count_of(await selected.read(conn, selected.counts))
     jobs = min(count.jobs, operation.max_jobs or count.jobs)
     requested, limit = operation.approval["jobs"] or 0, operation.approval["limit"]

@@ -150,6 +150,7 @@ async def _needs_approval_now(
     counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
     await run.row(conn, "running/by_any_plan")
     await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
+    jobs = await jobs.narrowed(conn)
     if counted is None:
         return await apply_policy(conn, operation.id, subject, jobs)
     only = None if operation.confirmed is None else operation.id

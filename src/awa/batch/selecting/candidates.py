@@ -115,11 +115,7 @@ class Candidates:
 
 def candidates(spec: Kind, given: JobFilter) -> Candidates:
     """Return the jobs that an operation would list."""
-    return chosen(spec, given, matching(spec, given))
-
-
-def chosen(spec: Kind, given: JobFilter, matches: Candidates) -> Candidates:
-    """Return those of the matching jobs that an operation would list."""
+    matches = matching(spec, given)
     if spec.jobs.comparison is None:
         return matches
     jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, given), matches.where))

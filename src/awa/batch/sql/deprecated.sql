@@ -42,3 +42,20 @@ LANGUAGE sql STABLE
                 WHEN p_metadata ? '_awa_workflow' AND awa.with_journal(ARRAY[p_id]) <> '{}'
                      THEN false
                 ELSE NOT awa.is_expired(p_metadata, p_created_at, greatest(now(), p_run_at)) END;
+
+-- Returns the jobs in a range of ids that the filter field `anywhere` may select. Only programs
+-- before schema version 41 call it.
+-- index: that of awa.jobs_that_may_mention; each table's index on job_id or workflow_id
+-- bound: the range
+CREATE OR REPLACE FUNCTION awa.jobs_to_search(p_value text, p_from bigint, p_below bigint)
+RETURNS SETOF bigint
+LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
+    SELECT unnest(awa.jobs_that_may_mention(ARRAY[p_value], p_from, p_below))
+    UNION
+    SELECT r.job_id FROM awa.job_records r
+     WHERE r.job_id >= p_from AND r.job_id < p_below
+       AND (awa.json_mentions(r.doc, ARRAY[p_value]) OR awa.bytes_mention(r.bytes, ARRAY[p_value]))
+    UNION
+    SELECT r.job_id FROM awa.job_results r
+     WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, ARRAY[p_value]);
+$$;

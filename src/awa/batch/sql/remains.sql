@@ -11,6 +11,14 @@ BEGIN
                         WHERE v.list = own #>> '{args_in,list}');
 END $$;
 
+-- Returns LIKE patterns, one of which matches a document in lower case if it has one of the values.
+-- Without values, they match the escaped and encoded texts, which can hide any value.
+CREATE OR REPLACE FUNCTION awa.mention_patterns(p_values text[]) RETURNS text[]
+LANGUAGE sql STABLE
+    RETURN ARRAY[E'%\\\\%', E'%\\%40%', '%"secret_body"%', '%"secret_canvas"%'] || ARRAY(
+        SELECT '%' || regexp_replace(lower(v), E'[\\\\%_]', E'\\\\\\&', 'g') || '%'
+          FROM unnest(p_values COLLATE "default") v);
+
 -- Returns the jobs in a range of ids whose rows may have one of the values. It compares plain text,
 -- which costs a fraction of awa.row_mentions. Escaped and encoded texts can hide a value, so their
 -- jobs are always returned, and so are those whose handler has stored progress or metadata.
@@ -21,10 +29,8 @@ RETURNS bigint[]
 LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    marks constant text[] := ARRAY[E'%\\\\%', E'%\\%40%', '%"secret_body"%', '%"secret_canvas"%'];
-    patterns constant text[] := marks || ARRAY(
-        SELECT '%' || regexp_replace(lower(v), E'[\\\\%_]', E'\\\\\\&', 'g') || '%'
-          FROM unnest(p_values COLLATE "default") v);
+    marks constant text[] := awa.mention_patterns('{}');
+    patterns constant text[] := awa.mention_patterns(p_values);
 BEGIN
     RETURN ARRAY(
         SELECT t.job_id
@@ -44,22 +50,6 @@ BEGIN
         UNION
         SELECT a.job_id FROM awa.attempts a WHERE a.job_id >= p_from AND a.job_id < p_below);
 END $$;
-
--- Returns the jobs in a range of ids that the filter field `anywhere` may select.
--- index: that of awa.jobs_that_may_mention; each table's index on job_id or workflow_id
--- bound: the range
-CREATE OR REPLACE FUNCTION awa.jobs_to_search(p_value text, p_from bigint, p_below bigint)
-RETURNS SETOF bigint
-LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
-    SELECT unnest(awa.jobs_that_may_mention(ARRAY[p_value], p_from, p_below))
-    UNION
-    SELECT r.job_id FROM awa.job_records r
-     WHERE r.job_id >= p_from AND r.job_id < p_below
-       AND (awa.json_mentions(r.doc, ARRAY[p_value]) OR awa.bytes_mention(r.bytes, ARRAY[p_value]))
-    UNION
-    SELECT r.job_id FROM awa.job_results r
-     WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, ARRAY[p_value]);
-$$;
 
 -- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
 -- value for an undo.
@@ -88,12 +78,14 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
      WHERE k.job_id = ANY ((SELECT ids FROM suspects)::bigint[]) AND k.concurrency_key IS NOT NULL
        AND awa.text_mentions(k.concurrency_key, p_values)
     UNION
-    SELECT 'job', r.job_id::text FROM awa.job_records r
+    SELECT 'job', r.job_id::text
+      FROM (SELECT * FROM awa.job_records
+            UNION ALL SELECT job_id, value, NULL FROM awa.job_results) r
      WHERE r.job_id >= p_from AND r.job_id < p_below
-       AND (awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values))
-    UNION
-    SELECT 'job', r.job_id::text FROM awa.job_results r
-     WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, p_values)
+       AND CASE WHEN lower(coalesce(r.doc::text, encode(r.bytes, 'escape')))
+                     LIKE ANY ((SELECT awa.mention_patterns(p_values))::text[])
+                     OR encode(r.bytes, 'escape') ~* '[0-9]e[-+]?[0-9]+([^0-9a-z"-]|$)'  -- 1e3
+                THEN awa.json_mentions(r.doc, p_values) OR awa.bytes_mention(r.bytes, p_values) END
     UNION
     SELECT 'job', v.workflow_id::text FROM awa.workflow_values v
      WHERE v.job_id >= p_from AND v.job_id < p_below

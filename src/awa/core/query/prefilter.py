@@ -15,13 +15,15 @@ from psycopg import sql
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS, IN_LIST, fields_with
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
-from awa.core.query.listed import key_of_json
+from awa.core.query.listed import key_of_json, length_of
 from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, compile_filter
 from awa.core.query.text_hints import TextHint
 from awa.core.query.ties import TIES
 
 # With more values, parsing the arguments is faster than searching their text for each.
 SEARCHED_MAX_VALUES: Final = 4
+# Each statement reads a stored list up to this length, instead of probing it for each row.
+LOADED_MAX_VALUES: Final = 10_000
 
 _KEYS: Final = fields_with(Trait.KEY)
 _ENDED: Final = frozenset({"finalized_at_gte", "finalized_at_lt"})
@@ -38,7 +40,9 @@ _IS_PLAIN: Final = rf"{_IS_SHORT} AND strpos({_ARGS}, E'\\u') = 0"
 _HAS_HUGE_NUMBER: Final = f"{_ARGS} ~ '[eE][-+]?[0-9]{{5}}'"
 _IS_ENCODED: Final = f"""{_ARGS} ^@ '{{"secret_body":'"""
 # The numbers that `awa.list_key` may write differently.
-_IS_RESPELT: Final = "part ~ '^-?[0-9]+[.eE][-+0-9eE]+$|^-0$'"
+_IS_RESPELT: Final = (
+    "part LIKE ANY ('{%%.%%,%%e%%,%%E%%,-0}') AND part ~ '^-?[0-9]+[.eE][-+0-9eE]+$|^-0$'"
+)
 _METHOD: Final = re.compile(r"\.\s*\w+\s*\(")
 _RANGE: Final = "int8range(%(from_id)s::bigint, %(before_id)s::bigint)"
 
@@ -81,6 +85,8 @@ class _Builder:
         match name:
             case "anywhere":
                 return _in_turn(self._may_mention(value), exact)
+            case "ids_in":
+                return _in_stored_list("j.id::text", value).replace("$value", "%(f_ids_in)s")
             case "release":
                 return _of_release(exact)
             case "ties":
@@ -129,7 +135,9 @@ class _Builder:
     def _list_hints(self) -> list[str]:
         if (listed := self._given.args_in) is None:
             return []
-        is_listed = IN_LIST.format("part") if "list" in listed else "$value::jsonb ? part"
+        is_listed = (
+            _in_stored_list("part", listed["list"]) if "list" in listed else "$value::jsonb ? part"
+        )
         at_path = self._at_path(
             listed["path"].split("."), is_listed.replace("$value", "%(f_args_in)s")
         )
@@ -196,6 +204,13 @@ def _in_turn(*conditions: str) -> str:
     *hints, last = conditions
     refusals = " ".join(f"WHEN ({hint}) IS NOT TRUE THEN false" for hint in hints)
     return f"CASE {refusals} ELSE {last} END"
+
+
+def _in_stored_list(text: str, name: str) -> str:
+    if length_of(name) > LOADED_MAX_VALUES:
+        return IN_LIST.format(text)
+    values = "SELECT jsonb_object_agg(v.value, true) FROM awa.list_values v WHERE v.list = $value"
+    return f"({values}) ? {text}"
 
 
 def _of_release(exact: str) -> str:

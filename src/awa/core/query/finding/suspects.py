@@ -19,7 +19,7 @@ from awa.core.states import JobState
 
 # Suspects are looked up by their ids up to this number, or this share of the ring.
 FEW_JOBS: Final = 2_000
-FEW_SHARE: Final = 0.1
+FEW_SHARE: Final = 0.03
 # More suspects aren't collected, because most of the time then goes to the matches anyway.
 SUSPECTS_MAX_JOBS: Final = 300_000
 
