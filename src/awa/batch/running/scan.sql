@@ -280,11 +280,14 @@ SELECT pg_current_snapshot()::text AS snapshot
 -- Returns late rows below the lane's cursor, by transaction.
 -- index: ready_entries (lane_id, txid, lane_seq)
 -- params: until (snapshot), rows
+-- Of two lower bounds, PostgreSQL may start at the row comparison. So that includes the other one,
+-- or the first page would read the index entries of the lane's whole history.
 SELECT w.*, w.lane_seq < h.cursor AND w.lane_seq >= h.trusted_from
    AND NOT pg_visible_in_snapshot(w.txid, h.seen) AS due
-  FROM awa.lane_rows w
- WHERE w.lane_id = h.lane_id AND w.txid >= pg_snapshot_xmin(h.seen)
-   AND (w.txid, w.lane_seq) > (h.after_txid, h.after)
+  FROM awa.lane_rows w, (SELECT pg_snapshot_xmin(h.seen)) s(txid)
+ WHERE w.lane_id = h.lane_id AND w.txid >= s.txid
+   AND (w.txid, w.lane_seq) > (greatest(h.after_txid, s.txid),
+                               CASE WHEN h.after_txid >= s.txid THEN h.after ELSE 0 END)
    AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
  ORDER BY w.txid, w.lane_seq
  LIMIT %(rows)s
@@ -311,14 +314,16 @@ SELECT w.*, true AS due
 -- them.
 -- index: ready_entries (lane_id, txid, lane_seq)
 -- params: seen (snapshot of the scan's beginning), until, rows
+-- For the lower bounds, see running/walk_late.
 SELECT w.*,
        w.lane_seq >= h.trusted_from AND NOT pg_visible_in_snapshot(w.txid,
            %(seen)s::text::pg_snapshot)
        AND (w.lane_seq >= h.cursor OR w.lane_seq <@ h.owed
             OR NOT pg_visible_in_snapshot(w.txid, h.seen)) AS due
-  FROM awa.lane_rows w
- WHERE w.lane_id = h.lane_id AND w.txid >= pg_snapshot_xmin(%(seen)s::text::pg_snapshot)
-   AND (w.txid, w.lane_seq) > (h.after_txid, h.after)
+  FROM awa.lane_rows w, (SELECT pg_snapshot_xmin(%(seen)s::text::pg_snapshot)) s(txid)
+ WHERE w.lane_id = h.lane_id AND w.txid >= s.txid
+   AND (w.txid, w.lane_seq) > (greatest(h.after_txid, s.txid),
+                               CASE WHEN h.after_txid >= s.txid THEN h.after ELSE 0 END)
    AND w.txid < pg_snapshot_xmax(%(until)s::text::pg_snapshot)
  ORDER BY w.txid, w.lane_seq
  LIMIT %(rows)s
