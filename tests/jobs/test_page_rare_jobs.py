@@ -2,6 +2,7 @@
 
 import pytest
 
+from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, sample, walk
 from awa.core.units.formatting import Count
@@ -31,7 +32,7 @@ async def test_few_matches_in_the_sample_give_a_lower_bound(world: World) -> Non
 
 @pytest.mark.usefixtures("backlog")
 async def test_jobs_page_offers_an_exact_count_of_rare_jobs(console: Visitor) -> None:
-    page = await console.get("/jobs", q='args:{"n":2}')
+    page = await console.get("/jobs", q='args:{"n":2}', cursor=BY_JOB.encode(3_000))
     assert page.says("More jobs may match")
     (link,) = (one for one in page.all("a") if one.text == "Count exactly")
     exact = await console.get(link.attributes["href"])

@@ -26,7 +26,7 @@ from awa.core.job import Job, job_from_row
 from awa.core.query.field import Trait
 from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding import suspects
+from awa.core.query.finding import progress, suspects
 from awa.core.query.finding.suspects import EVERYWHERE, PLACES
 from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, Split, compile_filter
@@ -233,6 +233,7 @@ class Walk:
                 self.below = down_to
                 return True
             await self._read_range(where, max(down_to, least))
+            progress.advance(rows)
             now_s = monotonic()
             pace.target_s = max(until_s - now_s, budget_s / RANGE_GROWTH_MAX)
             pace.took(rows, now_s - began_s)
