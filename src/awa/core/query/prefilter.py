@@ -12,13 +12,14 @@ from typing import Any, Final
 
 from psycopg import sql
 
+from awa.core.db import run
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS, IN_LIST, fields_with
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
 from awa.core.query.listed import key_of_json, length_of
 from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, compile_filter
 from awa.core.query.text_hints import TextHint
-from awa.core.query.ties import TIES
+from awa.core.query.ties import CANVAS, TIES
 
 # With more values, parsing the arguments is faster than searching their text for each.
 SEARCHED_MAX_VALUES: Final = 4
@@ -174,18 +175,15 @@ class _Builder:
 
     def _may_mention(self, value: str) -> str:
         hint = TextHint([value], self._bind, as_word=True)
-        in_bytes = hint.both("encode(r.bytes, 'escape')") if value.isascii() else "true"
-        canvas = "(j.metadata #>> '{celery,_call,secret_canvas}')"
-        return f"""{hint.both(_ARGS)}
-            OR j.errors -> 0 IS NOT NULL AND {hint.both("j.errors::text")}
-            OR {hint.both(canvas)}
-            OR j.id <@ (
-               SELECT range_agg(int8range(r.job_id, r.job_id + 1))
-                 FROM (SELECT job_id, doc, bytes FROM awa.job_records
-                       UNION ALL SELECT job_id, value, NULL FROM awa.job_results) r
-                WHERE r.job_id IS NOT NULL AND (%(before_id)s::bigint IS NULL
-                      OR r.job_id >= %(from_id)s::bigint AND r.job_id < %(before_id)s::bigint)
-                  AND ({hint.both("r.doc::text")} OR r.bytes IS NOT NULL AND {in_bytes}))"""
+        return _fragment(
+            "query/may_mention",
+            args=hint.both(_ARGS),
+            errors=hint.both("j.errors::text"),
+            canvas=hint.both(f"({CANVAS})"),
+            doc=hint.both("r.doc::text"),
+            # This encoding keeps only ASCII as it is.
+            bytes=hint.both("encode(r.bytes, 'escape')") if value.isascii() else "true",
+        )
 
     def _exact(self, **fields: Any) -> str:
         part = JobFilter.model_construct(large_args=self._given.large_args, **fields)
@@ -209,8 +207,12 @@ def _in_turn(*conditions: str) -> str:
 def _in_stored_list(text: str, name: str) -> str:
     if length_of(name) > LOADED_MAX_VALUES:
         return IN_LIST.format(text)
-    values = "SELECT jsonb_object_agg(v.value, true) FROM awa.list_values v WHERE v.list = $value"
-    return f"({values}) ? {text}"
+    return _fragment("query/stored_list_keys", list="$value") + f" ? {text}"
+
+
+def _fragment(name: str, **holes: str) -> str:
+    parts = {hole: sql.SQL(text) for hole, text in holes.items()}
+    return run.statement(name).format(**parts).as_string()
 
 
 def _of_release(exact: str) -> str:
