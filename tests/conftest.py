@@ -86,6 +86,7 @@ PATIENCE = {
     "awa.core.query.advising.remarks.NAMES_MAX_MS": 60_000,
     "awa.core.query.advising.remarks.IDS_MAX_MS": 60_000,
     "awa.core.db.reading.QUERY_MAX_MS": 60_000,
+    "awa.core.query.finding.count.RECOUNT_MAX_MS": 60_000,
     "awa.core.query.finding.walk.WALK_BUDGET_S": 60.0,
     "awa.jobs.waiting.FIRST_READ_MAX_S": 60.0,
     "awa.jobs.change.LOCKED_TIMEOUT_S": 60.0,

@@ -96,6 +96,19 @@ async def test_browser_searches_on_by_itself_and_can_be_stopped(page):
     await expect(page.locator("[data-selection-words]")).to_have_text("1 job selected.")
 
 
+@pytest.mark.usefixtures("history", "site")
+async def test_selecting_a_job_stops_the_search_and_survives_its_continuation(page, world):
+    await world.enqueue(1, tags=["rare"])
+    held = asyncio.Queue()
+    await page.route("**/jobs?*part=*", held.put, times=1)
+    await visit(page, "jobs?q=tag:rare")
+    await held.get()
+    await page.locator(".pick input[name=id]").first.check()
+    await page.get_by_role("button", name="Continue searching").click()
+    await expect(page.locator(".jobs tbody tr")).to_have_count(3)
+    await expect(page.locator("[data-selection-words]")).to_have_text("1 job selected.")
+
+
 async def test_slow_command_shows_its_progress_on_a_terminal(capsys, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)

@@ -9,6 +9,7 @@ from awa.core.query.finding import sample, walk
 from awa.core.units.formatting import STATES, Count, bounded, total
 from awa.jobs import read as jobs
 from tests.fixtures.engine import World
+from tests.fixtures.expiry import expire
 from tests.fixtures.filters import FILTERS, matching_ids, matching_states
 
 
@@ -77,8 +78,12 @@ async def test_completed_jobs_behind_a_backlog_are_counted_or_estimated(
     monkeypatch.setattr(sample, "COMPLETED_SAMPLE_JOBS", 500)
     found = await query_count.count(world.conn, wanted)
     assert found == Count(pytest.approx(1_500, rel=0.35), "about")  # type: ignore[arg-type]
-    none = await query_count.count(world.conn, wanted.model_copy(update={"tag": "u"}))
-    assert (bounded(none), (none + Count(7)).words()) == ("?", "about 7")
+    absent = wanted.model_copy(update={"tag": "u"})
+    assert await query_count.count(world.conn, absent) == Count(0)
+    none = await query_count.count(world.conn, absent, at_most=100)
+    assert (bounded(none), (none + Count(7)).words()) == ("?", "at least 7")
+    expire(monkeypatch, "finding/count_all")
+    assert await query_count.count(world.conn, absent) == none
 
 
 def test_count_states_whether_it_is_exact() -> None:

@@ -18,7 +18,7 @@ from awa.core.fleet.gather import gather
 from awa.core.paging import Cursor
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import Mask
-from awa.core.units.formatting import STATES, Count
+from awa.core.units.formatting import NONE_SAMPLED, STATES, Count
 from awa.jobs import fleet
 from awa.jobs.read import Page
 from awa.toolkit.fleet import Target
@@ -67,6 +67,13 @@ async def progress(target: Target, page: Page) -> Progress | None:
     step = STEP.encode((page.next_cursor, [job["id"] for job in page.rows]))
     parts = [Progress(step, **row) for row in (await gather(target, read)).results.values() if row]
     return min(parts, key=lambda part: part.share, default=Progress(step))
+
+
+def known_counts(given: JobFilter, page: Page) -> dict[str, Count] | None:
+    """Return the counts by state if a first page has the matches of all states."""
+    if page.next_cursor is not None or given.state is not None:
+        return None
+    return corrected(dict.fromkeys(map(str, STATES), NONE_SAMPLED), given, page)
 
 
 def corrected(counts: dict[str, Count], given: JobFilter, page: Page) -> dict[str, Count]:

@@ -190,7 +190,7 @@ async def _find(
     exact: bool,
 ) -> _Results:
     """Search and count the jobs. A continued search has its `page` already."""
-    by_state: dict[str, Count] | None = None
+    by_state = continuing.known_counts(wanted.filter, page) if page and cursor is None else None
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
     try:
@@ -204,7 +204,9 @@ async def _find(
         slow = refusal
     try:
         waiting = page.waiting if page else None
-        by_state = await fleet.counts_by_state(target, wanted.filter, waiting=waiting, exact=exact)
+        by_state = by_state or await fleet.counts_by_state(
+            target, wanted.filter, waiting=waiting, exact=exact
+        )
     except TooSlow as refusal:
         slow = slow or refusal
     if page is None:

@@ -66,7 +66,7 @@ class LeftOut:
         given = self.given
         if given.state not in (None, JobState.FAILED) or given.matches_nothing():
             return set()
-        searched = {given.state} if given.state else set(given.states or JobState)
+        searched = set[JobState]([given.state] if given.state else given.states or JobState)
         return searched - (self.spec.states - {JobState.FAILED})
 
     async def _has_long_history(self) -> bool:

@@ -119,7 +119,7 @@ class Count:
     def __add__(self, other: Self) -> Count:
         """Return the sum, with the less exact of the two bounds."""
         if NONE_SAMPLED in (self, other) and (jobs := self.jobs + other.jobs):
-            return Count(jobs, "at_least" if self.bound == other.bound else "about")
+            return Count(jobs, "about" if "about" in (self.bound, other.bound) else "at_least")
         bounds = {self.bound, other.bound}
         bound: Bound = "about" if "about" in bounds else "exact"
         if "at_least" in bounds:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
+from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import sample, suspects
 from awa.core.query.finding.sample import Counts, Sample
@@ -29,6 +30,7 @@ ALL_JOBS_MAX_MS: Final = 20_000
 # If a sample has too few matches, the jobs are counted exactly, unless their number exceeds the
 # limit by more than this factor.
 RECOUNT_FACTOR: Final = 4
+RECOUNT_MAX_MS: Final = 500
 # The states whose jobs are stored together, and so share the limit of a count.
 PLACES: Final = {
     "backlog": ("available",),
@@ -166,7 +168,10 @@ class Counting:
         return better
 
     async def sampled_completed(self, conn: Connection) -> Count:
-        """Return the number of completed jobs from a sample, up to the total in the statistics."""
+        """Return the number of completed jobs from a sample, up to the total in the statistics.
+
+        If the sample has too few matches, they are counted as in `_recount`.
+        """
         groups = await sample.completed(conn, self._given)
         if not groups[0]["exact"] and not await _has_kept_jobs(conn):
             whole = Counting(sample.in_queues(self._split.queues)).from_stats()
@@ -175,7 +180,14 @@ class Counting:
         estimate = sample.count_of(groups)
         if estimate.exact or groups[0]["hits"] >= sample.COMPLETED_MIN_HITS:
             return estimate
-        return Count(groups[0]["hits"], "at_least")
+        seen = Count(groups[0]["hits"], "at_least")
+        if groups[0]["stored"] > self._at_most * RECOUNT_FACTOR:
+            return seen
+        try:
+            async with bounded(conn, "this count", NARROW_HINT, max_ms=RECOUNT_MAX_MS):
+                return await self.all_completed(conn)
+        except TooSlow:
+            return seen
 
     async def all_completed(self, conn: Connection) -> Count:
         """Return the exact number of completed jobs."""

@@ -13,13 +13,14 @@ SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exa
 
 
 -- name: estimate_completed
--- Returns the number of matching completed jobs, the matching rows of the sample (`hits`), and
--- whether all jobs were read.
+-- Returns the number of matching completed jobs, the matching rows of the sample (`hits`), the
+-- number of all completed jobs (`stored`), and whether all were read.
 -- index: those of awa.completed_sample; finished_jobs (finalized_at) of completed jobs
 -- bound: about `sample` rows in lanes, and as many in finished_jobs
 -- params: sample, and those of query/count_backlog
 SELECT coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
        count(*) FILTER (WHERE k.hit AND k.weight IS NOT NULL) AS hits,
+       coalesce(sum(k.weight), 0)::bigint AS stored,
        count(*) = count(*) FILTER (WHERE k.weight = 1) AS exact
   FROM (SELECT j.weight, {places} AND {rows} AS hit FROM ({sampled_completed}) j OFFSET 0) k
 

@@ -3,10 +3,11 @@
 // The response to a step is the new progress, or the whole page if that has changed. Stopping
 // aborts the request, which cancels its query.
 
-import { $, onAny, say } from "./dom.js";
+import { $, $$, onAny, say } from "./dom.js";
 
 const TOGGLE = "[data-search-toggle]";
 const PROGRESS = "[data-next-step]";
+const ROW_BOX = ".pick input[name=id]";
 
 let running = null;
 
@@ -36,6 +37,8 @@ const nextStep = async (signal) => {
 const replacePage = (fresh) => {
   const [main, head] = [$("main"), $(".jobs-head")];
   const hadFocus = main.contains(document.activeElement) && !head.contains(document.activeElement);
+  const selected = new Set($$(`${ROW_BOX}:checked`).map((box) => box.value));
+  for (const box of $$(ROW_BOX, fresh)) box.checked = selected.has(box.value);
   const parts = [...$("main", fresh).children];
   const at = parts.indexOf($(".jobs-head", fresh));
   for (const part of [...main.children]) if (part !== head) part.remove();
@@ -49,7 +52,7 @@ const search = async (onNewPage) => {
   const { signal } = running;
   try {
     while ($(PROGRESS)) {
-      show("Searching older jobs…");
+      show("Searching…");
       const fresh = await nextStep(signal);
       if ($(".jobs-head", fresh)) {
         replacePage(fresh);
@@ -69,8 +72,6 @@ export const continueSearch = (onNewPage) => {
   if (!$(PROGRESS)) return;
   onAny("click", TOGGLE, () => (running ? stop("Stopped.") : search(onNewPage)));
   // Nothing may move while jobs are selected.
-  onAny("click", ".pick input, [data-select-all], .selection summary", () =>
-    stop("Stopped while you select jobs."),
-  );
+  onAny("click", ".pick input, [data-select-all], .selection summary", () => stop("Stopped."));
   search(onNewPage);
 };
