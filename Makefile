@@ -186,15 +186,18 @@ recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
 	$(PYTEST) -p tests.selection.recording $(ARGS)
 
-LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/core/db/test_{own_pool,listener}.py \
-    tests/apps/client/test_function_tasks.py tests/apps/commands/test_commands.py tests/apps/server/test_server.py
+LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py \
+    tests/core/db/test_{own_pool,budget,reconnecting,listener}.py tests/core/test_{metrics,list_files}.py \
+    tests/{contrib,monitoring}/test_opentelemetry.py tests/monitoring/test_paging.py \
+    tests/apps/client/test_function_tasks.py tests/apps/commands/test_{commands,reload}.py \
+    tests/apps/server/test_{server,wire}.py tests/toolkit/console/test_every_page.py
 
 $(LOWEST)/.made: $(STAMP) tests/upgrades/lowest.py
 	$(BIN)/python -m venv --without-pip $(LOWEST)
 	$(BIN)/python tests/upgrades/lowest.py > $(LOWEST)/constraints.txt
 	PIP_CONSTRAINT=$(HERE)/$(LOWEST)/constraints.txt $(BIN)/python -m pip --python $(LOWEST)/bin/python \
-	    install --quiet --no-compile -e '.[server,embedded,celery]' django django-tasks httpx hypothesis \
-	    playwright pytest pytest-asyncio pytest-timeout pytest-xdist
+	    install --quiet --no-compile -e '.[server,embedded,celery,notify,reload,xlsx]' django django-tasks \
+	    httpx hypothesis opentelemetry-sdk playwright psutil pytest pytest-asyncio pytest-timeout pytest-xdist
 	@touch $@
 
 .PHONY: lowest
