@@ -137,21 +137,29 @@ SELECT max(r.job_id) AS newest
 -- Measured in rows, because most ids don't exist, while a job that was moved often has many rows.
 -- `newest` is null if there is nothing below, `least` if there are fewer rows.
 SELECT max(p.newest) AS newest, max(p.least) AS least
-  FROM (SELECT max(k.job_id) AS newest, CASE WHEN count(*) = %(rows)s
-               THEN min(k.job_id) END AS least
-          FROM (SELECT r.job_id FROM awa.ready_entries r
-                 WHERE %(lanes)s AND r.job_id < %(before_id)s::bigint
-                 ORDER BY r.job_id DESC LIMIT %(rows)s) k
+  FROM (SELECT max(r.job_id) AS newest,
+               (SELECT k.job_id FROM awa.ready_entries k
+                 WHERE %(lanes)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC OFFSET %(rows)s - 1 LIMIT 1) AS least
+          FROM (SELECT k.job_id FROM awa.ready_entries k
+                 WHERE %(lanes)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC LIMIT 1) r
         UNION ALL
-        SELECT max(k.job_id), CASE WHEN count(*) = %(rows)s THEN min(k.job_id) END
-          FROM (SELECT d.job_id FROM awa.deferred_jobs d
-                 WHERE %(deferred)s AND d.job_id < %(before_id)s::bigint
-                 ORDER BY d.job_id DESC LIMIT %(rows)s) k
+        SELECT max(d.job_id),
+               (SELECT k.job_id FROM awa.deferred_jobs k
+                 WHERE %(deferred)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC OFFSET %(rows)s - 1 LIMIT 1)
+          FROM (SELECT k.job_id FROM awa.deferred_jobs k
+                 WHERE %(deferred)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC LIMIT 1) d
         UNION ALL
-        SELECT max(k.job_id), CASE WHEN count(*) = %(rows)s THEN min(k.job_id) END
-          FROM (SELECT f.job_id FROM awa.finished_jobs f
-                 WHERE %(finished)s AND f.job_id < %(before_id)s::bigint
-                 ORDER BY f.job_id DESC LIMIT %(rows)s) k) p
+        SELECT max(f.job_id),
+               (SELECT k.job_id FROM awa.finished_jobs k
+                 WHERE %(finished)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC OFFSET %(rows)s - 1 LIMIT 1)
+          FROM (SELECT k.job_id FROM awa.finished_jobs k
+                 WHERE %(finished)s AND k.job_id < %(before_id)s::bigint
+                 ORDER BY k.job_id DESC LIMIT 1) f) p
 
 
 -- name: page_down_to_waiting
