@@ -15,8 +15,11 @@ import words
 
 JOB_MEAN_S = 0.1
 LAST_JOBS_S = 1.0
+RETRY_DELAY_S = 1
+LAST_RETRIES_S = 6.0  # Procrastinate polls for due jobs every five seconds
 
 pickups: list[tuple[float, float]] = []  # when each job was sent, and when it started
+failed: set[float] = set()  # when the jobs that have failed once were sent
 
 
 class Queue(NamedTuple):
@@ -33,12 +36,31 @@ async def handle(sent: float, takes: float) -> None:
     await asyncio.sleep(takes)
 
 
+async def fail_once(sent: float, takes: float) -> None:
+    """Run a job whose first attempt fails at once."""
+    if sent not in failed:
+        failed.add(sent)
+        raise ConnectionError("refused")
+    await handle(sent, takes)
+
+
 async def _awa(order: words.Order) -> Queue:
     import awa
 
     client = awa.AsyncClient(order.url)
-    task = client.task(queue="bench")(handle)
-    return Queue(client.migrate, task.enqueue, partial(client.start, [("bench", order.slots)]))
+    if order.variant == "retried":
+        task = client.task(queue="bench", backoff=RETRY_DELAY_S)(fail_once)
+    else:
+        task = client.task(queue="bench")(handle)
+
+    def enqueue(sent: float, takes: float) -> Awaitable[Any]:
+        if order.variant == "unique":
+            return task.options(unique_opts={"by_args": ["sent"]}).enqueue(sent, takes)
+        if order.variant == "keyed":
+            return task.options(concurrency_key=str(sent)).enqueue(sent, takes)
+        return task.enqueue(sent, takes)
+
+    return Queue(client.migrate, enqueue, partial(client.start, [("bench", order.slots)]))
 
 
 async def _pgqueuer(order: words.Order) -> Queue:
@@ -63,11 +85,20 @@ async def _procrastinate(order: words.Order) -> Queue:
     import procrastinate
 
     app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=order.url))
-    task = app.task(name="handle")(handle)
+    if order.variant == "retried":
+        retry = procrastinate.RetryStrategy(wait=RETRY_DELAY_S)
+        task = app.task(name="handle", retry=retry)(fail_once)
+    else:
+        task = app.task(name="handle")(handle)
     await app.open_async()
 
     async def enqueue(sent: float, takes: float) -> None:
-        await task.defer_async(sent=sent, takes=takes)
+        if order.variant == "unique":
+            await task.configure(queueing_lock=str(sent)).defer_async(sent=sent, takes=takes)
+        elif order.variant == "keyed":
+            await task.configure(lock=str(sent)).defer_async(sent=sent, takes=takes)
+        else:
+            await task.defer_async(sent=sent, takes=takes)
 
     work = partial(app.run_worker_async, concurrency=order.slots)
     return Queue(app.schema_manager.apply_schema_async, enqueue, work)
@@ -134,7 +165,7 @@ async def produce(order: words.Order) -> dict[str, Any]:
             await asyncio.sleep(max(0.0, due - time.monotonic()))
             await queue.enqueue(time.monotonic(), dice.expovariate(1 / JOB_MEAN_S))
             jobs += 1
-        await asyncio.sleep(LAST_JOBS_S)
+        await asyncio.sleep(LAST_RETRIES_S if order.variant == "retried" else LAST_JOBS_S)
         words.say("sent", jobs=jobs, began=began)
     await words.until_input_ends()
     return {}

@@ -65,6 +65,8 @@ class Order:
     """How many jobs of ordinary traffic a worker runs at once."""
     periods_s: Sequence[float] = ()
     """How long to enqueue jobs: for the warm-up, and for the measurement."""
+    variant: str = "simple"
+    """The jobs of ordinary traffic: simple, unique, keyed or retried."""
 
 
 def read_order() -> Order:
