@@ -267,3 +267,31 @@ async def test_running_job_keeps_its_place_when_its_slot_is_pruned(stage: Stage)
         worker.conn, worker.runtime_id, [jobs[0].lane_id], [jobs[0].claim_no], [jobs[0].lane_seq]
     )
     await settled(stage, leader, left=[second])
+
+
+async def test_new_job_leaves_a_free_place_to_a_parked_job(stage: Stage) -> None:
+    first, second = await stage.actors(2)
+    async with first.rolled_back():
+        await first.enqueue_keyed()
+        parked = await second.enqueue_keyed()
+    await second.enqueue_keyed()
+    assert await second.claim_ids() == parked
+
+
+async def test_new_job_with_a_lower_limit_waits_although_its_place_is_free(stage: Stage) -> None:
+    actor = await stage.actor()
+    await actor.enqueue_keyed(2, limit=2)
+    first, _ = await actor.claim()
+    await actor.finish([first])
+    await actor.enqueue_keyed(limit=1)
+    assert await actor.claim_ids() == []
+
+
+@pytest.mark.lanes
+async def test_jobs_of_two_slots_hand_on_their_places(stage: Stage) -> None:
+    actor = await stage.actor()
+    await actor.enqueue_keyed(limit=2)
+    assert await actor.rotate() == "rotated"
+    _, *parked = await actor.enqueue_keyed(3, limit=2)
+    await actor.finish(await actor.claim())
+    assert await actor.claim_ids() == parked

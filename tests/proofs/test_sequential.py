@@ -28,10 +28,18 @@ async def test_admission_notices_a_job_that_has_had_the_place_meanwhile(stage):
 
 async def test_line_that_appears_during_an_admission_is_not_sorted_by_priority(stage):
     slow, worker = await stage.actors(2)
-    async with slow.stopped_at("admit.without_line", slow.enqueue_keyed()) as plain:
+    async with slow.stopped_at("admit.without_line", slow.enqueue_keyed(2)) as plain:
         await worker.enqueue_keyed(2, priority=1, **STRICT)
         await worker.finish(await worker.claim(), "failed")
-    assert await worker.claim_ids() == plain.result()
+    assert await worker.claim_ids() == plain.result()[:1]
+
+
+async def test_new_job_without_the_option_waits_for_a_sequential_retry(stage):
+    worker = await stage.actor()
+    await worker.enqueue_keyed(**STRICT)
+    await worker.finish(await worker.claim(), "retried")
+    await worker.enqueue_keyed()
+    assert await worker.claim_ids() == []
 
 
 async def test_locked_job_is_not_overtaken(stage):

@@ -189,6 +189,14 @@ async def test_jobs_with_more_than_500_keys_are_admitted_in_several_steps(world:
     assert served == 1200
 
 
+async def test_single_jobs_count_towards_the_admissions_of_their_transaction(world: World) -> None:
+    await world.conn.execute(
+        "SELECT awa.enqueue('a', concurrency_key => n::text) FROM generate_series(1, 501) n"
+    )
+    parked = await world.conn.execute("SELECT FROM awa.parked_jobs")
+    assert parked.rowcount == 1
+
+
 async def test_jobs_with_and_without_concurrency_keys_keep_their_order(world: World) -> None:
     jobs = [
         new_job("k", f'{{"n": {n}}}', concurrency_key=f"key {n}" if n % 3 else None)

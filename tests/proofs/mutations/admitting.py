@@ -8,6 +8,8 @@ from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
 FILE = "claiming/admissions"
+FINISH = "ending/finish_with_outcomes"
+DEFER = "PERFORM awa.store_deferred(ended, p_slot, p_runtime, now_);"
 FOLLOW = "IF k.has_keys THEN PERFORM awa.follow_changes(own_txid, p_changes); END IF;"
 
 MUTATIONS = (
@@ -43,7 +45,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the end of an attempt writes the job's row before it passes on the place",
-        (Rewrite("ending/finish_with_outcomes", "+ (SELECT count(*) FROM deferred)", ""),),
+        (Rewrite(FINISH, DEFER, ""), Rewrite(FINISH, "RETURN QUERY", f"{DEFER} RETURN QUERY")),
         order.test_late_commit_does_not_interrupt_a_job_that_has_started,
     ),
     Mutation(
@@ -140,22 +142,42 @@ MUTATIONS = (
     ),
     Mutation(
         "the end of an attempt passes on the place of the job",
-        (Rewrite("ending/finish_with_outcomes", "LEFT JOIN places ON true", ""),),
+        (Rewrite(FINISH, "IF has_places THEN", "IF false THEN"),),
         proofs.test_ending_attempt_admits_a_job_that_was_committed_before_it_looked,
     ),
     Mutation(
         "a job that is handed back at shutdown keeps its place",
-        (Rewrite("ending/finish_with_outcomes", " AND j.outcome <> 'returned' HAVING", " HAVING"),),
+        (Rewrite(FINISH, " AND j.outcome <> 'returned' HAVING", " HAVING"),),
         proofs.test_job_handed_back_at_shutdown_keeps_its_place,
     ),
     Mutation(
         "a claim notices new jobs with keys",
-        (Rewrite("lanes/claim_lane", "AND NOT bool_or(q.keyed)", ""),),
+        (Rewrite("lanes/claim_lane", "FILTER (WHERE q.keyed)", "FILTER (WHERE false)"),),
         proofs.test_completed_job_hands_its_place_to_the_next,
     ),
     Mutation(
         "a claim records jobs with a concurrency key",
         (Rewrite("lanes/claim_lane", "OR e.concurrency_key IS NOT NULL", ""),),
-        proofs.test_completed_job_hands_its_place_to_the_next,
+        proofs.test_jobs_of_two_slots_hand_on_their_places,
+    ),
+    Mutation(
+        "a new job doesn't overtake a parked job",
+        (Rewrite(FILE, "OR awa.has_parked(o.concurrency_key)", ""),),
+        proofs.test_new_job_leaves_a_free_place_to_a_parked_job,
+    ),
+    Mutation(
+        "a new job counts the places beyond its own limit",
+        (Rewrite(FILE, "IF o.concurrency_limit <=", "IF 1000 <="),),
+        proofs.test_new_job_with_a_lower_limit_waits_although_its_place_is_free,
+    ),
+    Mutation(
+        "a new job doesn't overtake a line",
+        (Rewrite(FILE, "OR awa.first_in_line(o.concurrency_key) IS NOT NULL", ""),),
+        order.test_new_job_without_the_option_waits_for_a_sequential_retry,
+    ),
+    Mutation(
+        "a new sequential job is always parked first",
+        (Rewrite(FILE, "OR awa.is_sequential(o.concurrency_key, o.metadata)", ""),),
+        order.test_admission_notices_a_job_that_has_had_the_place_meanwhile,
     ),
 )

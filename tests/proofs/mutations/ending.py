@@ -1,20 +1,20 @@
 """Guards of the end of an attempt."""
 
-from tests.proofs import test_ending_twice, test_settling
+from tests.proofs import test_concurrency_keys, test_ending_twice, test_settling
 from tests.proofs.mutations.base import Mutation
 from tests.proofs.stage import Rewrite
 
 MUTATIONS = (
     Mutation(
         "finish locks the claim rows",
-        (Rewrite("lanes/attempts", "c.slot FOR UPDATE OF c;", "c.slot;"),),
+        (Rewrite("lanes/attempts", "c.slot FOR UPDATE OF c)", "c.slot)"),),
         test_ending_twice.test_second_finish_of_an_attempt_waits_and_changes_nothing,
     ),
     Mutation(
         "finish reads closures in a new statement after its locks",
         (
             Rewrite(
-                "lanes/attempts", "ORDER BY c.lane_id, c.claim_no, c.slot FOR UPDATE OF c;", ";"
+                "lanes/attempts", "ORDER BY c.lane_id, c.claim_no, c.slot FOR UPDATE OF c)", ")"
             ),
             Rewrite(
                 "lanes/attempts",
@@ -23,6 +23,11 @@ MUTATIONS = (
             ),
         ),
         test_ending_twice.test_second_finish_of_an_attempt_waits_and_changes_nothing,
+    ),
+    Mutation(
+        "finish opens the partitions of all its slots",
+        (Rewrite("lanes/attempts", "WHEN min(k.slot) = max(k.slot)", "WHEN true"),),
+        test_concurrency_keys.test_jobs_of_two_slots_hand_on_their_places,
     ),
     Mutation(
         "an ended attempt is not ended again",
@@ -37,7 +42,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a single completion locks its claim row",
-        (Rewrite("lanes/attempts", "c.keyed IS NULL FOR UPDATE;", "c.keyed IS NULL;"),),
+        (Rewrite("lanes/attempts", "@> p_seq FOR UPDATE;", "@> p_seq;"),),
         test_ending_twice.test_single_completion_waits_for_a_rescue_and_changes_nothing,
     ),
     Mutation(
@@ -52,12 +57,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a single completion leaves a job with a key to the general function",
-        (Rewrite("lanes/attempts", "AND c.keyed IS NULL FOR UPDATE;", "FOR UPDATE;"),),
+        (Rewrite("lanes/attempts", "IF is_keyed THEN", "IF false THEN"),),
         test_ending_twice.test_single_completion_releases_a_unique_key,
     ),
     Mutation(
         "a finish after a rescue changes nothing",
-        (Rewrite("lanes/attempts", "c.slot FOR UPDATE OF c;", "c.slot;"),),
+        (Rewrite("lanes/attempts", "c.slot FOR UPDATE OF c)", "c.slot)"),),
         test_ending_twice.test_late_finish_of_a_rescued_attempt_changes_nothing,
     ),
     Mutation(

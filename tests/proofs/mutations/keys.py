@@ -52,7 +52,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim records the positions of unique jobs",
-        (Rewrite("lanes/claim_lane", "FILTER (WHERE k.keyed)", "FILTER (WHERE false)"),),
+        (Rewrite("lanes/claim_lane", "FILTER (WHERE q.keyed)", "FILTER (WHERE false)"),),
         test_unique_races.test_completion_releases_the_keys_recorded_by_the_claim,
     ),
     Mutation(
@@ -91,6 +91,11 @@ MUTATIONS = (
                 "",
             ),
         ),
+        test_unique_races.test_insert_before_a_claim_that_releases_the_key_is_rejected,
+    ),
+    Mutation(
+        "a claim notices jobs whose keys it changes",
+        (Rewrite("lanes/claim_lane", "AND bool_or(q.changes_key) IS NOT TRUE", ""),),
         test_unique_races.test_insert_before_a_claim_that_releases_the_key_is_rejected,
     ),
     Mutation(

@@ -81,8 +81,9 @@ END $$;
 -- first.
 -- index: ready_entries primary key
 -- bound: the given rows
+-- Returns null as their slot, because this storage has no partitions.
 CREATE OR REPLACE FUNCTION awa.lock_claims(p_lanes int[], p_claim_nos bigint[], p_seqs bigint[])
-    RETURNS void
+    RETURNS smallint
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     PERFORM FROM (SELECT DISTINCT u.lane_id, u.lane_seq, u.claim_no
@@ -90,6 +91,7 @@ BEGIN
               JOIN awa.ready_entries r ON r.lane_id = d.lane_id AND r.lane_seq = d.lane_seq
                AND r.claim_id = d.claim_no
              ORDER BY r.lane_id, r.lane_seq FOR UPDATE OF r;
+    RETURN NULL;
 END $$;
 
 -- Deletes the rows of closed attempts from awa.attempts.
@@ -114,8 +116,10 @@ END $$;
 -- `plain` lists the attempts that can be ended just by marking their row.
 -- index: ready_entries primary key
 -- bound: the given rows
-CREATE OR REPLACE FUNCTION awa.own_positions(p_runtime uuid, p_lanes int[], p_claim_nos bigint[],
-                                             p_seqs bigint[])
+DROP FUNCTION IF EXISTS awa.own_positions(uuid, int[], bigint[], bigint[]);
+CREATE OR REPLACE FUNCTION awa.own_positions(
+    p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
+    p_slot smallint DEFAULT NULL)
 RETURNS TABLE (slot smallint, lane_id int, claim_no bigint, claimed_at timestamptz,
                own int8multirange, plain int8multirange)
 LANGUAGE sql VOLATILE AS $$

@@ -26,7 +26,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET jit = off AS $$
 DECLARE
     admissions_max constant int := awa.admissions_max();
-    before constant int := coalesce(nullif(current_setting('awa.admissions', true), '')::int, 0);
+    before constant int := awa.admissions_so_far();
     key_ text;
     admitted bigint[] := '{}';
 BEGIN
@@ -41,6 +41,47 @@ BEGIN
     END IF;
     RETURN cardinality(admitted);
 END $$;
+
+-- Gives a new job a place if no other job of its key waits, and returns whether it did. Otherwise
+-- the caller parks the job, and awa.admit decides.
+-- index: as awa.admit
+-- bound: the places of the key
+-- These are the steps of awa.take_places for a key's only parked job. Other transactions wouldn't
+-- see that parked row, so it makes no difference to them that it is never written.
+CREATE OR REPLACE FUNCTION awa.admit_new(p_job bigint, o awa.job_options) RETURNS boolean
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    before constant int := awa.admissions_so_far();
+BEGIN
+    IF before >= awa.admissions_max() OR awa.is_sequential(o.concurrency_key, o.metadata)
+       OR awa.has_parked(o.concurrency_key) THEN
+        RETURN false;
+    END IF;
+    IF o.concurrency_limit <= (SELECT count(*) FROM awa.concurrency_admissions a
+                                WHERE a.key = o.concurrency_key)
+       OR awa.first_in_line(o.concurrency_key) IS NOT NULL THEN
+        RETURN false;
+    END IF;
+    IF NOT awa.take_place(o.concurrency_key, p_job, o.concurrency_limit) THEN RETURN false; END IF;
+    PERFORM set_config('awa.admissions', (before + 1)::text, true);
+    RETURN true;
+END $$;
+
+-- Returns whether a job waits for a place of this key.
+-- index: deferred_jobs (concurrency_key, priority, job_id), which the ORDER BY forces
+CREATE OR REPLACE FUNCTION awa.has_parked(p_key text) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM FROM awa.parked_jobs d WHERE d.concurrency_key = p_key
+      ORDER BY d.priority, d.job_id LIMIT 1;
+    RETURN FOUND;
+END $$;
+
+-- Returns how many jobs this transaction has admitted.
+CREATE OR REPLACE FUNCTION awa.admissions_so_far() RETURNS int LANGUAGE sql VOLATILE
+    RETURN coalesce(nullif(current_setting('awa.admissions', true), '')::int, 0);
 
 -- Returns how many jobs one transaction may admit.
 CREATE OR REPLACE FUNCTION awa.admissions_max() RETURNS int LANGUAGE sql IMMUTABLE
@@ -134,11 +175,14 @@ BEGIN
           JOIN awa.concurrency_admissions a ON a.key = u.key AND a.job_id = u.id
          GROUP BY a.key ORDER BY a.key
     LOOP
-        next_ids := awa.next_parked(leaving.key, leaving.places);
-        UPDATE awa.concurrency_admissions a SET job_id = u.id
-          FROM unnest(leaving.places, next_ids) u(place, id)
-         WHERE a.key = leaving.key AND a.place = u.place AND u.id IS NOT NULL;
-        admitted := admitted || next_ids;
+        next_ids := '{}';
+        IF awa.has_parked(leaving.key) THEN
+            next_ids := awa.next_parked(leaving.key, leaving.places);
+            UPDATE awa.concurrency_admissions a SET job_id = u.id
+              FROM unnest(leaving.places, next_ids) u(place, id)
+             WHERE a.key = leaving.key AND a.place = u.place AND u.id IS NOT NULL;
+            admitted := admitted || next_ids;
+        END IF;
         CONTINUE WHEN cardinality(next_ids) = cardinality(leaving.places);
         DELETE FROM awa.concurrency_admissions a
          WHERE a.key = leaving.key AND a.place = ANY (leaving.places[cardinality(next_ids) + 1:]);

@@ -22,11 +22,12 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
+    only_slot smallint;
     ended record;
     failures awa.rule_failures[];
 BEGIN
     PERFORM awa.require_read_committed();
-    PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
+    only_slot := awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
     -- Locked after the claims and before the closures, so a response comes either before or after
     -- the wait has begun.
     IF p_callbacks IS NOT NULL THEN PERFORM awa.lock_callbacks(p_callbacks); END IF;
@@ -41,12 +42,12 @@ BEGIN
     IF p_callbacks IS NULL THEN
         RETURN QUERY SELECT * FROM awa.finish_with_outcomes(
             own_txid, p_runtime, p_lanes, p_claim_nos, p_seqs, p_outcomes, p_delays_s, p_errors,
-            p_metadata, NULL);
+            p_metadata, NULL, only_slot);
     ELSE
         SELECT array_agg(f.lane_seq) AS seqs, array_agg(f.state) AS states INTO ended
           FROM awa.finish_with_outcomes(own_txid, p_runtime, p_lanes, p_claim_nos, p_seqs,
                                         p_outcomes, p_delays_s, p_errors, p_metadata,
-                                        p_callbacks) f;
+                                        p_callbacks, only_slot) f;
         -- Callbacks that got their response before the wait continue at once.
         RETURN QUERY SELECT u.lane_seq, coalesce(a.state, u.state)
           FROM unnest(ended.seqs, ended.states) u(lane_seq, state)
@@ -64,21 +65,26 @@ END $$;
 -- concurrency key. Returns the positions that the caller still owned.
 -- index: those of awa.finish_with_outcomes
 -- bound: the given rows
--- params: those of awa.complete, and the positions that it has ended
+-- params: those of awa.complete, the positions that it has ended, and the slot of the locked claims
+DROP FUNCTION IF EXISTS awa.complete_keyed(uuid, int[], bigint[], bigint[], int8multirange);
 CREATE OR REPLACE FUNCTION awa.complete_keyed(
-    p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
-    p_ended int8multirange) RETURNS int8multirange
-LANGUAGE sql VOLATILE AS $$
-    SELECT coalesce(range_agg(int8range(f.lane_seq, f.lane_seq + 1)), '{}')
-      FROM (SELECT array_agg(u.lane_id) AS lanes, array_agg(u.claim_no) AS nos,
-                   array_agg(u.lane_seq) AS seqs,
-                   array_agg('completed'::text) AS outcomes
-              FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
-             WHERE NOT p_ended @> u.lane_seq) k
-     CROSS JOIN LATERAL awa.finish_with_outcomes(
-               pg_current_xact_id(), p_runtime, k.lanes, k.nos, k.seqs, k.outcomes, NULL, NULL,
-               NULL, NULL) f;
-$$;
+    p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[], p_ended int8multirange,
+    p_slot smallint DEFAULT NULL) RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF NOT isempty(p_ended) THEN
+        SELECT array_agg(u.lane_id), array_agg(u.claim_no), array_agg(u.lane_seq)
+          INTO p_lanes, p_claim_nos, p_seqs
+          FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
+         WHERE NOT p_ended @> u.lane_seq;
+        IF p_seqs IS NULL THEN RETURN '{}'; END IF;
+    END IF;
+    RETURN (SELECT coalesce(range_agg(int8range(f.lane_seq, f.lane_seq + 1)), '{}')
+              FROM awa.finish_with_outcomes(
+                  pg_current_xact_id(), p_runtime, p_lanes, p_claim_nos, p_seqs,
+                  array_fill('completed'::text, ARRAY[cardinality(p_seqs)]), NULL, NULL, NULL, NULL,
+                  p_slot) f);
+END $$;
 
 -- Returns the seconds until the next attempt: 2, 4, 8 ... up to 6 hours, plus up to 25 % at random,
 -- so that jobs that failed together aren't retried at the same moment.

@@ -4,132 +4,189 @@
 --        waiting_external
 -- index: ready_entries (lane_id, lane_seq); attempts and callbacks primary keys
 -- bound: the given rows
--- params: as awa.finish, and the transaction id, taken before any position is drawn
--- An attempt that doesn't count towards max_attempts is closed as snoozed, to keep it out of the
--- failure rate of its kind.
+-- params: as awa.finish; the transaction id, taken before any position is drawn; the slot from
+--         awa.lock_claims
+-- PostgreSQL sets up every part of a statement, even one that gets no rows. So each step is a
+-- statement of its own, which runs only if an attempt needs it.
+DROP FUNCTION IF EXISTS awa.finish_with_outcomes(
+    xid8, uuid, int[], bigint[], bigint[], text[], float8[], jsonb[], jsonb[], uuid[]);
 CREATE OR REPLACE FUNCTION awa.finish_with_outcomes(
     p_txid xid8, p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
-    p_outcomes text[],
-    p_delays_s float8[], p_errors jsonb[], p_metadata jsonb[], p_callbacks uuid[])
+    p_outcomes text[], p_delays_s float8[], p_errors jsonb[], p_metadata jsonb[],
+    p_callbacks uuid[], p_slot smallint DEFAULT NULL)
 RETURNS TABLE (lane_seq bigint, state text)
 LANGUAGE plpgsql VOLATILE AS $$
-#variable_conflict use_column
 DECLARE
     now_ constant timestamptz := clock_timestamp();
+    ended awa.ended_attempt[];
+    outcomes awa.attempt_outcome[];
+    error_kinds text[];
+    has_unique_keys boolean; has_places boolean; has_children boolean;
 BEGIN
-    RETURN QUERY
     WITH given AS MATERIALIZED (
         SELECT * FROM awa.reported_outcomes(p_lanes, p_claim_nos, p_seqs, p_outcomes, p_delays_s,
                                             p_errors, p_metadata, p_callbacks)
-    ), owned AS MATERIALIZED (
-        SELECT o.slot, o.claimed_at, g.*
-          FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
-          JOIN given g ON g.lane_id = o.lane_id AND g.claim_no = o.claim_no AND o.own @> g.lane_seq
-    ), job AS MATERIALIZED (
-        SELECT o.claim_no, o.claimed_at, o.callback_id, o.error, r.*, n.counted, v.*, l.queue,
-               l.priority,
-               CASE WHEN o.outcome = 'waiting' THEN o.expires_at
-                    WHEN o.outcome IN ('retried', 'snoozed') THEN now_ + make_interval(
-                        secs => coalesce(o.delay_s, awa.backoff_s(n.counted + 1))) END AS next_at
-          FROM owned o
-          -- The range condition, OFFSET and ORDER BY force the plan. With outdated statistics, any
-          -- other plan reads the whole lane for each position.
-         CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                              WHERE e.slot = o.slot AND e.lane_id = o.lane_id
-                                AND e.lane_seq >= o.lane_seq AND e.lane_seq < o.lane_seq + 1
-                              ORDER BY e.lane_seq OFFSET 0) r
-         CROSS JOIN LATERAL (
-               SELECT CASE WHEN r.attempt > 0 AND o.outcome <> 'completed'
+    )
+    SELECT array_agg(ROW(
+               o.slot, g.lane_id, g.claim_no, g.lane_seq, o.claimed_at, r.job_id, r.kind, l.queue,
+               l.priority, r.unique_key, r.concurrency_key, r.parent_step, n.attempt, v.allowed,
+               g.outcome, v.outcome, v.closed_as, g.error, g.new_metadata, g.delay_s,
+               g.callback_id, g.expires_at)::awa.ended_attempt),
+           array_agg(v.outcome), array_agg(g.error ->> 'kind'), bool_or(r.unique_key IS NOT NULL),
+           bool_or(r.concurrency_key IS NOT NULL), bool_or(r.parent_step IS NOT NULL)
+      INTO ended, outcomes, error_kinds, has_unique_keys, has_places, has_children
+      FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, p_slot) o
+      JOIN given g ON g.lane_id = o.lane_id AND g.claim_no = o.claim_no AND o.own @> g.lane_seq
+     CROSS JOIN awa.claimed_row(o.slot, g.lane_id, g.lane_seq, p_slot) r
+     CROSS JOIN LATERAL (SELECT x.queue, x.priority FROM awa.lanes x
+                          WHERE x.lane_id = o.lane_id OFFSET 0) l
+     CROSS JOIN LATERAL (
+           SELECT 1 + CASE WHEN r.attempt > 0 AND g.outcome <> 'completed'
                                 AND r.metadata ? '_awa_workflow'
                            THEN awa.counted_attempts(r.job_id, r.attempt, o.claimed_at)
-                           ELSE r.attempt END OFFSET 0) n(counted)
-          JOIN awa.lanes l ON l.lane_id = o.lane_id
-          LEFT JOIN awa.attempts a ON a.lane_seq = o.lane_seq AND a.claim_no = o.claim_no
-         CROSS JOIN LATERAL awa.values_after_attempt(
-               o.outcome, o.error, o.new_metadata, n.counted + 1, p_runtime, o.claimed_at, now_,
-               r.max_attempts, r.unique_key, r.errors, r.metadata, a) v
-    ), closed AS MATERIALIZED (
-        SELECT awa.close_attempts(array_agg(j.slot), array_agg(j.lane_id), array_agg(j.claim_no),
-                                  array_agg(j.lane_seq),
-                                  array_agg(CASE WHEN j.allowed > j.max_attempts THEN 'snoozed'
-                                                 ELSE j.outcome END), now_) AS done
-          FROM job j
-    ), deferred AS (
-        INSERT INTO awa.deferred_jobs
-               (job_id, created_at, run_at, deferred_at, priority, attempt, max_attempts,
-                route_shard, state, queue, kind, args, tags, metadata, errors, kept_columns,
-                callback_id, unknown_until)
-        SELECT j.job_id, j.created_at, j.next_at, now_, j.priority,
-               CASE WHEN j.outcome = 'snoozed' THEN j.counted ELSE j.counted + 1 END, j.allowed,
-               j.route_shard, awa.state_after(j.outcome), j.queue, j.kind, j.args, j.tags, j.merged,
-               j.new_errors, j.kept_columns, j.callback_id,
-               CASE WHEN j.outcome = 'snoozed' AND j.error ->> 'kind' = 'UnknownJobKind'
-                    THEN j.next_at END
-          FROM job j WHERE j.outcome IN ('retried', 'snoozed', 'waiting') RETURNING 1
-    ), waits AS (
-        UPDATE awa.callbacks c SET waiting_since = now_
-          FROM job j WHERE j.outcome = 'waiting' AND c.callback_id = j.callback_id
-    ), finished AS (
-        INSERT INTO awa.finished_jobs
-               (job_id, created_at, run_at, attempted_at, finalized_at, priority, attempt,
-                max_attempts, route_shard, state, queue, kind, args, tags, metadata, errors,
-                kept_columns, runtime_id, kept_until)
-        SELECT j.job_id, j.created_at, j.run_at, j.claimed_at, now_, j.priority, j.counted + 1,
-               j.max_attempts, j.route_shard, awa.state_after(j.outcome), j.queue, j.kind, j.args,
-               j.tags,
-               CASE WHEN j.outcome = 'recorded' THEN j.merged - '_awa_progress' ELSE j.merged END,
-               j.new_errors, j.kept_columns, p_runtime,
-               CASE WHEN j.outcome = 'recorded' AND j.merged ? '_awa_keep'
-                    THEN awa.keep_job(j.merged, now_) END
-          FROM job j WHERE j.outcome IN ('failed', 'cancelled', 'recorded') RETURNING 1
+                           ELSE r.attempt END OFFSET 0) n(attempt)
+      LEFT JOIN awa.saved_values(g.lane_seq, g.claim_no) s ON true
+     CROSS JOIN awa.final_outcome(g.outcome, g.error, n.attempt, r.max_attempts, r.unique_key,
+                                  coalesce(g.new_metadata, s.metadata) IS NOT NULL) v;
+    IF ended IS NULL THEN RETURN; END IF;
+
+    IF has_unique_keys THEN
+        PERFORM awa.follow_keys(array_agg(j.job_id), array_agg(j.unique_key), array_agg(j.queue),
+                                array_agg('running'::text), array_agg(awa.state_after(j.outcome)))
+           FROM unnest(ended) j WHERE j.unique_key IS NOT NULL;
+    END IF;
+    IF has_children THEN
+        PERFORM awa.count_children(array_agg(j.job_id), array_agg(j.parent_step))
+           FROM unnest(ended) j WHERE j.parent_step IS NOT NULL
+            AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0;
+    END IF;
+    IF has_places AND error_kinds && awa.interrupting_errors() THEN
+        PERFORM awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
+                                  coalesce(p_runtime, awa.error_runtime(j.error)))
+           FROM unnest(ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r
+          WHERE j.error ->> 'kind' = ANY (awa.interrupting_errors())
+            AND awa.is_sequential(j.concurrency_key, r.metadata);
+    END IF;
+    IF outcomes && '{retried,snoozed,waiting}' THEN
+        PERFORM awa.store_deferred(ended, p_slot, p_runtime, now_);
+    END IF;
+    IF 'waiting' = ANY (outcomes) THEN
+        UPDATE awa.callbacks c SET waiting_since = now_ WHERE c.callback_id = ANY (ARRAY(
+            SELECT j.callback_id FROM unnest(ended) j WHERE j.outcome = 'waiting'));
+    END IF;
+    IF 'returned' = ANY (outcomes) THEN PERFORM awa.store_returned(ended, p_slot, p_txid); END IF;
+    IF outcomes && '{failed,cancelled,recorded}' THEN
+        PERFORM awa.store_finished(ended, p_slot, p_runtime, now_);
+    END IF;
+    -- After the steps that read the jobs' old rows, because the canonical storage deletes them.
+    PERFORM awa.close_attempts(array_agg(j.slot), array_agg(j.lane_id), array_agg(j.claim_no),
+                               array_agg(j.lane_seq), array_agg(j.closed_as), now_)
+       FROM unnest(ended) j;
+    -- After the new rows are written, because they keep the order of sequential jobs.
+    IF has_places THEN
+        PERFORM awa.release_places(p_txid, array_agg(j.job_id), array_agg(j.concurrency_key))
+           FROM unnest(ended) j
+          WHERE j.concurrency_key IS NOT NULL AND j.outcome <> 'returned' HAVING count(*) > 0;
+    END IF;
+    IF 'WorkerKilled' = ANY (error_kinds) THEN
+        PERFORM awa.add_culprit_events(array_agg(j.job_id), array_agg(j.kind), array_agg(j.queue),
+                                       array_agg(j.error))
+           FROM unnest(ended) j WHERE j.error ->> 'kind' = 'WorkerKilled' AND j.error ? 'exit'
+         HAVING count(*) > 0;
+    END IF;
+    RETURN QUERY SELECT j.lane_seq, awa.state_after(j.outcome) FROM unnest(ended) j;
+END $$;
+
+-- Stores the jobs that wait for a retry, a time or a callback.
+-- index: those of awa.claimed_row and awa.saved_values
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.store_deferred(
+    p_ended awa.ended_attempt[], p_slot smallint, p_runtime uuid, p_at timestamptz) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.deferred_jobs
+           (job_id, created_at, run_at, deferred_at, priority, attempt, max_attempts, route_shard,
+            state, queue, kind, args, tags, metadata, errors, kept_columns, callback_id,
+            unknown_until)
+    SELECT r.job_id, r.created_at, n.run_at, p_at, j.priority,
+           CASE WHEN j.outcome = 'snoozed' THEN j.attempt - 1 ELSE j.attempt END, j.allowed,
+           r.route_shard, awa.state_after(j.outcome), j.queue, r.kind, r.args, r.tags, m.metadata,
+           e.errors, r.kept_columns, j.callback_id,
+           CASE WHEN j.outcome = 'snoozed' AND j.error ->> 'kind' = 'UnknownJobKind'
+                THEN n.run_at END
+      FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
+           awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m,
+           awa.errors_after(r.errors, j.error, j.attempt, p_runtime, j.claimed_at, p_at) e,
+           LATERAL (SELECT CASE WHEN j.outcome = 'waiting' THEN j.expires_at
+                                ELSE p_at + make_interval(
+                                    secs => coalesce(j.delay_s, awa.backoff_s(j.attempt))) END
+                    OFFSET 0) n(run_at)
+     WHERE j.outcome IN ('retried', 'snoozed', 'waiting');
+END $$;
+
+-- Puts the jobs that their worker has handed back at the end of their lanes, and wakes workers.
+-- index: as awa.store_deferred
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.store_returned(
+    p_ended awa.ended_attempt[], p_slot smallint, p_txid xid8) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    INSERT INTO awa.ready_entries
+           (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
+            max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
+    SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.ready_at, k.created_at, k.run_at,
+           k.lane_id, (SELECT g.current_slot FROM awa.ring g), k.counted, k.max_attempts,
+           k.route_shard, k.kind, k.args, k.tags, k.merged, k.errors, k.kept_columns
+      FROM (SELECT r.*, j.attempt - 1 AS counted, m.metadata AS merged
+              FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
+                   awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m
+             WHERE j.outcome = 'returned' ORDER BY j.lane_seq OFFSET 0) k;
+    PERFORM awa.notify_if_idle(j.queue) FROM unnest(p_ended) j WHERE j.outcome = 'returned'
+      GROUP BY j.queue;
+END $$;
+
+-- Stores the failed and cancelled jobs, the dead letters, and the completed jobs that need a row.
+-- index: as awa.store_deferred
+-- bound: the given rows
+CREATE OR REPLACE FUNCTION awa.store_finished(
+    p_ended awa.ended_attempt[], p_slot smallint, p_runtime uuid, p_at timestamptz) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    WITH job AS MATERIALIZED (
+        SELECT r.job_id, r.created_at, r.run_at, r.max_attempts, r.route_shard, r.kind, r.args,
+               r.tags, r.kept_columns, m.metadata, e.errors, j.claimed_at, j.queue, j.priority,
+               j.attempt, j.outcome, j.reported
+          FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
+               awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m,
+               awa.errors_after(r.errors, j.error, j.attempt, p_runtime, j.claimed_at, p_at) e
+         WHERE j.outcome IN ('failed', 'cancelled', 'recorded')
     ), dead_letters AS (
         INSERT INTO awa.dlq_entries (job_id, dlq_at, reason, queue, kind, fingerprint, error)
-        SELECT j.job_id, now_, j.dlq_reason, j.queue, j.kind,
-               awa.error_fingerprint(j.new_errors -> -1), left(j.new_errors -> -1 ->> 'error', 300)
+        SELECT j.job_id, p_at,
+               CASE WHEN j.reported = 'retried' THEN 'attempts_exhausted' ELSE 'terminal_error' END,
+               j.queue, j.kind, awa.error_fingerprint(j.errors -> -1),
+               left(j.errors -> -1 ->> 'error', 300)
           FROM job j JOIN awa.queue_meta m ON m.queue = j.queue AND m.dlq_enabled
          WHERE j.outcome = 'failed'
-    ), handed_back AS (
-        INSERT INTO awa.ready_entries
-               (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
-                max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
-        SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.ready_at, k.created_at, k.run_at,
-               k.lane_id, (SELECT g.current_slot FROM awa.ring g), k.counted, k.max_attempts,
-               k.route_shard, k.kind, k.args, k.tags, k.merged, k.errors, k.kept_columns
-          FROM (SELECT * FROM job j WHERE j.outcome = 'returned' ORDER BY j.lane_seq OFFSET 0) k
-    ), keys AS MATERIALIZED (
-        SELECT awa.follow_keys(array_agg(j.job_id), array_agg(j.unique_key), array_agg(j.queue),
-                               array_agg('running'::text), array_agg(awa.state_after(j.outcome)))
-          FROM job j WHERE j.unique_key IS NOT NULL HAVING count(*) > 0
-    ), handlers AS MATERIALIZED (
-        SELECT awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
-                                 coalesce(p_runtime, awa.error_runtime(j.error)))
-          FROM job j WHERE j.error ->> 'kind' IN ('DeadlineExceeded', 'Cancelled', 'Shutdown')
-           AND awa.is_sequential(j.concurrency_key, j.metadata)
-    ), places AS MATERIALIZED (
-        SELECT awa.release_places(p_txid, array_agg(j.job_id), array_agg(j.concurrency_key))
-          FROM job j WHERE j.concurrency_key IS NOT NULL
-           AND j.outcome <> 'returned' HAVING count(*) > 0
-           -- Writes the new rows first, because they keep the order of sequential jobs.
-           AND count(*) + (SELECT count(*) FROM deferred) + (SELECT count(*) FROM finished) > 0
-           AND count(*) + (SELECT count(*) FROM handlers) > 0
-    ), children AS MATERIALIZED (
-        SELECT awa.count_children(array_agg(j.job_id), array_agg(j.parent_step))
-          FROM job j WHERE j.parent_step IS NOT NULL
-           AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0
-    ), culprits AS MATERIALIZED (
-        SELECT awa.add_culprit_events(array_agg(j.job_id), array_agg(j.kind), array_agg(j.queue),
-                                      array_agg(j.error))
-          FROM job j WHERE j.error ->> 'kind' = 'WorkerKilled' AND j.error ? 'exit'
-        HAVING count(*) > 0
     )
-    -- Joined, because PostgreSQL doesn't run a CTE that nothing reads.
-    SELECT j.lane_seq, awa.state_after(j.outcome) FROM job j CROSS JOIN closed
-      LEFT JOIN keys ON true LEFT JOIN places ON true LEFT JOIN children ON true
-      LEFT JOIN culprits ON true CROSS JOIN (SELECT count(*) FROM handlers) awaited;
-    IF 'returned' = ANY (p_outcomes) THEN
-        PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = ANY (p_lanes);
-    END IF;
+    INSERT INTO awa.finished_jobs
+           (job_id, created_at, run_at, attempted_at, finalized_at, priority, attempt, max_attempts,
+            route_shard, state, queue, kind, args, tags, metadata, errors, kept_columns, runtime_id,
+            kept_until)
+    SELECT j.job_id, j.created_at, j.run_at, j.claimed_at, p_at, j.priority, j.attempt,
+           j.max_attempts, j.route_shard, awa.state_after(j.outcome), j.queue, j.kind, j.args,
+           j.tags,
+           CASE WHEN j.outcome = 'recorded' THEN j.metadata - '_awa_progress' ELSE j.metadata END,
+           j.errors, j.kept_columns, p_runtime,
+           CASE WHEN j.outcome = 'recorded' AND j.metadata ? '_awa_keep'
+                THEN awa.keep_job(j.metadata, p_at) END
+      FROM job j;
 END $$;
+
+-- Returns the kinds of errors that end an attempt while its handler may go on.
+CREATE OR REPLACE FUNCTION awa.interrupting_errors() RETURNS text[]
+LANGUAGE sql IMMUTABLE
+    RETURN '{DeadlineExceeded,Cancelled,Shutdown}'::text[];
 
 -- Returns the job state that an attempt outcome leads to.
 CREATE OR REPLACE FUNCTION awa.state_after(p_outcome awa.attempt_outcome) RETURNS text
@@ -204,36 +261,74 @@ LANGUAGE sql STABLE BEGIN ATOMIC
      ORDER BY u.lane_id, u.claim_no, u.lane_seq;
 END;
 
--- Returns one row: an attempt's final outcome, its job's new max_attempts, errors and metadata,
--- and the reason to record if the job becomes a dead letter. It is inlined.
--- params: the reported outcome, error and metadata; the attempt's number, runtime, start and end;
---         the job's current values; the progress and metadata that the attempt has saved, if any
--- An error with "counts": false raises max_attempts by one, so that each attempt keeps its own
--- number.
-CREATE OR REPLACE FUNCTION awa.values_after_attempt(
-    p_outcome text, p_error jsonb, p_new_metadata jsonb,
-    p_attempt int, p_runtime uuid, p_claimed_at timestamptz, p_ended_at timestamptz,
-    p_max_attempts smallint, p_unique_key bytea, p_errors jsonb, p_metadata jsonb,
-    p_saved awa.attempts)
-RETURNS TABLE (outcome awa.attempt_outcome, allowed int, new_errors jsonb, merged jsonb,
-               dlq_reason text)
+-- Returns the row of a claimed job. It is inlined.
+-- index: ready_entries (lane_id, lane_seq)
+-- params: the row's slot, lane and position; the slot of all rows that the statement reads, if it
+--         is known, so that only its partition is opened
+-- The range condition, OFFSET and ORDER BY force the plan. With outdated statistics, any other plan
+-- reads the whole lane for each position.
+CREATE OR REPLACE FUNCTION awa.claimed_row(
+    p_slot smallint, p_lane int, p_seq bigint, p_only_slot smallint) RETURNS SETOF awa.ready_entries
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT CASE WHEN p_outcome = 'retried' AND p_attempt >= m.allowed THEN 'failed'
-                -- A key that outlives completion needs a row, so that retention can release it.
-                WHEN p_outcome = 'completed'
-                     AND (p_new_metadata IS NOT NULL OR p_saved.metadata IS NOT NULL
-                          OR awa.holds_key_in(p_unique_key, 'completed')) THEN 'recorded'
-                ELSE p_outcome END::awa.attempt_outcome,
-           m.allowed,
-           awa.with_error(p_errors, jsonb_strip_nulls(jsonb_build_object(
-               'duration_s', round(extract(epoch FROM p_ended_at - p_claimed_at), 3),
-               'runtime_id', p_runtime)) || p_error, p_attempt, p_ended_at, p_keep => 25),
-           CASE WHEN p_new_metadata IS NULL AND p_saved.lane_seq IS NULL THEN p_metadata
-                ELSE awa.with_progress(
-                         coalesce(p_metadata, '{}') || coalesce(p_saved.metadata, '{}'),
-                         p_saved.progress) || coalesce(p_new_metadata, '{}') END,
-           CASE WHEN p_outcome = 'retried' THEN 'attempts_exhausted' ELSE 'terminal_error' END
-      FROM (SELECT CASE WHEN p_error -> 'counts' = 'false'
-                        THEN least(greatest(p_max_attempts, p_attempt) + 1, 1000)
-                        ELSE p_max_attempts END) m(allowed);
+    SELECT e.* FROM awa.ready_entries e
+     WHERE e.slot = p_slot AND e.lane_id = p_lane AND e.lane_seq >= p_seq AND e.lane_seq < p_seq + 1
+       AND e.slot BETWEEN coalesce(p_only_slot, 0) AND coalesce(p_only_slot, 32767)
+     ORDER BY e.lane_seq OFFSET 0;
+END;
+
+-- Returns the metadata and progress that an attempt has saved, or no row. It is inlined.
+-- index: attempts primary key
+CREATE OR REPLACE FUNCTION awa.saved_values(p_seq bigint, p_claim_no bigint)
+RETURNS TABLE (lane_seq bigint, metadata jsonb, progress jsonb)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT a.lane_seq, a.metadata, a.progress FROM awa.attempts a
+     WHERE a.lane_seq = p_seq AND a.claim_no = p_claim_no OFFSET 0;
+END;
+
+-- Returns one row: an attempt's final outcome, the outcome in its closure, and its job's new
+-- max_attempts. It is inlined.
+-- params: the reported outcome and error; the attempt's number; the job's current values; whether
+--         the attempt changes the job's metadata
+-- An error with "counts": false raises max_attempts by one, so that each attempt keeps its own
+-- number. Such an attempt is closed as snoozed, to keep it out of the failure rate of its kind.
+CREATE OR REPLACE FUNCTION awa.final_outcome(
+    p_outcome text, p_error jsonb, p_attempt int, p_max_attempts smallint, p_unique_key bytea,
+    p_has_metadata boolean)
+RETURNS TABLE (outcome awa.attempt_outcome, closed_as awa.attempt_outcome, allowed int)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT o.outcome, CASE WHEN o.allowed > p_max_attempts THEN 'snoozed' ELSE o.outcome END,
+           o.allowed
+      FROM (SELECT CASE WHEN p_outcome = 'retried' AND p_attempt >= m.allowed THEN 'failed'
+                        -- A key that outlives completion needs a row, for retention to release it.
+                        WHEN p_outcome = 'completed'
+                             AND (p_has_metadata OR awa.holds_key_in(p_unique_key, 'completed'))
+                        THEN 'recorded'
+                        ELSE p_outcome END::awa.attempt_outcome, m.allowed
+              FROM (SELECT CASE WHEN p_error -> 'counts' = 'false'
+                                THEN least(greatest(p_max_attempts, p_attempt) + 1, 1000)
+                                ELSE p_max_attempts END) m(allowed)
+            OFFSET 0) o(outcome, allowed);
+END;
+
+-- Returns one row: a job's metadata, with what its attempt has saved and reported. It is inlined.
+CREATE OR REPLACE FUNCTION awa.metadata_after(
+    p_seq bigint, p_claim_no bigint, p_metadata jsonb, p_new_metadata jsonb)
+RETURNS TABLE (metadata jsonb)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT CASE WHEN p_new_metadata IS NULL AND s.lane_seq IS NULL THEN p_metadata
+                ELSE awa.with_progress(coalesce(p_metadata, '{}') || coalesce(s.metadata, '{}'),
+                                       s.progress) || coalesce(p_new_metadata, '{}') END
+      FROM (SELECT) one LEFT JOIN awa.saved_values(p_seq, p_claim_no) s ON true;
+END;
+
+-- Returns one row: a job's errors, with the error of its attempt if there is one. It is inlined.
+-- OFFSET builds the new error once, although awa.with_error refers to it three times.
+CREATE OR REPLACE FUNCTION awa.errors_after(
+    p_errors jsonb, p_error jsonb, p_attempt int, p_runtime uuid, p_claimed_at timestamptz,
+    p_ended_at timestamptz) RETURNS TABLE (errors jsonb)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT awa.with_error(p_errors, n.error, p_attempt, p_ended_at, p_keep => 25)
+      FROM (SELECT jsonb_strip_nulls(jsonb_build_object(
+                'duration_s', round(extract(epoch FROM p_ended_at - p_claimed_at), 3),
+                'runtime_id', p_runtime)) || p_error OFFSET 0) n(error);
 END;

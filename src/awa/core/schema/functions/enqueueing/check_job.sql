@@ -36,14 +36,6 @@ BEGIN
     IF NOT awa.is_valid_time(o.run_at) THEN
         RAISE EXCEPTION 'run_at must lie within the years 1 to 9999, got %',
             o.run_at USING ERRCODE = '22023';
-    ELSIF array_position(o.tags, NULL) IS NOT NULL THEN
-        RAISE EXCEPTION 'a tag must not be null' USING ERRCODE = '22023';
-    ELSIF cardinality(o.tags) > 100 THEN
-        RAISE EXCEPTION 'a job can have at most 100 tags, this one has %',
-            cardinality(o.tags) USING ERRCODE = '22023';
-    ELSIF EXISTS (SELECT FROM unnest(o.tags) t WHERE length(t) NOT BETWEEN 1 AND 200) THEN
-        RAISE EXCEPTION 'a tag must have 1 to 200 characters'
-            USING ERRCODE = '22023';
     ELSIF jsonb_typeof(o.metadata) <> 'object' THEN
         RAISE EXCEPTION 'metadata must be a JSON object, got %',
             jsonb_typeof(o.metadata) USING ERRCODE = '22023';
@@ -58,9 +50,26 @@ BEGIN
         RAISE EXCEPTION 'concurrency_limit must be between 1 and 1000, got %',
             coalesce(o.concurrency_limit::text, 'null') USING ERRCODE = '22023';
     END IF;
-    PERFORM awa.check_name('a tag', t) FROM unnest(o.tags) t;
-    PERFORM awa.check_name('a concurrency key', o.concurrency_key);
+    IF o.tags IS NOT NULL THEN PERFORM awa.check_job_tags(o.tags); END IF;
+    IF awa.is_odd_name(o.concurrency_key) THEN
+        PERFORM awa.check_name('a concurrency key', o.concurrency_key);
+    END IF;
     IF o.unique_opts IS NOT NULL THEN PERFORM awa.check_unique_opts(o.unique_opts); END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION awa.check_job_tags(p_tags text[]) RETURNS void
+LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    IF array_position(p_tags, NULL) IS NOT NULL THEN
+        RAISE EXCEPTION 'a tag must not be null' USING ERRCODE = '22023';
+    ELSIF cardinality(p_tags) > 100 THEN
+        RAISE EXCEPTION 'a job can have at most 100 tags, this one has %',
+            cardinality(p_tags) USING ERRCODE = '22023';
+    ELSIF EXISTS (SELECT FROM unnest(p_tags) t WHERE length(t) NOT BETWEEN 1 AND 200) THEN
+        RAISE EXCEPTION 'a tag must have 1 to 200 characters'
+            USING ERRCODE = '22023';
+    END IF;
+    PERFORM awa.check_name('a tag', t) FROM unnest(p_tags) t;
 END $$;
 
 -- Raises an error if any options of a set are invalid.

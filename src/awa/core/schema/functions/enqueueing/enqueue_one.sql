@@ -1,6 +1,6 @@
 -- Adds one job, unless it is a duplicate. Returns the same columns as awa.enqueue_many.
 -- moves: nothing -> available | scheduled
--- index: unique_keys primary key, those of awa.insert_jobs
+-- index: unique_keys primary key, those of awa.admit_new and awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
 -- params: arguments and options, which have been checked
@@ -32,8 +32,13 @@ BEGIN
                 wanted, CASE WHEN awa.holds_key_in(recipe, new_state) THEN new_id END);
         END IF;
         IF job_id IS NULL OR job_id = new_id THEN
-            PERFORM awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[recipe], ARRAY[p_args],
-                                    ARRAY[o]);
+            IF new_state = 'available' AND (CASE WHEN o.concurrency_key IS NULL THEN true
+                                                 ELSE awa.admit_new(new_id, o) END) THEN
+                PERFORM awa.append_job(own_txid, started, new_id, recipe, p_args, o);
+            ELSE
+                PERFORM awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[recipe],
+                                        ARRAY[p_args], ARRAY[o]);
+            END IF;
             job_id := new_id; outcome := 'inserted'; state := new_state;
             RETURN;
         END IF;
@@ -45,6 +50,31 @@ BEGIN
         PERFORM pg_sleep(0.01);
     END LOOP;
     outcome := 'conflict';
+END $$;
+
+-- Writes a new job that waits for nothing into its lane, and wakes an idle worker.
+-- moves: nothing -> available
+-- index: appends to ready_entries
+-- params: as awa.insert_jobs, for one job, which has a place if it has a concurrency key
+CREATE OR REPLACE FUNCTION awa.append_job(
+    p_txid xid8, p_started timestamptz, p_id bigint, p_recipe bytea, p_args json, o awa.job_options)
+RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    shards constant int := (SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = o.queue);
+    shard constant int := awa.shard_for(coalesce(shards, 1), o.ordering_key);
+    lane constant int := awa.lane_for(o.queue, o.priority, shard);
+BEGIN
+    INSERT INTO awa.ready_entries
+           (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
+            route_shard, kind, args, tags, metadata, unique_key, route_key, concurrency_key,
+            concurrency_limit)
+    VALUES (p_id, p_id, p_txid, p_started, p_started, o.run_at, lane,
+            (SELECT g.current_slot FROM awa.ring g), o.max_attempts,
+            CASE WHEN o.ordering_key IS NOT NULL THEN shard END, o.kind, p_args, o.tags, o.metadata,
+            p_recipe, awa.route_key(o.ordering_key), o.concurrency_key,
+            CASE WHEN o.concurrency_key IS NOT NULL THEN o.concurrency_limit END);
+    PERFORM awa.notify_if_idle(o.queue);
 END $$;
 
 -- Takes a unique key for a job if it is free, and returns the job that holds it now. With a null

@@ -6,16 +6,19 @@
 -- Returns the bit of a state, or 0 for anything that isn't a job state.
 CREATE OR REPLACE FUNCTION awa.state_bit(p_state text) RETURNS int
 LANGUAGE sql IMMUTABLE
-    RETURN CASE p_state
-        WHEN 'scheduled' THEN 1 WHEN 'available' THEN 2 WHEN 'running' THEN 4
-             WHEN 'completed' THEN 8
-        WHEN 'retryable' THEN 16 WHEN 'failed' THEN 32 WHEN 'cancelled' THEN 64
-             WHEN 'waiting_external' THEN 128 ELSE 0 END;
+    RETURN coalesce(1 << (array_position(
+        ARRAY['scheduled', 'available', 'running', 'completed', 'retryable', 'failed', 'cancelled',
+              'waiting_external'], p_state) - 1), 0);
 
 -- Returns whether a job holds its key in this state. Null without a recipe.
 CREATE OR REPLACE FUNCTION awa.holds_key_in(p_recipe bytea, p_state text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN get_byte(p_recipe, 0) & awa.state_bit(p_state) <> 0;
+
+-- Returns whether a job takes or releases its key when it is claimed. Null without a recipe.
+CREATE OR REPLACE FUNCTION awa.claim_changes_key(p_recipe bytea) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN awa.holds_key_in(p_recipe, 'available') <> awa.holds_key_in(p_recipe, 'running');
 
 -- Returns whether a recipe is that of a debounced job. Null without a recipe.
 CREATE OR REPLACE FUNCTION awa.is_debounced(p_recipe bytea) RETURNS boolean
@@ -79,7 +82,8 @@ CREATE OR REPLACE FUNCTION awa.unique_args(p_args json, p_by_args jsonb) RETURNS
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     args jsonb;
-    lacking text;
+    field text;
+    chosen jsonb;
 BEGIN
     IF p_by_args <> 'true' AND json_typeof(p_args) <> 'object' THEN
         RAISE EXCEPTION 'by_args requires arguments that are a JSON object, got %',
@@ -95,15 +99,16 @@ BEGIN
                 'Set unique_opts.key instead.';
     END;
     IF p_by_args = 'true' THEN RETURN args; END IF;
-    SELECT f INTO lacking FROM jsonb_array_elements_text(p_by_args) WITH ORDINALITY u(f, ord)
-     WHERE NOT args ? f ORDER BY ord LIMIT 1;
-    IF lacking IS NOT NULL THEN
-        RAISE EXCEPTION 'unique_opts: by_args names the field %, which these arguments lack',
-            quote_literal(lacking)
-            USING ERRCODE = '22023', HINT = awa.advise_name(lacking,
-                                                            ARRAY(SELECT jsonb_object_keys(args)));
-    END IF;
-    RETURN (SELECT jsonb_object_agg(f, args -> f) FROM jsonb_array_elements_text(p_by_args) f);
+    FOR n IN 0 .. jsonb_array_length(p_by_args) - 1 LOOP
+        field := p_by_args ->> n;
+        IF NOT args ? field THEN
+            RAISE EXCEPTION 'unique_opts: by_args names the field %, which these arguments lack',
+                quote_literal(field) USING ERRCODE = '22023',
+                HINT = awa.advise_name(field, ARRAY(SELECT jsonb_object_keys(args)));
+        END IF;
+        chosen := coalesce(chosen, '{}') || jsonb_build_object(field, args -> field);
+    END LOOP;
+    RETURN chosen;
 END $$;
 
 -- Returns a hint for an unknown name: the most similar known name, or a list of known names.
@@ -141,9 +146,8 @@ BEGIN
         RAISE EXCEPTION 'unique_opts must be a JSON object, got %',
             jsonb_typeof(p_opts) USING ERRCODE = '22023';
     END IF;
-    SELECT k INTO wrong FROM jsonb_object_keys(p_opts - 'debounce') k
-     WHERE k <> ALL (fields) LIMIT 1;
-    IF wrong IS NOT NULL THEN
+    IF p_opts - 'debounce' - fields <> '{}' THEN
+        SELECT k INTO wrong FROM jsonb_object_keys(p_opts - 'debounce' - fields) k LIMIT 1;
         RAISE EXCEPTION 'unknown field % in unique_opts', quote_literal(wrong)
             USING ERRCODE = '22023',
                 HINT = 'Expected one of ' || array_to_string(fields, ', ') || '.';

@@ -86,9 +86,7 @@ BEGIN
                           WHERE e.lane_id = p_lane AND e.lane_seq >= lower(g)
                             AND e.lane_seq < upper(g)
                           ORDER BY e.lane_seq OFFSET 0) r
-     WHERE l.lane_id = p_lane AND awa.holds_key_in(r.unique_key,
-                                                   'available') <> awa.holds_key_in(r.unique_key,
-                                                       'running');
+     WHERE l.lane_id = p_lane AND awa.claim_changes_key(r.unique_key);
     IF claimed.ids IS NOT NULL THEN
         PERFORM awa.follow_keys(claimed.ids, claimed.recipes, claimed.queues, claimed.from_state,
                                 claimed.to_state);

@@ -14,6 +14,7 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     ended int8multirange;
+    only_slot smallint;
     open_slot smallint;
     has_breaker boolean;
     was_open boolean;
@@ -30,19 +31,20 @@ BEGIN
         IF NOT was_open THEN RETURN QUERY SELECT p_seqs[1]; END IF;
         IF was_open IS NOT NULL THEN RETURN; END IF;
     END IF;
-    PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
+    only_slot := awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.pause_point('finish.after_locks');
     -- A new statement, so that it sees closures committed before the locks were granted.
     WITH closed AS (
         INSERT INTO awa.attempt_closures AS x (claim_no, lane_id, jobs, slot, outcome, seqs)
         SELECT o.claim_no, o.lane_id, awa.positions_in(o.plain), o.slot, 'completed', o.plain
-          FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
+          FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, only_slot) o
          WHERE NOT isempty(o.plain)
         RETURNING x.seqs
     )
     SELECT coalesce(range_agg(c.seqs), '{}') INTO ended FROM closed c;
     IF awa.positions_in(ended) < cardinality(p_seqs) THEN
-        ended := ended + awa.complete_keyed(p_runtime, p_lanes, p_claim_nos, p_seqs, ended);
+        ended := ended + awa.complete_keyed(p_runtime, p_lanes, p_claim_nos, p_seqs, ended,
+                                            only_slot);
     END IF;
     PERFORM awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.announce_attempts(p_lanes, p_seqs);
@@ -52,28 +54,37 @@ BEGIN
 END $$;
 
 -- A faster awa.complete for one attempt, which opens only the partitions of one slot. Returns
--- whether the attempt was still open. Returns null, and does nothing, if the claim has keyed jobs
--- or belongs to another runtime or slot.
+-- whether the attempt was still open. Returns null, and does nothing, if the claim belongs to
+-- another runtime or slot.
 -- moves: running -> completed
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no),
 --        attempts primary key
 CREATE OR REPLACE FUNCTION awa.complete_one(
     p_runtime uuid, p_slot smallint, p_lane int, p_claim_no bigint, p_seq bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    is_keyed boolean;
 BEGIN
-    PERFORM FROM awa.lane_claims c
+    SELECT c.keyed @> p_seq INTO is_keyed FROM awa.lane_claims c
       WHERE c.slot = p_slot AND c.lane_id = p_lane AND c.claim_no = p_claim_no
-        AND c.runtime_id = p_runtime AND c.seqs @> p_seq AND c.keyed IS NULL FOR UPDATE;
+        AND c.runtime_id = p_runtime AND c.seqs @> p_seq FOR UPDATE;
     IF NOT FOUND THEN RETURN NULL; END IF;
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('finish.after_locks');
     END IF;
     -- A new statement, so that it sees a closure committed before the lock was granted.
-    INSERT INTO awa.attempt_closures (claim_no, lane_id, jobs, slot, outcome, seqs)
-    SELECT p_claim_no, p_lane, 1, p_slot, 'completed', int8multirange(int8range(p_seq, p_seq + 1))
-     WHERE NOT EXISTS (SELECT FROM awa.attempt_closures x
-                        WHERE x.slot = p_slot AND x.lane_id = p_lane AND x.claim_no = p_claim_no
-                          AND x.seqs @> p_seq);
+    IF is_keyed THEN
+        PERFORM FROM awa.finish_with_outcomes(
+            pg_current_xact_id(), p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq],
+            '{completed}', NULL, NULL, NULL, NULL, p_slot);
+    ELSE
+        INSERT INTO awa.attempt_closures (claim_no, lane_id, jobs, slot, outcome, seqs)
+        SELECT p_claim_no, p_lane, 1, p_slot, 'completed',
+               int8multirange(int8range(p_seq, p_seq + 1))
+         WHERE NOT EXISTS (SELECT FROM awa.attempt_closures x
+                            WHERE x.slot = p_slot AND x.lane_id = p_lane AND x.claim_no = p_claim_no
+                              AND x.seqs @> p_seq);
+    END IF;
     IF NOT FOUND THEN RETURN false; END IF;
     DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
     IF awa.is_awaited() THEN PERFORM awa.announce_attempts(ARRAY[p_lane], ARRAY[p_seq]); END IF;
@@ -101,14 +112,20 @@ END $$;
 -- Locks claim rows in key order. Everything that decides who owns an attempt does this first.
 -- index: lane_claims (lane_id, claim_no)
 -- bound: the claims; p_seqs needs no locks in this storage
+-- Returns their slot if it is the same for all. The locks keep them from being carried to another.
 CREATE OR REPLACE FUNCTION awa.lock_claims(p_lanes int[], p_claim_nos bigint[], p_seqs bigint[])
-    RETURNS void
+    RETURNS smallint
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    only_slot smallint;
 BEGIN
-    PERFORM FROM (SELECT DISTINCT u.lane_id, u.claim_no
-                    FROM unnest(p_lanes, p_claim_nos) u(lane_id, claim_no)) d
+    SELECT CASE WHEN min(k.slot) = max(k.slot) THEN min(k.slot) END INTO only_slot
+      FROM (SELECT c.slot
+              FROM (SELECT DISTINCT u.lane_id, u.claim_no
+                      FROM unnest(p_lanes, p_claim_nos) u(lane_id, claim_no)) d
               JOIN awa.lane_claims c ON c.lane_id = d.lane_id AND c.claim_no = d.claim_no
-             ORDER BY c.lane_id, c.claim_no, c.slot FOR UPDATE OF c;
+             ORDER BY c.lane_id, c.claim_no, c.slot FOR UPDATE OF c) k;
+    RETURN only_slot;
 END $$;
 
 -- Deletes the rows of closed attempts from awa.attempts.
@@ -132,12 +149,18 @@ END $$;
 -- `plain` are those that need only a closure to end (see lane_claims.keyed).
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no)
 -- bound: the claims
+-- With the slot from awa.lock_claims, only its partitions are opened.
 -- In PL/pgSQL, because before PostgreSQL 18 an SQL function is planned again for each call.
+DROP FUNCTION IF EXISTS awa.own_positions(uuid, int[], bigint[], bigint[]);
 CREATE OR REPLACE FUNCTION awa.own_positions(
-    p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[])
+    p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
+    p_slot smallint DEFAULT NULL)
 RETURNS TABLE (slot smallint, lane_id int, claim_no bigint, claimed_at timestamptz,
                own int8multirange, plain int8multirange)
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    first_slot constant smallint := coalesce(p_slot, 0);
+    last_slot constant smallint := coalesce(p_slot, 32767);
 BEGIN
     RETURN QUERY
     SELECT k.slot, k.lane_id, k.claim_no, k.claimed_at, k.own, CASE WHEN k.keyed IS NULL THEN k.own
@@ -145,12 +168,15 @@ BEGIN
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.keyed,
                c.seqs * d.seqs - coalesce((SELECT range_agg(x.seqs) FROM awa.attempt_closures x
                                             WHERE x.slot = c.slot AND x.lane_id = c.lane_id
+                                              AND x.slot BETWEEN first_slot AND last_slot
                                               AND x.claim_no = c.claim_no), '{}') AS own
           FROM (SELECT u.lane_id, u.claim_no,
                        range_agg(int8range(u.lane_seq, u.lane_seq + 1)) AS seqs
                   FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
                  GROUP BY u.lane_id, u.claim_no) d
-          JOIN awa.lane_claims c ON c.lane_id = d.lane_id AND c.claim_no = d.claim_no
+         CROSS JOIN LATERAL (SELECT * FROM awa.lane_claims h
+                              WHERE h.lane_id = d.lane_id AND h.claim_no = d.claim_no
+                                AND h.slot BETWEEN first_slot AND last_slot OFFSET 0) c
          WHERE p_runtime IS NULL OR c.runtime_id = p_runtime
         OFFSET 0) k  -- computed once, not at each reference
      WHERE NOT isempty(k.own);

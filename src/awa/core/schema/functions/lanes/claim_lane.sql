@@ -7,7 +7,8 @@
 -- params: runtime, lane, limit, claimed_at, deadline_at. Returns the claim's number, the positions,
 --         their number, and whether another call may find more at once (null: once other sessions
 --         release the lane or its jobs). Call it only through awa.claim, which sets the planner's
---         options. o_slot is set only if all claimed jobs are in that slot and have no keys.
+--         options. o_slot is set only if all claimed jobs are in that slot, and the claim
+--         takes or releases none of their unique keys.
 --         With p_ruled, rules take their jobs first, and o_diverted says whether they took any
 --         (null: another session has the lane).
 --         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
@@ -33,6 +34,7 @@ DECLARE
     room int;  -- what they leave of the limit
     -- The search from the cursor on. Its end becomes the new cursor.
     window_start bigint; window_end bigint; dead int8multirange; last_taken bigint;
+    keyed_seqs int8multirange;
 BEGIN
     IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
                  ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN
@@ -79,11 +81,14 @@ BEGIN
         END IF;
     END IF;
     SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}'), count(*)::int,
-           CASE WHEN min(q.slot) = max(q.slot) AND NOT bool_or(q.keyed) THEN min(q.slot) END,
+           CASE WHEN min(q.slot) = max(q.slot) AND bool_or(q.changes_key) IS NOT TRUE
+                THEN min(q.slot) END,
+           range_agg(int8range(q.lane_seq, q.lane_seq + 1)) FILTER (WHERE q.keyed),
            max(q.lane_seq), count(*) < room AND window_end IS NOT NULL
-      INTO o_seqs, o_jobs, o_slot, last_taken, o_more
+      INTO o_seqs, o_jobs, o_slot, keyed_seqs, last_taken, o_more
       FROM (SELECT r.lane_seq, r.slot, r.unique_key IS NOT NULL OR r.concurrency_key IS NOT NULL
-                                           OR r.parent_step IS NOT NULL AS keyed
+                                           OR r.parent_step IS NOT NULL AS keyed,
+                   awa.claim_changes_key(r.unique_key) AS changes_key
               FROM awa.ready_entries r
              WHERE r.lane_id = p_lane AND r.lane_seq >= window_start
                AND r.lane_seq < coalesce(window_end, 9223372036854775807)
@@ -138,9 +143,9 @@ BEGIN
         -- Alone: the row locks gave this transaction its id, and all lower ids had ended in the
         -- snapshot. Higher ids get positions beyond the cursor, so no row can be late.
         INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, deadline_at, total, runtime_id,
-                                     lane_id, jobs, slot, seqs, seen, owed, alone)
+                                     lane_id, jobs, slot, seqs, seen, owed, keyed, alone)
         VALUES (o_claim_no, window_end, p_claimed_at, p_deadline_at, total + o_jobs, p_runtime,
-                p_lane, o_jobs, o_slot, o_seqs, snap, owed,
+                p_lane, o_jobs, o_slot, o_seqs, snap, owed, nullif(keyed_seqs * o_seqs, '{}'),
                 NOT had_id AND pg_current_xact_id() = pg_snapshot_xmin(snap));
     ELSIF o_jobs > 0 THEN
         PERFORM awa.append_heads(p_runtime, p_lane, o_claim_no, o_seqs, window_end, snap, owed,
@@ -156,7 +161,7 @@ END $$;
 DROP FUNCTION IF EXISTS awa.begin_claim, awa.take_new,
     awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);
 
--- Appends the head of a claim whose jobs have keys or are in several slots: one row for each slot.
+-- Appends the head of a claim that changes unique keys or may span slots: one row for each slot.
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given positions
 -- Keyed jobs need more than a closure when they end. The claim records them, so that awa.complete
