@@ -25,6 +25,7 @@ from bench.peers import (
     run,
     running,
 )
+from bench.rows import history
 from bench.rows.engine import claim, complete, enqueue, register
 from bench.statements import statement
 from bench.wanted import Figure, Limit, Line, at_most
@@ -52,17 +53,22 @@ class Case(NamedTuple):
     workers: int
     has_full_ring: bool = False
     slots: int = SLOTS
+    has_history: bool = False
+    variant: str = "simple"
 
     def __str__(self) -> str:
         ring = ", full ring" if self.has_full_ring else ""
         slots = " with one slot each" if self.slots == 1 else ""
-        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{ring}"
+        day = ", a day of history" if self.has_history else ""
+        jobs = f", {self.variant} jobs" if self.variant != "simple" else ""
+        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{ring}{day}{jobs}"
 
 
+Comparisons = dict[Line, tuple[str, Case, Case]]
 FULL_RING, ONE_SLOT = Case(AWA, 4, has_full_ring=True), Case(AWA, 4, slots=1)
 
 
-def _comparisons() -> dict[Line, tuple[str, Case, Case]]:
+def _comparisons() -> Comparisons:
     """Return for each line its field, Awa's case and the other one."""
     comparisons = {}
     for field, what in FIELDS.items():
@@ -101,14 +107,19 @@ LINES = tuple(_comparisons())
 
 def measure(arena: Arena) -> dict[str, Figure]:
     """Compare Awa with the other queues and with a bare table."""
+    return compare(arena, _comparisons())
+
+
+def compare(arena: Arena, comparisons: Comparisons) -> dict[str, Figure]:
+    """Measure the cases of these lines in turns, each case once in a round."""
     with arena.connect("postgres") as admin:
         admin.execute(statement("create_pg_stat_statements").encode())
-    cases = dict.fromkeys(case for _, *pair in _comparisons().values() for case in pair)
+    cases = dict.fromkeys(case for _, *pair in comparisons.values() for case in pair)
     ordered = sorted(cases, key=lambda case: case.workers)
     turns = {repr(case): partial(whole_traffic, arena, case) for case in ordered}
     seen = in_turns(arena.rounds, turns)
     figures = {}
-    for line, (field, *pair) in _comparisons().items():
+    for line, (field, *pair) in comparisons.items():
         own, other = ([one[field] for one in seen[repr(case)]] for case in pair)
         if all(own):
             figures[line.key] = Figure.of(own, "ms" if field in FIELDS else field, other)
@@ -142,11 +153,15 @@ def traffic(arena: Arena, case: Case) -> dict[str, float]:
     count = arena.scaled(case.workers, min(case.workers, 4 if case.slots == 1 else 2))
     periods_s = arena.scaled(WARM_UP_S, 1), arena.scaled(MEASURED_S, 1)
     claims = partial(arena.value, "postgres", "claims", {"database": DATABASE})
-    with arena.fresh(FLOOR, DATABASE) as url, ExitStack() as stack:  # an empty database
-        run(system, "install", url, library=name)
+    fill = history.DAYS[name] if case.has_history else None
+    with arena.fresh(FLOOR, DATABASE, fill) as url, ExitStack() as stack:
+        if case.has_history:
+            arena.settle()
+        else:  # an empty database
+            run(system, "install", url, library=name)
         if case.has_full_ring:
             _fill_ring(arena, url)
-        start = partial(running, system, url=url, library=name)
+        start = partial(running, system, url=url, library=name, variant=case.variant)
         workers = [stack.enter_context(start("attend", slots=case.slots)) for _ in range(count)]
         time.sleep(2 + count)
         for worker in workers:

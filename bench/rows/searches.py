@@ -1,0 +1,138 @@
+"""Commands that search 2.6 million completed jobs, compared with one scan of their arguments.
+
+Besides the history, there are 2,000 failed, 20,000 available and 20,000 scheduled jobs. Nothing but
+the command runs, and its cost is the CPU time of the whole server. A command that finds no job
+fails the row. The change of waiting jobs counts elapsed time: one preview, and the operation from
+its submission to its end.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import timedelta
+from functools import partial
+from itertools import cycle
+from typing import NamedTuple
+
+from bench.arena import Arena
+from bench.figures import in_turns
+from bench.peers import AWA, RUN_TIMEOUT_S, BenchError, run
+from bench.rows import history
+from bench.rows.engine import claim, register
+from bench.rows.steady import FLOOR
+from bench.statements import statement
+from bench.wanted import Figure, Line, at_most
+
+ROW = "searches"
+FAILED_JOBS, WAITING_JOBS, TENANTS = 2_000, 20_000, 20
+QUICK_JOBS = 40
+
+
+class Search(NamedTuple):
+    """A search, its budget in scans, and the operation to preview (None: list the jobs)."""
+
+    what: str
+    terms: str
+    scans: int
+    operation: str | None = None
+
+
+SEARCHES = {
+    "anywhere": Search("list the jobs with an address", "anywhere:user4321@example.org", 4),
+    "rerun": Search("preview a rerun of ten minutes", "kind:kind_1 ended:>{recent}", 2, "rerun"),
+    "argument": Search("list the jobs of an order", "arg:order=4321", 2),
+    "error": Search("list the jobs with a recent error", "error:mailbox", 2),
+    "erase": Search("preview the erasure of an order", "arg:order=4321", 4, "erase"),
+}
+
+SECTION = "A day of history"
+LINES = (
+    *(
+        Line(f"{ROW}-{key}", ROW, f"{one.what}, CPU time", (at_most(one.scans, of="one scan"),))
+        for key, one in SEARCHES.items()
+    ),
+    Line(
+        f"{ROW}-change",
+        ROW,
+        "change 2,000 waiting jobs, from preview to result",
+        (at_most(1.3, of="little history"),),
+    ),
+)
+
+
+def measure(arena: Arena) -> dict[str, Figure]:
+    """Compare each search with a scan, and a change with one after a hundredth of the history."""
+    with (
+        _incident(arena, "day", history.awa_day) as url,
+        _incident(arena, "quiet_day", history.awa_quiet_day) as quiet_url,
+    ):
+        recent = arena.value(url, "day_recent")
+        scan = partial(arena.value, url, "day_scan")
+        scan()  # so that the yardstick isn't charged for reading the disk
+        actions = {"scan": scan} | {
+            key: partial(_search, url, search, recent) for key, search in SEARCHES.items()
+        }
+        turns = {key: partial(_server_s, arena, url, action) for key, action in actions.items()}
+        cpu_s = in_turns(arena.rounds, turns)
+        changes = {one: partial(_change_s, arena, one, cycle((1, 3))) for one in (url, quiet_url)}
+        change_s = in_turns(arena.rounds, changes)
+    figures = {f"{ROW}-{key}": Figure.of(cpu_s[key], "s", cpu_s["scan"]) for key in SEARCHES}
+    return figures | {f"{ROW}-change": Figure.of(change_s[url], "s", change_s[quiet_url])}
+
+
+@contextmanager
+def _incident(arena: Arena, name: str, fill: Callable[[Arena, str], None]) -> Iterator[str]:
+    """Yield the URL of a database with this history, and with failed and waiting jobs."""
+    failed, waiting = arena.scaled(FAILED_JOBS, QUICK_JOBS), arena.scaled(WAITING_JOBS, QUICK_JOBS)
+    with arena.fresh(FLOOR, name, fill) as url:
+        with arena.connect(url) as session:
+            for jobs, delay in (failed + waiting, None), (waiting, timedelta(days=7)):
+                session.execute(statement("day_incident").encode(), {"jobs": jobs, "delay": delay})
+            runtime_id = register(session)
+            claimed, _ = claim(session, "mail", failed, runtime_id)
+            _, lanes, claims, seqs, *_ = map(list, zip(*claimed, strict=True))
+            attempts = {"runtime_id": runtime_id, "lanes": lanes, "claims": claims, "seqs": seqs}
+            session.execute(statement("end_alike").encode(), attempts | {"outcome": "failed"})
+            session.execute(statement("stop_runtime").encode(), {"id": runtime_id})
+            session.execute(statement("vacuum").encode())
+        arena.settle()
+        yield url
+
+
+def _server_s(arena: Arena, url: str, action: Callable[[], object]) -> float:
+    before_s = arena.server_cpu_s(url)
+    action()
+    return arena.server_cpu_s(url) - before_s
+
+
+def _search(url: str, search: Search, recent: str) -> None:
+    terms = search.terms.format(recent=recent)
+    words = ["bulk", search.operation, "--preview"] if search.operation else ["job", "list"]
+    done = subprocess.run(
+        [sys.executable, "-m", "awa", *words, terms, "--json"],
+        env=os.environ | {"AWA_DATABASE_URL": url},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=RUN_TIMEOUT_S,
+    )
+    if done.returncode:
+        raise BenchError(f"{search.what}: {' '.join((done.stderr or done.stdout).split())}")
+    result = json.loads(done.stdout)
+    if not result["total_matched" if search.operation else "items"]:
+        raise BenchError(f"{search.what}: {terms} has found no job")
+
+
+def _change_s(arena: Arena, url: str, priorities: Iterator[int]) -> float:
+    """Give the available and scheduled jobs of one tenant the next priority."""
+    spec, job_filter = {"priority": next(priorities)}, {"args_contains": {"tenant": "t7"}}
+    request = {"op_kind": "set_priority", "spec": spec, "filter": job_filter}
+    done = run(AWA, "operate", url, operations=[request], previews=1)["set_priority"]
+    expected = 2 * arena.scaled(WAITING_JOBS, QUICK_JOBS) // TENANTS
+    if done["processed"] != expected:
+        raise BenchError(f"{done['processed']} of {expected} waiting jobs were changed")
+    return float(done["preview_s"] + done["operation_s"])
