@@ -2,11 +2,14 @@
 jobs.
 """
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
 import pytest
 
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import complete
-from tests.fixtures.engine import World
+from tests.fixtures.engine import Connection, World
 
 KEYED = "SELECT keyed::text FROM awa.lane_claims WHERE jobs > 0 AND seqs @> %s::bigint"
 # Held in every state but the last one: a mask, no flags, and a digest.
@@ -80,3 +83,28 @@ async def test_carried_claim_keeps_the_recorded_positions_of_its_jobs(
     assert await world.finish(jobs[2:]) == {jobs[2].job_id: "completed"}
     (rows,) = await world.fetch("SELECT count(*) FROM awa.finished_jobs")
     assert rows == len(keyed)
+
+
+@asynccontextmanager
+async def called_functions(conn: Connection) -> AsyncIterator[set[str]]:
+    """Run the block in a transaction, and then fill the set with the functions that it called."""
+    names: set[str] = set()
+    async with conn.transaction():
+        await conn.execute("SET LOCAL track_functions = 'pl'")
+        yield names
+        calls = await conn.execute("SELECT funcname FROM pg_stat_xact_user_functions")
+        names.update(name for (name,) in await calls.fetchall())
+
+
+@pytest.mark.parametrize("option", ["unique_opts => '{}'", "concurrency_key => 'k'"])
+async def test_job_with_a_free_key_skips_the_steps_that_it_does_not_need(
+    world: World, option: str
+) -> None:
+    async with called_functions(world.conn) as called:
+        await world.conn.execute(f"SELECT awa.enqueue('a', {option})")
+    assert "enqueue_one" in called
+    assert not called & {"admit", "wake_leader"}
+    async with called_functions(world.conn) as called:
+        await world.finish(await world.claim())
+    assert "finish_with_outcomes" in called
+    assert not called & {"append_heads", "next_parked", "store_deferred", "announce_finished"}

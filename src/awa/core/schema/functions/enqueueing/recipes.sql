@@ -18,7 +18,8 @@ LANGUAGE sql IMMUTABLE
 -- Returns whether a job takes or releases its key when it is claimed. Null without a recipe.
 CREATE OR REPLACE FUNCTION awa.claim_changes_key(p_recipe bytea) RETURNS boolean
 LANGUAGE sql IMMUTABLE
-    RETURN awa.holds_key_in(p_recipe, 'available') <> awa.holds_key_in(p_recipe, 'running');
+    RETURN get_byte(p_recipe, 0) & (awa.state_bit('available') | awa.state_bit('running'))
+           IN (awa.state_bit('available'), awa.state_bit('running'));
 
 -- Returns whether a recipe is that of a debounced job. Null without a recipe.
 CREATE OR REPLACE FUNCTION awa.is_debounced(p_recipe bytea) RETURNS boolean
