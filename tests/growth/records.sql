@@ -47,7 +47,7 @@ INSERT INTO awa.runtimes (id, state, host, pid, version, roles, queues, kinds, r
 SELECT uuid, 'stopped', 'pod-' || n, 1, '1', '{worker}', '{"default": 4}', '{k}', 'latest', in_day,
        in_day, in_day, in_day, true FROM old;
 INSERT INTO awa.past_runtimes (id, release, host, pid, state, started_at, ended_at)
-SELECT md5(uuid::text)::uuid, 'v' || n %% 10, 'pod-' || n, 1, 'stopped', in_quarter, in_quarter
+SELECT md5(uuid::text)::uuid, 'v' || n / 50, 'pod-' || n, 1, 'stopped', in_quarter, in_quarter
   FROM old;
 INSERT INTO awa.releases (release, deployed_at)
 SELECT release, min(started_at) FROM awa.known_runtimes WHERE release IS NOT NULL GROUP BY release

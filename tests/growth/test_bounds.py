@@ -45,11 +45,13 @@ async def test_aged_lane_gets_its_priority_back_after_its_last_row_is_gone(world
     assert await world.fetch("SELECT effective_priority FROM awa.lanes") == (3,)
 
 
-async def test_former_dead_letter_expires_like_other_failed_jobs(world, client):
+async def test_former_dead_letter_expires_like_other_failed_jobs(world, client, monkeypatch):
+    monkeypatch.setattr(duties, "DELETE_MAX_JOBS", 1)
     await client.set_dlq("default", True)
     letter, retried = await fail(world, 2)
     expired = await world.now(later_s=31 * DAY_S)
-    assert await duty("job-retention")(world.conn, now=expired) == 0
+    assert [await duty("job-retention")(world.conn, now=expired) for _ in range(3)] == [1, 1, 0]
+    assert set(await world.audit()) == {letter, retried}
 
     await client.set_dlq("default", False)
     await world.retry([retried])

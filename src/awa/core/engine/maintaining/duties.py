@@ -317,13 +317,16 @@ async def retain_finished(
 async def delete_jobs(
     keep_s: float, completed_keep_s: float, conn: Connection, now: datetime | None = None
 ) -> int:
-    """Delete ended jobs, and the unique keys that have outlived theirs."""
-    jobs = await retain_finished(conn, keep_s=keep_s, completed_keep_s=completed_keep_s, now=now)
+    """Delete ended jobs, and the unique keys that have outlived theirs.
+
+    Old dead letters are marked first, so that the deletion doesn't have to read past them.
+    """
     params = {"max_rows": DELETE_MAX_JOBS, "now": now}
-    keys = await run.count(conn, "maintaining/release_kept_keys", params)
-    # Marked letters don't count as work, so that many old ones are spread over several runs.
-    await run.count(conn, "maintaining/mark_kept_letters", {**params, "keep_s": keep_s})
-    return max(jobs, keys)
+    letters = await run.count(conn, "maintaining/mark_kept_letters", {**params, "keep_s": keep_s})
+    if letters == DELETE_MAX_JOBS:
+        return letters
+    jobs = await retain_finished(conn, keep_s=keep_s, completed_keep_s=completed_keep_s, now=now)
+    return max(letters + jobs, await run.count(conn, "maintaining/release_kept_keys", params))
 
 
 CARRY_LIMIT = 1_000

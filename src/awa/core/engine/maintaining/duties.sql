@@ -33,6 +33,8 @@ WITH unused AS (
      WHERE r.release IN (
            SELECT k.release FROM awa.releases k
             WHERE k.paused_at IS NULL
+              -- Runtimes are deleted oldest first, so a later deploy still has its runtimes.
+              AND (k.deployed_at > (SELECT min(o.ended_at) FROM awa.past_runtimes o)) IS NOT TRUE
               -- The range and the order keep the planner from reading all runtimes.
               AND k.release IS DISTINCT FROM (SELECT t.release FROM awa.known_runtimes t
                                                WHERE t.release >= k.release

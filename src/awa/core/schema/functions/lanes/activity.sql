@@ -11,7 +11,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
         SELECT c.lane_id, c.claim_no, c.slot, c.claimed_at, c.jobs, c.seqs
           FROM (SELECT r.id FROM awa.runtimes r WHERE NOT r.settled
                  UNION
-                SELECT r.id FROM awa.runtimes r WHERE r.ended_at > p_since - interval '1 hour') t
+                SELECT r.id FROM awa.runtimes r WHERE r.ended_at > p_since - interval '1 minute') t
          CROSS JOIN LATERAL (SELECT k.* FROM awa.lane_claims k
                               WHERE k.runtime_id = t.id AND k.claimed_at > p_since
                                 AND k.claimed_at <= p_until AND k.jobs > 0 OFFSET 0) c
