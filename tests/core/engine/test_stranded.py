@@ -8,6 +8,9 @@ from awa.core.db import run
 from awa.core.db.reading import run_query
 from awa.core.engine.maintaining import duties, stranded
 from awa.core.engine.working import runtimes
+from awa.core.query.finding import suspects
+from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.searching.search import parse
 from awa.core.telemetry.metrics import registry
 from awa.monitoring.diagnosing import diagnosis
 from tests.fixtures.duties import duty
@@ -228,3 +231,15 @@ async def test_doctor_reports_a_stranded_job_and_its_rescue_for_an_hour(world):
     assert await codes(world) == set()
     await stranded.rescue(world.conn)
     assert await world.fetch("SELECT count(*) FROM awa.stranded_attempts") == (0,)
+
+
+@pytest.mark.parametrize("is_checked", [False, True], ids=["no leader", "checked by the leader"])
+@pytest.mark.parametrize("search", ["state:running,failed", "kind:work -state:completed"])
+async def test_search_by_state_finds_a_stranded_attempt(world, search, is_checked):
+    (job_id,) = await world.enqueue(kind="work")
+    await claim(world)
+    await report(world)
+    if is_checked:
+        await world.fetch("SELECT awa.check_claims(100)")
+    prefilter = compile_prefilter(parse(search, now=await world.now()).filter)
+    assert await suspects.in_range(world.conn, prefilter, job_id, job_id + 1) == [job_id]

@@ -14,7 +14,7 @@ BEGIN
 END $$;
 
 -- Returns the positions below the cursors whose jobs may not have ended: pending, late or running.
--- index: those of awa.lane_spans and awa.open_attempts
+-- index: those of awa.lane_spans, awa.open_attempts and awa.all_open_attempts
 -- bound: as theirs
 CREATE OR REPLACE FUNCTION awa.unended_positions() RETURNS int8multirange
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
@@ -26,7 +26,10 @@ BEGIN
                     SELECT int8range(o.lane_seq, o.lane_seq + 1)
                       FROM awa.runtimes t
                      CROSS JOIN awa.open_attempts(t.id, t.open_since - interval '1 second') o
-                     WHERE NOT t.settled) k);
+                     WHERE NOT t.settled
+                    UNION ALL  -- stranded attempts, which no runtime reports
+                    SELECT int8range(o.lane_seq, o.lane_seq + 1)
+                      FROM awa.all_open_attempts(p_unchecked_max => 5000) o) k);
 END $$;
 
 -- Returns the positions that ended in a period, and all positions outside of a range.
