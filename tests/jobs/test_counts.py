@@ -75,7 +75,7 @@ async def test_completed_jobs_behind_a_backlog_are_counted_or_estimated(
     await world.enqueue(500, tags=["t"])
     wanted = JobFilter.parse({"tag": "t", "state": "completed"})
     assert await query_count.count(world.conn, wanted) == Count(1_500)
-    monkeypatch.setattr(sample, "COMPLETED_SAMPLE_JOBS", 500)
+    monkeypatch.setattr(sample, "COMPLETED_SAMPLE_JOBS", 750)
     found = await query_count.count(world.conn, wanted)
     assert found == Count(pytest.approx(1_500, rel=0.35), "about")  # type: ignore[arg-type]
     absent = wanted.model_copy(update={"tag": "u"})
