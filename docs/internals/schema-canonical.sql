@@ -41,6 +41,30 @@ CREATE TYPE awa.claimed_job AS (
 	claimed_at timestamp with time zone,
 	deadline_at timestamp with time zone
 );
+CREATE TYPE awa.ended_attempt AS (
+	slot smallint,
+	lane_id integer,
+	claim_no bigint,
+	lane_seq bigint,
+	claimed_at timestamp with time zone,
+	job_id bigint,
+	kind text,
+	queue text,
+	priority smallint,
+	unique_key bytea,
+	concurrency_key text,
+	parent_step bigint,
+	attempt integer,
+	allowed integer,
+	reported text,
+	outcome awa.attempt_outcome,
+	closed_as awa.attempt_outcome,
+	error jsonb,
+	new_metadata jsonb,
+	delay_s double precision,
+	callback_id uuid,
+	expires_at timestamp with time zone
+);
 CREATE TYPE awa.job_change AS (
 	job_id bigint,
 	source text,
@@ -549,6 +573,7 @@ CREATE TABLE awa.finished_jobs (
     replaced_at timestamp with time zone,
     runtime_id uuid,
     kept_until timestamp with time zone,
+    kept_as_letter boolean,
     CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
 );
 CREATE TABLE awa.workflow_chores (
@@ -1753,6 +1778,12 @@ CREATE VIEW awa.lane_rows AS
     (claim_id IS NULL) AS unclaimed,
     metadata
    FROM awa.ready_entries r;
+CREATE VIEW awa.lanes_by_id AS
+ SELECT ('[null]'::jsonb || jsonb_agg(l.queue ORDER BY id.id)) AS queues,
+    array_agg(COALESCE(l.priority, (0)::smallint) ORDER BY id.id) AS priorities
+   FROM (generate_series(1, ( SELECT max(k.lane_id) AS max
+           FROM awa.lanes k)) id(id)
+     LEFT JOIN awa.lanes l ON ((l.lane_id = id.id)));
 ALTER TABLE awa.lanes ALTER COLUMN lane_id ADD GENERATED ALWAYS AS IDENTITY (
     SEQUENCE NAME awa.lanes_lane_id_seq
     START WITH 1
@@ -2002,6 +2033,100 @@ CREATE TABLE awa.standby_waits (
     since timestamp with time zone NOT NULL,
     checked_at timestamp with time zone NOT NULL
 );
+CREATE VIEW awa.stored_lane_jobs AS
+ SELECT job_id,
+    kind,
+    attempt,
+    args,
+    tags,
+    metadata,
+    errors,
+    run_at,
+    created_at,
+    unique_key,
+    concurrency_key,
+    route_shard,
+    lane_id,
+    lane_seq,
+    (claim_id IS NOT NULL) AS is_passed,
+    ((claim_id IS NOT NULL) AND (closed_at IS NULL)) AS is_unsure,
+    closed_at,
+    runtime_id
+   FROM awa.ready_entries r;
+CREATE VIEW awa.stored_jobs AS
+ SELECT 'lanes'::text AS place,
+    r.job_id AS id,
+    r.kind,
+    (( SELECT l.queues
+           FROM awa.lanes_by_id l) ->> r.lane_id) AS queue,
+    (( SELECT l.priorities
+           FROM awa.lanes_by_id l))[r.lane_id] AS priority,
+        CASE
+            WHEN r.is_passed THEN 'completed'::text
+            ELSE 'available'::text
+        END AS state,
+    ((r.attempt + (r.is_passed)::integer))::smallint AS attempt,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.closed_at AS finalized_at,
+    r.runtime_id,
+    r.unique_key,
+    r.concurrency_key,
+    r.route_shard,
+    r.lane_id,
+    r.lane_seq,
+    r.is_unsure
+   FROM awa.stored_lane_jobs r
+UNION ALL
+ SELECT 'deferred'::text AS place,
+    d.job_id AS id,
+    d.kind,
+    d.queue,
+    d.priority,
+    d.state,
+    d.attempt,
+    d.args,
+    COALESCE(d.tags, '{}'::text[]) AS tags,
+    COALESCE((d.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(d.errors, '[]'::jsonb) AS errors,
+    d.run_at,
+    d.created_at,
+    NULL::timestamp with time zone AS finalized_at,
+    NULL::uuid AS runtime_id,
+    d.unique_key,
+    d.concurrency_key,
+    d.route_shard,
+    NULL::integer AS lane_id,
+    NULL::bigint AS lane_seq,
+    false AS is_unsure
+   FROM awa.deferred_jobs d
+UNION ALL
+ SELECT 'finished'::text AS place,
+    f.job_id AS id,
+    f.kind,
+    f.queue,
+    f.priority,
+    f.state,
+    f.attempt,
+    f.args,
+    COALESCE(f.tags, '{}'::text[]) AS tags,
+    COALESCE((f.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(f.errors, '[]'::jsonb) AS errors,
+    COALESCE(f.run_at, f.created_at) AS run_at,
+    f.created_at,
+    f.finalized_at,
+    NULL::uuid AS runtime_id,
+    f.unique_key,
+    f.concurrency_key,
+    f.route_shard,
+    NULL::integer AS lane_id,
+    NULL::bigint AS lane_seq,
+    false AS is_unsure
+   FROM awa.finished_jobs f;
 CREATE TABLE awa.stranded_attempts (
     lane_seq bigint NOT NULL,
     open_since timestamp with time zone,
@@ -2419,6 +2544,7 @@ ALTER TABLE ONLY awa.workflow_values
 CREATE INDEX activity_at_idx ON awa.activity USING btree (at);
 CREATE INDEX attempts_job_id_idx ON awa.attempts USING btree (job_id);
 CREATE INDEX attempts_runtime_id_idx ON awa.attempts USING btree (runtime_id);
+CREATE INDEX batch_operation_events_by_time ON awa.batch_operation_events USING btree (at);
 CREATE INDEX batch_operation_events_of_gates ON awa.batch_operation_events USING btree (at) WHERE (action IS NOT NULL);
 CREATE INDEX batch_operation_events_operation_id_id_idx ON awa.batch_operation_events USING btree (operation_id, id);
 CREATE UNIQUE INDEX batch_operation_holds_expr_idx ON awa.batch_operation_holds USING btree (((released_at IS NULL))) WHERE (released_at IS NULL);
@@ -2470,6 +2596,7 @@ CREATE INDEX events_of_values ON awa.events USING btree (subject, id) WHERE (det
 CREATE INDEX events_without_jobs ON awa.events USING btree (at, id) WHERE (NOT starts_with(action, 'job.'::text));
 CREATE INDEX finished_jobs_by_queue ON awa.finished_jobs USING btree (queue, job_id) WHERE (queue IS NOT NULL);
 CREATE INDEX finished_jobs_completed ON awa.finished_jobs USING btree (kept_until, finalized_at) WHERE (state = 'completed'::text);
+CREATE INDEX finished_jobs_expiring ON awa.finished_jobs USING btree (finalized_at) WHERE ((state <> 'completed'::text) AND (kept_as_letter IS NULL));
 CREATE INDEX finished_jobs_failed_at ON awa.finished_jobs USING btree (finalized_at) WHERE (state = 'failed'::text);
 CREATE INDEX finished_jobs_failed_children ON awa.finished_jobs USING btree (parent_step, job_id) WHERE ((parent_step IS NOT NULL) AND (state <> 'completed'::text));
 CREATE INDEX finished_jobs_finalized_at_idx ON awa.finished_jobs USING btree (finalized_at);
@@ -2492,6 +2619,7 @@ CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING 
 CREATE INDEX ready_entries_running ON awa.ready_entries USING btree (runtime_id) WHERE ((claim_id IS NOT NULL) AND (closed_at IS NULL));
 CREATE INDEX ready_entries_waiting ON awa.ready_entries USING btree (lane_id, lane_seq) WHERE (claim_id IS NULL);
 CREATE INDEX releases_release_idx ON awa.releases USING btree (release) WHERE (paused_at IS NOT NULL);
+CREATE INDEX rule_events_by_time ON awa.rule_events USING btree (at);
 CREATE INDEX rule_events_rule_id_id_idx ON awa.rule_events USING btree (rule_id, id);
 CREATE INDEX rule_failures_at_idx ON awa.rule_failures USING btree (at);
 CREATE INDEX rule_failures_job_id_idx ON awa.rule_failures USING btree (job_id);
@@ -2503,6 +2631,10 @@ CREATE INDEX rule_tallies_rule_id_is_merged_at_idx ON awa.rule_tallies USING btr
 CREATE INDEX rules_created_at_id_idx ON awa.rules USING btree (created_at, id) WHERE (ended_at IS NULL);
 CREATE INDEX rules_created_at_id_idx1 ON awa.rules USING btree (created_at DESC, id DESC);
 CREATE INDEX rules_ended_at_idx ON awa.rules USING btree (ended_at) WHERE (ended_at IS NOT NULL);
+CREATE INDEX rules_unclosed ON awa.rules USING btree (ended_at) WHERE ((ended_at IS NOT NULL) AND (closed_at IS NULL));
+CREATE INDEX runtimes_by_release ON awa.runtimes USING btree (release) WHERE (release IS NOT NULL);
+CREATE INDEX runtimes_ended ON awa.runtimes USING btree (ended_at) WHERE (ended_at IS NOT NULL);
+CREATE INDEX runtimes_unsettled ON awa.runtimes USING btree (id) WHERE ((state = 'alive'::text) OR (NOT settled));
 CREATE INDEX workflow_chores_due_at_idx ON awa.workflow_chores USING btree (due_at);
 CREATE INDEX workflow_chores_workflow_id_step_id_idx ON awa.workflow_chores USING btree (workflow_id, step_id);
 CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
