@@ -47,7 +47,7 @@ pytest.register_assert_rewrite(
 TEST_SETTINGS = {
     "fsync": "off",
     "full_page_writes": "off",
-    "track_functions": "all",  # see fixtures/passes.py
+    "track_functions": "all",  # see selection/recording.py
     "shared_buffers": "128MB",
     "max_connections": "300",
     "max_prepared_transactions": "20",
