@@ -250,3 +250,30 @@ async def test_search_calls_no_function_for_each_job_of_the_history(conn, world)
             found = await suspects.narrow(conn, given, with_unchecked=True)
             assert found.predicate.params["suspects"] == "{}"
             assert (await value(conn, calls) or 0) < jobs, given
+
+
+async def test_many_jobs_are_selected_by_their_end_as_single_ones_are(conn, pool, world):
+    await fields_on_jobs_of_every_sort(conn, pool, world)
+    ends = "SELECT array_agg(DISTINCT finalized_at) FROM awa.jobs WHERE finalized_at IS NOT NULL"
+    for end in await value(conn, ends):
+        for bound in ({"finalized_at_gte": end}, {"finalized_at_lt": end}):
+            for given in map(JobFilter.parse, (bound, {"exclude": [bound]})):
+                of_many = await selected(conn, compile_filter(given, reads_all=True))
+                assert of_many == await selected(conn, compile_filter(given)), given
+
+
+@pytest.mark.parametrize("is_negated", [False, True])
+async def test_wide_search_by_end_looks_up_few_attempts(conn, world, monkeypatch, is_negated):
+    monkeypatch.setattr(suspects, "FEW_JOBS", 0)
+    ids = await add_jobs(conn, 300)
+    began = await value(conn, "SELECT now()")
+    await world.finish(await world.claim(len(ids)))
+    fields = (
+        {"exclude": [{"finalized_at_lt": began}]} if is_negated else {"finalized_at_gte": began}
+    )
+    calls = "SELECT max(calls) FROM pg_stat_xact_user_functions"
+    async with conn.transaction():
+        await conn.execute("SET LOCAL track_functions = 'all'")
+        found = await suspects.narrow(conn, JobFilter.parse(fields))
+        assert await selected(conn, found.predicate, found.jobs) == set(ids)
+        assert await value(conn, calls) < len(ids)

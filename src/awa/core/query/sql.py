@@ -5,8 +5,9 @@ shown. `fields.py` has the conditions. Values are passed as parameters (`f_...`)
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Self
 
 from psycopg import sql
@@ -50,6 +51,15 @@ _RELEASE_OF_MANY: Final = (
     "(j.state <> 'completed' OR j.id <@ (SELECT awa.completed_in_release($value)))"
     f" AND (j.state = 'completed' OR {FIELDS['release'].sql})"
 )
+# `awa.jobs` would look up the closure of each completed job, so their ids are collected once.
+_ENDED_OF_MANY: Final = (
+    "CASE WHEN j.state = 'completed'"
+    " THEN j.id <@ (SELECT awa.completed_in_period({period})) ELSE {of_row} END"
+)
+_PERIODS: Final = {
+    "finalized_at_gte": "tstzrange($value, NULL)",
+    "finalized_at_lt": "tstzrange(NULL, $value)",
+}
 # A look-up for each job is slow in the ring, so lists, counts and scans collect the ids once.
 _WITH_KEY: Final = (
     "j.id <@ (SELECT range_agg(int8range(j.job_id, j.job_id + 1))"
@@ -99,8 +109,8 @@ def compile_filter(
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
     fields = {name: value for name, value in given.given().items() if ids or name != "ids"}
-    of_key = _KEY_OF_FEW if recheck or reads_few else _KEY_OF_MANY
-    texts, params = _conditions(fields, "o.filter" if stored else None, of_key)
+    sql_of = partial(_sql_of_field, reads_all=reads_all, reads_few=recheck or reads_few)
+    texts, params = _conditions(fields, "o.filter" if stored else None, sql_of)
     if recheck and given.state in _DEFERRED:
         texts["state"] = _with_parameter(_PROMOTED, "state")
     if recheck and _DEFERRED.intersection(given.states or ()):
@@ -113,7 +123,7 @@ def compile_filter(
     negations = Counter[str]()
     for at, excluded in enumerate(given.exclusions):
         source = f"o.filter -> 'exclude' -> {at}" if stored else None
-        text, values = _negated(excluded, source, of_key, parses_large=bool(given.large_args))
+        text, values = _negated(excluded, source, sql_of, parses_large=bool(given.large_args))
         # Numbered per field, so that a part of the filter has the same names for its parameters.
         for name, value in values.items():
             negations[name] += 1
@@ -125,19 +135,26 @@ def compile_filter(
     return Predicate(joined, params, {name: FIELDS[name] for name in fields})
 
 
+def _sql_of_field(name: str, *, reads_all: bool, reads_few: bool) -> str:
+    """Return a field's condition in the form that suits the number of jobs that are read."""
+    field = FIELDS[name]
+    if Trait.KEY in field.traits:
+        return (_KEY_OF_FEW if reads_few else _KEY_OF_MANY).format(field.sql)
+    if reads_all and name in _PERIODS:
+        return _ENDED_OF_MANY.format(period=_PERIODS[name], of_row=field.sql)
+    return field.sql
+
+
 def _conditions(
-    fields: dict[str, Any], source: str | None, of_key: str
+    fields: dict[str, Any], source: str | None, sql_of: Callable[[str], str]
 ) -> tuple[dict[str, str], dict[str, Any]]:
-    """Return the condition of each field, and the parameters. `source` is the stored filter, and
-    `of_key` the SQL around a condition on the concurrency key.
-    """
+    """Return the condition of each field, and the parameters. `source` is the stored filter."""
     texts: dict[str, str] = {}
     params: dict[str, Any] = {}
     for name, value in fields.items():
         if name == "exclude":
             continue
-        field = FIELDS[name]
-        text = of_key.format(field.sql) if Trait.KEY in field.traits else field.sql
+        field, text = FIELDS[name], sql_of(name)
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]
@@ -147,10 +164,10 @@ def _conditions(
 
 
 def _negated(
-    excluded: JobFilter, source: str | None, of_key: str, *, parses_large: bool
+    excluded: JobFilter, source: str | None, sql_of: Callable[[str], str], *, parses_large: bool
 ) -> tuple[str, dict[str, Any]]:
     """Return the condition for jobs that surely don't match, and its parameters."""
-    texts, params = _conditions(excluded.given(), source, of_key)
+    texts, params = _conditions(excluded.given(), source, sql_of)
     for name in texts.keys() & COMPARING_FIELDS:
         path = "awa.json_predicate(%(f_args_match)s)" if name == "args_match" else "NULL"
         unsure = (

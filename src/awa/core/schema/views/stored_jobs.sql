@@ -35,3 +35,13 @@ SELECT 'finished', f.job_id, f.kind, f.queue, f.priority, f.state, f.attempt, f.
        coalesce(f.errors, '[]'), coalesce(f.run_at, f.created_at), f.created_at, f.finalized_at,
        NULL, f.unique_key, f.concurrency_key, f.route_shard, NULL, NULL, false
   FROM awa.finished_jobs f;
+
+-- Returns the ids of the jobs that completed in a period. For a statement that reads all jobs, this
+-- is much faster than a look-up for each.
+-- bound: that of awa.lane_jobs_completed_in, and the completed jobs in finished_jobs
+CREATE OR REPLACE FUNCTION awa.completed_in_period(p_period tstzrange) RETURNS int8multirange
+LANGUAGE sql STABLE SET jit = off AS $$
+    SELECT awa.lane_jobs_completed_in(p_period)
+           + coalesce(range_agg(int8range(f.job_id, f.job_id + 1)), '{}')
+      FROM awa.finished_jobs f WHERE f.state = 'completed' AND f.finalized_at <@ p_period;
+$$;

@@ -16,6 +16,14 @@ LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
      WHERE r.closed_at IS NOT NULL AND r.runtime_id IN (SELECT unnest(p_runtimes));
 $$;
 
+-- Returns the ids of the jobs in lanes that completed in a period.
+-- bound: the completed jobs
+CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_in(p_period tstzrange) RETURNS int8multirange
+LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
+    SELECT coalesce(range_agg(int8range(r.job_id, r.job_id + 1)), '{}') FROM awa.ready_entries r
+     WHERE r.closed_at <@ p_period;
+$$;
+
 -- Returns when the oldest completed job in a lane ended.
 -- index: ready_entries_completed
 CREATE OR REPLACE FUNCTION awa.lanes_completed_since() RETURNS timestamptz

@@ -30,6 +30,15 @@ BEGIN
               FROM awa.ready_entries r WHERE r.lane_seq <@ completed);
 END $$;
 
+-- Returns the ids of the jobs in lanes that completed in a period.
+-- bound: the closures and rows of the ring
+CREATE OR REPLACE FUNCTION awa.lane_jobs_completed_in(p_period tstzrange) RETURNS int8multirange
+LANGUAGE sql STABLE SET enable_seqscan = on SET jit = off AS $$
+    SELECT coalesce(range_agg(int8range(r.job_id, r.job_id + 1)), '{}') FROM awa.ready_entries r
+     WHERE r.lane_seq <@ (SELECT range_agg(x.seqs) FROM awa.attempt_closures x
+                           WHERE x.outcome = 'completed' AND x.closed_at <@ p_period);
+$$;
+
 -- Returns when the oldest completed job in a lane ended.
 -- bound: the first closure of each slot that has completed jobs
 CREATE OR REPLACE FUNCTION awa.lanes_completed_since() RETURNS timestamptz
