@@ -564,7 +564,7 @@ class Client:
     @overload
     def workflow(
         self, function: Callable[P, Coroutine[Any, Any, R]]
-    ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
+    ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
     @overload
     def workflow(
         self,

@@ -39,7 +39,7 @@ class WorkflowDecorator(Protocol):
 
     def __call__(
         self, function: Callable[P, Coroutine[Any, Any, R]], /
-    ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
+    ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
 
 
 class WorkflowMethods(TaskMethods):
@@ -48,7 +48,7 @@ class WorkflowMethods(TaskMethods):
     @overload
     def workflow(
         self, function: Callable[P, Coroutine[Any, Any, R]]
-    ) -> FunctionTask[P, Coroutine[Any, Any, R]]: ...
+    ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
     @overload
     def workflow(
         self,
