@@ -95,11 +95,13 @@ NO_REASON = ReasonBody()
 
 
 def page_of(name: str, row: dict[str, Any], what: str) -> type[BaseModel]:
-    """Return the model of a page whose rows look like an example."""
+    """Return the model of a page whose rows look like an example.
 
+    A page can have further fields, such as `warnings` and a fleet's `unreachable`.
+    """
     page: type[BaseModel] = create_model(
         name,
-        __config__=shown({"items": [row], "next_cursor": None}),
+        __config__=shown({"items": [row], "next_cursor": None}, extra="allow"),
         __doc__=what,
         __module__=__name__,
         items=(list[dict[str, Any]], ...),
