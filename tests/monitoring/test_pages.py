@@ -2,6 +2,8 @@
 
 from uuid import uuid4
 
+import pytest
+
 from awa.core.engine.working import runtimes
 from tests.fixtures.engine import World
 from tests.fixtures.pages import Visitor
@@ -23,6 +25,7 @@ async def test_findings_link_to_their_queues(console: Visitor, world: World) -> 
     assert finding.one("code").text.endswith("--queue=email")
 
 
+@pytest.mark.lanes
 async def test_overview_has_all_sections(console: Visitor, world: World) -> None:
     await world.enqueue(4, queue="email")
     page = await console.get("/")

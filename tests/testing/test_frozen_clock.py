@@ -13,7 +13,8 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture(params=["2020-03-01", "2120-03-01"])
 def clock(request, client):
-    with freeze_time(request.param, real_asyncio=True) as clock:
+    # pytest needs the real clock for the durations that it prints.
+    with freeze_time(request.param, real_asyncio=True, ignore=["_pytest.timing"]) as clock:
         yield clock
 
 
