@@ -67,6 +67,15 @@ async def test_openapi_describes_errors_and_examples_of_every_endpoint(
         assert schemas[name]["examples"], name
 
 
+async def test_openapi_allows_further_fields_only_in_responses(api):
+    schemas = (await api.get("/api/openapi.json")).json()["components"]["schemas"]
+
+    closed = {name for name, model in schemas.items() if model.get("additionalProperties") is False}
+
+    assert not closed & {"JobPage", "OperationPage", "ItemPage"}
+    assert closed >= {"SubmitRequest", "PreviewRequest"}
+
+
 async def test_request_examples_are_accepted(api: httpx.AsyncClient) -> None:
     schemas = (await api.get("/api/openapi.json")).json()["components"]["schemas"]
     for preview in schemas["PreviewRequest"]["examples"]:

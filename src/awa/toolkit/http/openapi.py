@@ -95,13 +95,10 @@ NO_REASON = ReasonBody()
 
 
 def page_of(name: str, row: dict[str, Any], what: str) -> type[BaseModel]:
-    """Return the model of a page whose rows look like an example.
-
-    A page can have further fields, such as `warnings` and a fleet's `unreachable`.
-    """
+    """Return the model of a page whose rows look like an example."""
     page: type[BaseModel] = create_model(
         name,
-        __config__=shown({"items": [row], "next_cursor": None}, extra="allow"),
+        __config__=shown({"items": [row], "next_cursor": None}),
         __doc__=what,
         __module__=__name__,
         items=(list[dict[str, Any]], ...),
@@ -191,6 +188,7 @@ def describe(app: FastAPI) -> None:
                 routes=app.routes,
             )
             _complete(app, schema)
+            _allow_further_fields(schema)
             schema["components"]["securitySchemes"] = {
                 "token": {"type": "http", "scheme": "bearer"},
                 "session": {"type": "apiKey", "in": "cookie", "name": COOKIE},
@@ -217,6 +215,20 @@ def _complete(app: FastAPI, schema: dict[str, Any]) -> None:
                 _put_examples(described, route.responses)
                 for status in (413, 415) if "requestBody" in operation else ():
                     described[str(status)] = described["422"] | {"description": _MEANING[status]}
+
+
+def _allow_further_fields(schema: dict[str, Any]) -> None:
+    """Let every response have fields beyond its model's, such as `warnings` and `unreachable`."""
+    references = {
+        content.get("schema", {}).get("$ref")
+        for methods in schema["paths"].values()
+        for operation in methods.values()
+        for response in operation["responses"].values()
+        for content in response.get("content", {}).values()
+    }
+    for name, model in schema["components"]["schemas"].items():
+        if f"#/components/schemas/{name}" in references:
+            model["additionalProperties"] = True
 
 
 def _put_examples(described: dict[str, Any], declared: dict[int | str, dict[str, Any]]) -> None:
