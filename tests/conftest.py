@@ -31,7 +31,8 @@ from tests.fixtures.sessions import Sessions
 Connect = Callable[..., Awaitable[AsyncConnection[Any]]]
 
 PLUGINS = """
-    api browser commands database mixed pages passes process_state stalls two_databases two_servers
+    api browser commands database mixed pages passes process_state stalls suggestions
+    two_databases two_servers
 """
 pytest_plugins = [f"tests.fixtures.{name}" for name in PLUGINS.split()]
 # These helpers make the main assertions of their tests, so a failure should show its values.
