@@ -1,36 +1,78 @@
-"""Limit the commands that a text suggests to one database of a fleet.
+"""Keep the commands that a text suggests in the database that the text is about.
 
-Without `--database`, a command covers all databases. A hint is written where the database's name
-isn't known, sometimes in SQL, so the name is added once, where the text is shown.
+A hint is written where the reader's choice of database isn't known, sometimes in SQL. So it says
+plain `awa …`, and the option is added once, where the text is shown. Text in single quotes doesn't
+change, and neither does a command that already has such an option.
 """
 
 import re
-from typing import Final
+import shlex
+from collections.abc import Callable, Mapping
+from typing import Any, Final
 
-# The other commands are about a process or the whole fleet.
+# Without `--database`, these commands cover all databases of a fleet.
 PER_DATABASE: Final = (
     *("batch-ops", "bulk", "callback", "cron", "dlq", "events"),
-    *("job", "queue", "rule", "storage", "workflow"),
+    *("job", "queue", "release", "rule", "storage", "why", "workflow"),
 )
 # The id of a rule is the same in the whole fleet, and it should end or change everywhere.
-_EXCEPT: Final = ("rule end", "rule change")
-_QUOTED_OR_AWA: Final = re.compile(r"(?<!\w)'[^'\n]*'|\bawa (?=(?P<command>[\w-]+) )")
+_EVERYWHERE: Final = ("rule end", "rule change")
+# These commands are about the whole installation, whether that is one database or a fleet.
+_PER_INSTALLATION: Final = ("doctor", "maintenance run", "migrate", "status")
+
+_QUOTED: Final = r"(?<!\w)'[^'\n]*'"
+_NEEDS_OPTION: Final = r"(?![\w -]* --(?:database|embedded|help)\b)"
+_IN_DATABASE: Final = rf"(?= (?:{'|'.join(PER_DATABASE)})\b)"
+_IN_MEMBER: Final = re.compile(
+    rf"{_QUOTED}|(?P<start>\bawa{_IN_DATABASE}(?! (?:{'|'.join(_EVERYWHERE)}))){_NEEDS_OPTION}"
+)
+_IN_INSTALLATION: Final = re.compile(
+    rf"{_QUOTED}|(?P<start>\bawa(?:{_IN_DATABASE}| (?:{'|'.join(_PER_INSTALLATION)})\b))"
+    + r"(?! --drain| --remove)"  # which need the fleet
+    + _NEEDS_OPTION
+)
+_OFFERED: Final = re.compile(r"(?:^ *|: )(?:manage\.py )?awa ", re.MULTILINE)
+_ADVICE_FIELDS: Final = ("warnings", "hints")
+
+
+def command(*words: str) -> str:
+    """Return `awa` with these arguments, quoted for the shell."""
+    return shlex.join(["awa", *words])
+
+
+def offers_command(text: str) -> bool:
+    """Return whether a text has a command to copy: after a colon, or on a line of its own.
+
+    Such a text must not be wrapped. The command's first line alone could select more jobs.
+    """
+    return _OFFERED.search(text) is not None
 
 
 def for_database(text: str, name: str | None) -> str:
-    """Return the text with `--database NAME` in its commands. Searches in quotes don't change."""
+    """Return the text with its commands limited to one database of a fleet."""
     if name is None:
         return text
-    text = with_option(text, f"--database {name}")
+    text = _inserted(_IN_MEMBER, text, f"--database {name}")
     variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
     return text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
 
 
 def with_option(text: str, option: str) -> str:
-    """Return the text with an option that chooses the database in its commands."""
+    """Return the text with an option that chooses the installation, such as `--embedded`."""
+    return _inserted(_IN_INSTALLATION, text, option) if option else text
 
-    def limited(match: re.Match[str]) -> str:
-        is_limited = match["command"] in PER_DATABASE and not text.startswith(_EXCEPT, match.end())
-        return f"awa {option} " if is_limited else match[0]
 
-    return _QUOTED_OR_AWA.sub(limited, text)
+def in_document(document: Any, rewrite: Callable[[str], str]) -> Any:
+    """Return a JSON document with its warnings and hints rewritten."""
+    if not isinstance(document, Mapping):
+        return document
+    advice = {
+        name: [rewrite(text) if isinstance(text, str) else text for text in texts]
+        for name in _ADVICE_FIELDS
+        if isinstance(texts := document.get(name), list)
+    }
+    return {**document, **advice} if advice else document
+
+
+def _inserted(commands: re.Pattern[str], text: str, option: str) -> str:
+    return commands.sub(lambda found: f"{found[0]} {option}" if found["start"] else found[0], text)

@@ -13,6 +13,7 @@ from awa.apps.commands.table import Commands
 from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
 from awa.toolkit.cli.options import check_options, take_options
+from awa.toolkit.cli.suggestions import suggesting
 
 EPILOG = (
     "$ awa bulk move 'kind:send_newsletter' --to slow --preview\n"
@@ -37,14 +38,15 @@ app = typer.Typer(
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line, and return its exit code."""
     options, rest = take_options(sys.argv[1:] if arguments is None else arguments)
-    try:
-        check_options(options)
-        given = replace(options, arguments=tuple(rest))
-        status = _command()(args=rest, prog_name="awa", standalone_mode=False, obj=given)
-    except BrokenPipeError:
-        return _closed_pipe()
-    except (Exception, KeyboardInterrupt) as error:
-        return report_error(error, as_json=options.as_json, debug=options.debug)
+    with suggesting(options):
+        try:
+            check_options(options)
+            given = replace(options, arguments=tuple(rest))
+            status = _command()(args=rest, prog_name="awa", standalone_mode=False, obj=given)
+        except BrokenPipeError:
+            return _closed_pipe()
+        except (Exception, KeyboardInterrupt) as error:
+            return report_error(error, as_json=options.as_json, debug=options.debug)
     return status if isinstance(status, int) else errors.DONE
 
 

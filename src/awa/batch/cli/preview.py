@@ -55,14 +55,24 @@ def _comparison(facts: Sequence[Fact]) -> list[RenderableType]:
 def _notes(title: str, notes: Sequence[Note], offer: str, style: str) -> list[RenderableType]:
     if not notes:
         return []
-    table = Table.grid()
-    table.add_column(no_wrap=True, style=style)
-    table.add_column(overflow="fold")
+    lines: list[RenderableType] = [Text(title, style)]
     for note in notes:
-        table.add_row("  - ", Text(note.text, style))
+        lines.append(_item("  - ", Text(note.text, style)))
         if note.term:
-            table.add_row("", Text.assemble(f"{offer}, add to the search: ", (note.term, "bold")))
-    return [Text(title, style), table]
+            term = Text.assemble(f"{offer}, add to the search: ", (note.term, "bold"))
+            lines.append(_item("    ", term))
+    return lines
+
+
+def _item(bullet: str, text: Text) -> RenderableType:
+    """Show a text with a hanging indent, or as a plain line if it has a command to complete."""
+    if "awa " in text.plain:
+        return Text(bullet + text.plain, text.style)
+    table = Table.grid()
+    table.add_column(no_wrap=True, style=text.style)
+    table.add_column(overflow="fold")
+    table.add_row(bullet, text)
+    return table
 
 
 def _duration(estimate: Estimate) -> list[Text]:

@@ -8,7 +8,7 @@ import os
 import re
 import sys
 import traceback
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from shutil import get_terminal_size
 from textwrap import fill
 from typing import Any, Final
@@ -19,7 +19,9 @@ import typer
 from awa.core import errors
 from awa.core.errors import AwaError, install_hint, nearest, respelled
 from awa.toolkit.cli.options import without_passwords
+from awa.toolkit.cli.suggestions import in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
+from awa.toolkit.hints import offers_command
 
 # The exit codes are part of the public interface.
 
@@ -99,6 +101,8 @@ def report_error(error: BaseException, *, as_json: bool, debug: bool) -> int:
     if debug and not isinstance(error, KeyboardInterrupt | Interrupted | ReportedError):
         traceback.print_exception(error, file=sys.stderr)
     report = describe(error)
+    hint = report.hint and in_same_database(report.hint)
+    report = replace(report, message=in_same_database(report.message), hint=hint)
     if as_json:
         text = escaped_json(orjson.dumps(report.as_error_object(), default=str).decode())
     else:
@@ -212,7 +216,10 @@ def _write(text: str) -> None:
     """Write to stderr, wrapped on a terminal."""
     if sys.stderr.isatty():
         width = get_terminal_size().columns
-        lines = [fill(line, width, break_long_words=False) for line in text.splitlines()]
+        lines = [
+            line if offers_command(line) else fill(line, width, break_long_words=False)
+            for line in text.splitlines()
+        ]
         text = "\n".join(lines)
     print(text, file=sys.stderr)
 

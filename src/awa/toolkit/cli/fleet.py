@@ -9,7 +9,7 @@ from awa.core.errors import AwaError, NotFound
 from awa.core.fleet.gather import Gathered, without_name
 from awa.toolkit.cli.errors import ErrorReport, ReportedError, describe
 from awa.toolkit.cli.output import Column, Output
-from awa.toolkit.hints import for_database
+from awa.toolkit.hints import for_database, in_document
 
 DATABASE_COLUMN: Final = Column("database", "DATABASE", plain=True)
 
@@ -62,7 +62,7 @@ class PartOutput(Output):
         if list(document) == ["progress"]:
             super().json({**document, "database": self.database})
         else:
-            self._whole.documents[str(self.database)] = document
+            self._whole.documents[str(self.database)] = in_document(document, self._in_database)
 
     def say(self, words: str, *, style: str | None = None) -> None:
         if words:

@@ -11,7 +11,6 @@ from awa.core.lists.list_files import ListReader
 from awa.core.query.filter import JobFilter
 from awa.toolkit.cli.options import options_of, refuse_repeated
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.suggestions import same_database
 from awa.toolkit.cli.values import wrong
 
 _option: Final = partial(typer.Option, rich_help_panel="A list in a file")
@@ -74,8 +73,8 @@ class ListFlags:
 def selection_again(
     context: typer.Context, given: JobFilter
 ) -> tuple[dict[str, Any] | str, list[str]]:
-    """Return the filter (or `@file`) and the options that select the same jobs again, in the same
-    database and with the same limits. A list stays in its file.
+    """Return the filter (or `@file`) and the options that select the same jobs again, with the
+    same limits. A list stays in its file.
     """
     fields, words = given.to_json(), []
     for name in ListFlags.__slots__:
@@ -88,7 +87,6 @@ def selection_again(
     for name in _LIMITS:
         if value := context.params.get(name):
             words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
-    words += same_database(context)
     text = context.params.get("filter_") or ""
     return text if text.startswith("@") else fields, words
 

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
+from textwrap import indent
 from typing import Any, Final
 
 from rich.console import Console, ConsoleOptions, Group, RenderableType
@@ -28,8 +29,9 @@ from awa.core.query.hiding.shown import shown as without_secrets
 from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
+from awa.toolkit.cli.suggestions import in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import for_database, with_option
+from awa.toolkit.hints import in_document, offers_command
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
@@ -72,7 +74,6 @@ class Output:
     def __init__(self, *, as_json: bool = False, database: str | None = None) -> None:
         """`database` is the name of the fleet's database that the output is about."""
         self.database = database
-        self.is_embedded = False
         self.as_json = as_json
         self.is_terminal = sys.stdout.isatty() and not as_json
         self.can_ask = self.is_terminal and sys.stdin.isatty()
@@ -88,26 +89,25 @@ class Output:
         """Write a JSON document as one line."""
         if (warnings := about_input.get()) and isinstance(document, Mapping):
             document = remarks.added(document, [*warnings, *document.get("warnings", ())])
+        document = in_document(document, self._in_database)
         sys.stdout.write(escaped_json(to_text(without_secrets(document))) + "\n")
         sys.stdout.flush()
 
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
-            words = respelled(for_database(words, self.database))
-            self.console.print(escape(without_passwords(words)), style=style)
+            for line in without_passwords(self._as_typed(words)).split("\n"):
+                self.console.print(Text(line, style or ""), soft_wrap=offers_command(line))
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
         if not self.as_json:
-            words = respelled(for_database(words, self.database))
-            words = with_option(words, "--embedded") if self.is_embedded else words
-            self.console.print(Text(words, style or ""), soft_wrap=True)
+            self.console.print(Text(self._as_typed(words), style or ""), soft_wrap=True)
 
     def show(self, renderable: RenderableType) -> None:
         """Write anything that rich can render. Nothing with --json."""
         if not self.as_json:
-            self.console.print(_respelled(renderable))
+            self.console.print(Group(self._copyable(renderable)), crop=False)
 
     def result(self, document: Mapping[str, Any], words: str) -> None:
         """Write the result: the document with --json, otherwise the sentence and the
@@ -177,17 +177,29 @@ class Output:
         """Write the option that shows the next page."""
         self.literally(f"More: {option} {value}", style="dim")
 
+    def _in_database(self, words: str) -> str:
+        return in_same_database(words, self.database)
 
-def _respelled(shown: RenderableType) -> RenderableType:
-    """Respell the commands in lines of text. Tables stay as they are, because they hold data."""
-    match shown:
-        case Text() if (words := respelled(shown.plain)) != shown.plain:
-            return Text(words, shown.style)
-        case Group():
-            shown.renderables[:] = map(_respelled, shown.renderables)
-        case Padding():
-            shown.renderable = _respelled(shown.renderable)
-    return shown
+    def _as_typed(self, words: str) -> str:
+        """Return a text with its commands as the reader has to type them."""
+        return respelled(self._in_database(words))
+
+    def _copyable(self, shown: RenderableType) -> RenderableType:
+        """Complete the commands in lines of text. Tables hold data, so they stay as they are."""
+        match shown:
+            case Text() if offers_command(shown.plain):
+                words = self._as_typed(shown.plain)
+                return Text(words, shown.style, no_wrap=True, overflow="ignore")
+            case Text() if (words := self._as_typed(shown.plain)) != shown.plain:
+                return Text(words, shown.style)
+            case Group():
+                shown.renderables[:] = map(self._copyable, shown.renderables)
+            case Padding(renderable=Text() as text) if offers_command(text.plain):
+                # Padding would crop a long line.
+                return self._copyable(Text(indent(text.plain, " " * shown.left), text.style))
+            case Padding():
+                shown.renderable = self._copyable(shown.renderable)
+        return shown
 
 
 def rows_table(

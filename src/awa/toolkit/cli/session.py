@@ -303,7 +303,6 @@ def run_client(
 ) -> T:
     """Run a command with this client, and close it."""
     session = Session(client, Output(as_json=options.as_json, database=options.member))
-    session.out.is_embedded = options.embedded
 
     async def main() -> T:
         async with client:

@@ -1,35 +1,64 @@
-"""Keep a suggested command in the database that it was suggested for."""
+"""Keep a suggested command in the database that the command line has chosen."""
 
 import os
 import re
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Final
 
 import typer
 
 from awa.core.errors import respellers
-from awa.toolkit.cli.options import URL_VARIABLES, options_of, without_passwords
+from awa.toolkit import hints
+from awa.toolkit.cli.options import (
+    ALL_DATABASES,
+    URL_VARIABLES,
+    Options,
+    options_of,
+    without_passwords,
+)
 
 _PASSWORD: Final = re.compile(r":\*{3}(?=@)|(?:ssl)?password\s*=\s*\*{3}&?")
+# The name of the fleet's database, and any other option that chose where the command runs.
+_chosen: Final = ContextVar[tuple[str | None, str]]("awa_chosen_database", default=(None, ""))
 
 
-def same_database(context: typer.Context) -> list[str]:
-    """Return the options that chose the database, without its password.
+@contextmanager
+def suggesting(options: Options) -> Iterator[None]:
+    """Make `in_same_database` repeat the choice of these options."""
+    token = _chosen.set((options.member, shlex.join(_choice(options))))
+    try:
+        yield
+    finally:
+        _chosen.reset(token)
 
-    `Output` adds the name of a fleet's database by itself.
-    """
+
+def in_same_database(text: str, database: str | None = None) -> str:
+    """Return a text with the chosen database in its commands, or else this one of the fleet."""
+    member, option = _chosen.get()
+    return hints.with_option(hints.for_database(text, database or member), option)
+
+
+def _choice(options: Options) -> list[str]:
+    """Return the options that differ from the environment's database, without a password."""
     if respellers:  # manage.py chooses the database
         return []
-    options = options_of(context)
     url, default = options.database_url, next(filter(None, map(os.getenv, URL_VARIABLES)), None)
     if options.embedded:
         return ["--embedded"]
     if url is None or (url == default and not os.getenv("AWA_DATABASES")):
-        return [] if options.database != "all" else ["--database", "all"]
+        return ["--database", ALL_DATABASES] if options.database == ALL_DATABASES else []
     hidden = without_passwords(f" {url}")
     return ["--database-url", _PASSWORD.sub("", hidden).strip()]
 
 
-def command(context: typer.Context, *words: str) -> str:
-    """Return a command line for the shell."""
-    return shlex.join(["awa", *words, *same_database(context)])
+def same_database(context: typer.Context) -> list[str]:
+    """Return the options that chose the database."""
+    return _choice(options_of(context))
+
+
+def command(_: typer.Context, *words: str) -> str:
+    """Return a command line for the shell. `Output` adds the database."""
+    return hints.command(*words)
