@@ -27,7 +27,7 @@ IN_TURN = {
 }
 # Hints suggest these without --database.
 OF_A_PROCESS = {"bench", "celery", "demo", "dev", "maintenance", "serve", "worker"}
-OF_THE_FLEET = {"citus", "doctor", "enqueue", "migrate", "release", "status", "why"}
+OF_THE_FLEET = {"citus", "doctor", "enqueue", "migrate", "status"}
 
 
 def interfaces() -> dict[str, str]:

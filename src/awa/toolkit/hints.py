@@ -8,7 +8,9 @@ change, and neither does a command that already has such an option.
 import re
 import shlex
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final, TypeVar, cast
+
+T = TypeVar("T")
 
 # Without `--database`, these commands cover all databases of a fleet.
 PER_DATABASE: Final = (
@@ -18,9 +20,9 @@ PER_DATABASE: Final = (
 # The id of a rule is the same in the whole fleet, and it should end or change everywhere.
 _EVERYWHERE: Final = ("rule end", "rule change")
 # These commands are about the whole installation, whether that is one database or a fleet.
-_PER_INSTALLATION: Final = ("doctor", "maintenance run", "migrate", "status")
+_PER_INSTALLATION: Final = ("doctor", "maintenance run", "migrate", "status", "worker run")
 
-_QUOTED: Final = r"(?<!\w)'[^'\n]*'"
+_QUOTED: Final = r"""(?<!\w)'(?:[^'\n]|'"'"')*'"""  # as `shlex.quote` writes it
 _NEEDS_OPTION: Final = r"(?![\w -]* --(?:database|embedded|help)\b)"
 _IN_DATABASE: Final = rf"(?= (?:{'|'.join(PER_DATABASE)})\b)"
 _IN_MEMBER: Final = re.compile(
@@ -28,8 +30,7 @@ _IN_MEMBER: Final = re.compile(
 )
 _IN_INSTALLATION: Final = re.compile(
     rf"{_QUOTED}|(?P<start>\bawa(?:{_IN_DATABASE}| (?:{'|'.join(_PER_INSTALLATION)})\b))"
-    + r"(?! --drain| --remove)"  # which need the fleet
-    + _NEEDS_OPTION
+    r"(?! --drain| --remove)" + _NEEDS_OPTION  # which need the fleet
 )
 _OFFERED: Final = re.compile(r"(?:^ *|: )(?:manage\.py )?awa ", re.MULTILINE)
 _ADVICE_FIELDS: Final = ("warnings", "hints")
@@ -62,7 +63,7 @@ def with_option(text: str, option: str) -> str:
     return _inserted(_IN_INSTALLATION, text, option) if option else text
 
 
-def in_document(document: Any, rewrite: Callable[[str], str]) -> Any:
+def in_document(document: T, rewrite: Callable[[str], str]) -> T:
     """Return a JSON document with its warnings and hints rewritten."""
     if not isinstance(document, Mapping):
         return document
@@ -71,7 +72,7 @@ def in_document(document: Any, rewrite: Callable[[str], str]) -> Any:
         for name in _ADVICE_FIELDS
         if isinstance(texts := document.get(name), list)
     }
-    return {**document, **advice} if advice else document
+    return cast("T", {**document, **advice} if advice else document)
 
 
 def _inserted(commands: re.Pattern[str], text: str, option: str) -> str:

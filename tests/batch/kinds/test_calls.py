@@ -138,7 +138,7 @@ async def test_edit_says_what_is_new_retyped_or_invalid(conn):
 )
 async def test_search_of_a_warning_leaves_its_jobs_out(conn, spec, left):
     warning = (await warnings(conn, spec))[-1]
-    text = "kind:upload " + warning.partition("search with ")[2]
+    text = "kind:upload " + warning.partition("narrow the search with ")[2]
     rest = await preview(conn, "edit_args", search.parse(text, now=datetime.now(UTC)).filter, spec)
     assert rest["total_matched"] == left
     assert not any("2 jobs" in said for said in rest["warnings"])

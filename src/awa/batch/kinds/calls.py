@@ -197,7 +197,7 @@ class Comparison:
             return ""
         for selection, keeps in self._searches(calls[0], others, paths):
             if all(map(keeps, others)) and not any(map(keeps, calls)):
-                return f" To leave them out, search with {search_text.write(selection)}"
+                return f" To leave them out, narrow the search with {search_text.write(selection)}"
         return ""
 
     def _searches(

@@ -8,22 +8,31 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_text import write
 
 LEAD: Final = "The search matches only jobs in other states: "
-SEARCH_MAX_CHARS: Final = 200
+SEARCH_MAX_CHARS: Final = 400
 _WORDS: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting for a callback"}
-_STOPPING_KINDS: Final = frozenset({"cancel", "discard", "purge_dlq"})
 # By state: what somebody who wants to stop such jobs would do, and somebody who wants them to run.
 _TO_STOP: Final = {
-    **dict.fromkeys(("available", "scheduled", "retryable", "waiting_external"), "cancel {}"),
-    **dict.fromkeys(("failed", "cancelled"), "discard {}"),
-    "running": "cancel {} --running",
-    "dead_letter": "discard {} --dead-letters only",
+    **dict.fromkeys(
+        ("available", "scheduled", "retryable", "waiting_external"), "awa bulk cancel {}"
+    ),
+    **dict.fromkeys(("failed", "cancelled"), "awa bulk discard {}"),
+    "running": "awa bulk cancel {} --running",
+    "dead_letter": "awa bulk discard {} --dead-letters only",
 }
 _TO_RUN: Final = {
-    **dict.fromkeys(("failed", "cancelled", "retryable"), "retry {}"),
-    "scheduled": "reschedule {} --run-at now",
-    "completed": "rerun {}",
-    "dead_letter": "retry {} --dead-letters only",
+    **dict.fromkeys(("failed", "cancelled", "retryable"), "awa bulk retry {}"),
+    "scheduled": "awa bulk reschedule {} --run-at now",
+    "completed": "awa bulk rerun {}",
+    "dead_letter": "awa bulk retry {} --dead-letters only",
 }
+# The other kinds, such as a move or a signal, don't show that the operator wants either.
+_BY_KIND: Final = {
+    **dict.fromkeys(("cancel", "discard", "purge_dlq"), _TO_STOP),
+    **dict.fromkeys(("retry", "retry_from_dlq"), _TO_RUN),
+    # A retry can't replace a rerun, because a workflow would keep the results of its steps.
+    "rerun": {"scheduled": _TO_RUN["scheduled"]},
+}
+_TO_LIST: Final = "awa job list {}"
 
 
 def in_words(jobs: Mapping[str, int]) -> str:
@@ -33,14 +42,45 @@ def in_words(jobs: Mapping[str, int]) -> str:
 
 def warning(op_kind: str, given: JobFilter, jobs: Mapping[str, int]) -> str:
     """Return the warning for a search that finds these jobs, and none that the kind can change."""
-    text = write(given)
-    search = shlex.quote(text) if 0 < len(text) <= SEARCH_MAX_CHARS else "SEARCH"
-    return f"{LEAD}{in_words(jobs)}. For these jobs: {commands(op_kind, jobs, search)}"
+    return f"{LEAD}{in_words(jobs)}. For these jobs{_advice(op_kind, given, jobs)}"
+
+
+def hint(op_kind: str, given: JobFilter, state: str) -> str:
+    """Return the hint for a search whose state the kind can't change.
+
+    An operation may store its error, so the hint doesn't repeat values of arguments.
+    """
+    return f"for {state} jobs{_advice(op_kind, None if given.reads_args else given, [state])}"
+
+
+def _advice(op_kind: str, given: JobFilter | None, states: Iterable[str]) -> str:
+    """Return the end of a sentence, with a command for each group of states.
+
+    A search that isn't repeated gets no placeholder, because any word is a valid search.
+    """
+    groups = _states_by_command(op_kind, states)
+    if given is None or len(write(given)) > SEARCH_MAX_CHARS:
+        names = (command.removeprefix("awa ").replace(" {}", "") for command in groups)
+        return f", use the same search with the command {', or '.join(names)}"
+    commands = (command.format(_search(given, own)) for command, own in groups.items())
+    return f": {', or '.join(commands)}"
+
+
+def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[str, set[str]]:
+    """Return the commands that change jobs in these states, or else the one that lists them."""
+    groups: dict[str, set[str]] = {}
+    for state in sorted(states):
+        command = _BY_KIND.get(op_kind, {}).get(state, _TO_LIST)
+        groups.setdefault(command, set()).add("failed" if state == "dead_letter" else state)
+    return {command: own for command, own in groups.items() if command != _TO_LIST} or groups
+
+
+def _search(given: JobFilter, states: set[str]) -> str:
+    """Return the quoted search for only these states. A command may accept further ones."""
+    others = write(given.model_copy(update={"state": None, "states": None}))
+    return shlex.quote(f"state:{','.join(sorted(states))} {others}".rstrip())
 
 
 def commands(op_kind: str, states: Iterable[str], search: str) -> str:
-    """Return the commands that change jobs in these states, or else the one that lists them."""
-    changes = _TO_STOP if op_kind in _STOPPING_KINDS else _TO_RUN
-    fitting = dict.fromkeys(changes[state] for state in sorted(states) if state in changes)
-    written = (f"awa bulk {change.format(search)}" for change in fitting)
-    return ", or ".join(written) or f"awa job list {search}"
+    """Return the commands for jobs in these states."""
+    return ", or ".join(command.format(search) for command in _states_by_command(op_kind, states))

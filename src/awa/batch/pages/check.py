@@ -5,8 +5,9 @@ The form contains the plan token of the preview, so an operator submits what was
 
 import json
 import shlex
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
@@ -35,13 +36,13 @@ from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.toolkit.console import pages as console
+from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
 from awa.toolkit.fleet import Target
-from awa.toolkit.hints import for_database
+from awa.toolkit.hints import command, for_database
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form
-from awa.toolkit.http.paths import local_path
 from awa.toolkit.http.shares import Use
 
 CHECK_MAX_MS: Final = 20_000
@@ -211,6 +212,7 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
     return options, problems
 
 
+_PLAIN: Final[Mapping[str, Any]] = {}
 _DEFAULT_OPTIONS: Final = {
     "priority": PRIORITY_DEFAULT,
     "max_rows_per_second": None,
@@ -232,35 +234,53 @@ def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Comm
     """Return the commands that submit the same operation."""
     subject = {name: operation[name] for name in ("op_kind", "filter", "spec")}
     options = _changed_options(operation)
+    if not any(name != "ids" or value for name, value in operation["filter"].items()):
+        options = {"all": True} | options
     arguments = [repr(subject["op_kind"]), repr(subject["spec"]), f"filter={subject['filter']!r}"]
-    arguments += [f"{'allow_all' if n == 'all' else n}={value!r}" for n, value in options.items()]
-    call = "".join(f"    {argument},\n" for argument in arguments)
-    python = f"operation = await {_client(request)}.submit_batch_operation(\n{call})"
-    return _commands(request, _cli(subject, options), "", subject | options, python)
+    call = "".join(f"    {argument},\n" for argument in [*arguments, *_keywords(options)])
+    python = f"operation = await {_client(request, operation)}.submit_batch_operation(\n{call})"
+    spec = {name: value for name, value in subject["spec"].items() if value is not False}
+    words = bulk_words(subject["op_kind"], subject["filter"], spec, options.get("reason"))
+    line = _cli(words, options, priority="--operation-priority")
+    return _commands(request, operation, line, "", body=subject | options, python=python)
 
 
 def undo_commands(
-    request: Request, operation_id: UUID | str, filter: Row, also_ran: bool
+    request: Request,
+    operation_id: UUID | str,
+    filter: Row,
+    also_ran: bool,
+    like: Mapping[str, Any] = _PLAIN,
 ) -> list[Command]:
-    """Return the commands that undo an operation."""
-    wanted = str(operation_id)
+    """Return the commands that undo an operation, with the options of the undo `like`."""
+    wanted, options = str(operation_id), _changed_options(like)
+    options.pop("hold_jobs", None)  # which an undo doesn't take
     body = {name: value for name, value in (("filter", filter), ("also_ran", also_ran)) if value}
-    arguments = "".join(f", {name}={value!r}" for name, value in body.items())
-    python = f"undo = await {_client(request)}.undo_batch_operation({wanted!r}{arguments})"
-    words = ["bulk", "undo", wanted, *["--also-ran"] * also_ran, *search_words(filter)]
-    return _commands(request, shlex.join(words), f"/{wanted}/undo", body, python)
+    arguments = ", ".join([repr(wanted), *_keywords(body | options)])
+    python = f"undo = await {_client(request, like)}.undo_batch_operation({arguments})"
+    line = _cli(
+        ["bulk", "undo", wanted, *["--also-ran"] * also_ran, *search_words(filter)], options
+    )
+    return _commands(request, like, line, f"/{wanted}/undo", body=body | options, python=python)
 
 
-def rest_commands(request: Request, operation_id: UUID | str) -> list[Command]:
-    """Return the commands that continue an operation."""
-    wanted = str(operation_id)
-    python = f"rest = await {_client(request)}.continue_batch_operation({wanted!r})"
-    return _commands(request, f"bulk rest {wanted}", f"/{wanted}/continue", {}, python)
+def rest_commands(
+    request: Request, operation_id: UUID | str, like: Mapping[str, Any] = _PLAIN
+) -> list[Command]:
+    """Return the commands that continue an operation, with the options of the operation `like`."""
+    wanted, options = str(operation_id), _changed_options(like)
+    arguments = ", ".join([repr(wanted), *_keywords(options)])
+    python = f"rest = await {_client(request, like)}.continue_batch_operation({arguments})"
+    line = _cli(["bulk", "rest", wanted], options)
+    return _commands(request, like, line, f"/{wanted}/continue", body=options, python=python)
 
 
-def _commands(request: Request, words: str, path: str, body: Row, python: str) -> list[Command]:
-    """Return the three commands. `words` follow `awa`, and `path` `/api/batch-ops`."""
-    path = local_path(request, f"/api/batch-ops{path}")
+def _commands(
+    request: Request, operation: Mapping[str, Any], line: str, path: str, *, body: Row, python: str
+) -> list[Command]:
+    """Return the three commands. `path` follows `/api/batch-ops`."""
+    database = _database(request, operation)
+    path = database_url(request, database, f"/api/batch-ops{path}")
     curl = (
         f"curl -fsS {shlex.quote(f'{request.url.scheme}://{request.url.netloc}{path}')}",
         '-H "Authorization: Bearer $AWA_TOKEN"',
@@ -270,7 +290,7 @@ def _commands(request: Request, words: str, path: str, body: Row, python: str) -
     return [
         Command(
             "Command line",
-            for_database(f"awa {words}", served(request).name),
+            for_database(line, database),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command(
@@ -280,16 +300,13 @@ def _commands(request: Request, words: str, path: str, body: Row, python: str) -
     ]
 
 
-def _cli(subject: Row, options: Row) -> str:
-    spec = {name: value for name, value in subject["spec"].items() if value is not False}
-    words = [
-        shlex.join(bulk_words(subject["op_kind"], subject["filter"], spec, options.get("reason")))
-    ]
+def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> str:
+    words = [command(*arguments)]
     for name, value in options.items():
         if name == "reason":  # with "=", because a reason may begin with a dash
             words.append(f"--reason={shlex.quote(value)}")
         elif name == "priority":
-            words.append(f"--operation-priority {value}")
+            words.append(f"{priority} {value}")
         elif name == "trial":
             words.append(f"--trial {value['jobs']} --min-success {value['min_success']}")
         else:
@@ -297,16 +314,30 @@ def _cli(subject: Row, options: Row) -> str:
     return " ".join(words)
 
 
-def _client(request: Request) -> str:
-    context = served(request)
-    return "fleet" if context.members else f"fleet[{context.name!r}]" if context.name else "client"
+def _keywords(options: Row) -> Iterator[str]:
+    """Yield options as keyword arguments in Python."""
+    for name, value in options.items():
+        written = f"datetime.fromisoformat({value!r})" if name == "not_before" else repr(value)
+        yield f"{'allow_all' if name == 'all' else name}={written}"
+
+
+def _database(request: Request, operation: Mapping[str, Any]) -> str | None:
+    """Return the fleet's database to which the page or the operation is limited."""
+    parts: list[str] = [*operation.get("databases", ()), *operation.get("missing", ())]
+    return parts[0] if len(parts) == 1 else served(request).name
+
+
+def _client(request: Request, operation: Mapping[str, Any]) -> str:
+    if database := _database(request, operation):
+        return f"fleet[{database!r}]"
+    return "fleet" if served(request).members else "client"
 
 
 def _changed_options(operation: Mapping[str, Any]) -> Row:
     """Return the options that aren't the defaults. A past start time is left out."""
-    trial = operation.get("trial")
+    trial, start = operation.get("trial"), operation.get("not_before")
     given = {
-        "all": not any(name != "ids" or value for name, value in operation["filter"].items()),
+        "not_before": start and start > datetime.now(UTC) and start.astimezone(UTC).isoformat(),
         "reason": operation.get("reason"),
         "trial": trial and {name: trial[name] for name in ("jobs", "min_success")},
     }

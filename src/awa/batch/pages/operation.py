@@ -228,9 +228,10 @@ def _commands(request: Request, operation: Operation) -> list[Command]:
     """Return the equivalent commands."""
     shown = with_named_ids(operation["filter"])
     if operation["undo_of"] is not None:
-        return undo_commands(request, operation["undo_of"], shown, "also_ran" in operation["spec"])
+        also_ran = "also_ran" in operation["spec"]
+        return undo_commands(request, operation["undo_of"], shown, also_ran, like=operation)
     if operation["continues"] is not None:
-        return rest_commands(request, operation["continues"])
+        return rest_commands(request, operation["continues"], like=operation)
     return submit_commands(request, operation | {"filter": shown})
 
 

@@ -77,7 +77,7 @@ def _warning(consequence: Consequence) -> str:
     """Return a consequence with its search term, for programs that read only the warnings."""
     text = consequence["text"]
     if consequence["only"]:
-        return f"{text} (To change such jobs anyway, select them with {consequence['only']}.)"
+        return f"{text} (To change such jobs anyway, add {consequence['only']} to the search.)"
     if consequence["without"] and not consequence["skip_reason"]:
         return f"{text} (To leave such jobs out, add {consequence['without']} to the search.)"
     return text

@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
+from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.formats.files import File
 from awa.core.lists.list_files import ListReader
 from awa.core.query.filter import JobFilter
@@ -87,6 +88,10 @@ def selection_again(
     for name in _LIMITS:
         if value := context.params.get(name):
             words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
+    if (priority := context.params.get("priority", PRIORITY_DEFAULT)) != PRIORITY_DEFAULT:
+        words += ["--operation-priority", str(priority)]
+    if context.params.get("dead_letters") == "skip":
+        words += ["--dead-letters", "skip"]
     text = context.params.get("filter_") or ""
     return text if text.startswith("@") else fields, words
 

@@ -31,7 +31,8 @@ DEBUG_VARIABLE: Final = "AWA_DEBUG"
 
 _FLAGS: Final = ("--json", "--embedded", "--debug")
 _WITH_VALUE: Final = ("--database-url", "--database")
-_NEGATED_TERM: Final = re.compile(r"-(?!o)[A-Za-z_]{2,}:")  # -oFILE is an option with its value
+# -oFILE is an option with its value.
+_NEGATED_TERM: Final = re.compile(r"-(?:operation|(?!o)[A-Za-z_]{2,}):")
 ALL_DATABASES: Final = "all"
 # Programs that parse a JSON log can't parse other lines, so this option implies --json.
 _JSON_LOGS: Final = "--log-format json"

@@ -13,12 +13,21 @@ from urllib.parse import quote, unquote
 
 from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
-from jinja2 import ChoiceLoader, Environment, FileSystemLoader, PrefixLoader, StrictUndefined
+from jinja2 import (
+    ChoiceLoader,
+    Environment,
+    FileSystemLoader,
+    PrefixLoader,
+    StrictUndefined,
+    pass_context,
+)
+from jinja2.runtime import Context
 from markupsafe import Markup, escape
 
 from awa.core.units import formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
+from awa.toolkit.hints import for_database, offers_command
 from awa.toolkit.http.context import shown_to
 
 # A notice about the last form. It is sent in a cookie and shown once.
@@ -163,7 +172,15 @@ def broken(text: str) -> Markup:
 def sentence(text: str) -> str:
     """Return a message as a sentence, with a capital letter and a full stop."""
     text = text.strip()
-    return f"{text[:1].upper()}{text[1:]}" + ("" if text.endswith((".", "?", "!", ":")) else ".")
+    has_end = text.endswith((".", "?", "!", ":")) or offers_command(text)  # which gets copied
+    first = text[:1] if text.startswith("awa ") else text[:1].upper()
+    return f"{first}{text[1:]}" + ("" if has_end else ".")
+
+
+@pass_context
+def in_database(page: Context, text: str) -> str:
+    """Limit the commands in a text to the fleet's database that the page shows."""
+    return for_database(text, page["database"])
 
 
 FILTERS: Final[dict[str, Callable[..., Any]]] = {
@@ -171,6 +188,7 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "pretty": partial(json.dumps, indent=2, ensure_ascii=False, default=str),
     "limit_words": formatting.limit_words,
     "sentence": sentence,
+    "in_database": in_database,
     "num": formatting.number,
     "age": formatting.age,
     "span": formatting.span,

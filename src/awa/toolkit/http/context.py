@@ -9,6 +9,7 @@ import hashlib
 from collections.abc import AsyncIterator, Iterable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Self, TypeVar
 
 from fastapi import Request, Response
@@ -27,6 +28,7 @@ from awa.core.query.hiding.shown import shown
 from awa.core.settings import Settings
 from awa.core.support.waiting import wait
 from awa.toolkit.connector import Connector
+from awa.toolkit.hints import for_database, in_document
 from awa.toolkit.http.access import Access, Caller
 from awa.toolkit.http.paths import MEMBER_PATH
 from awa.toolkit.http.shares import Shares, Use, shares_for
@@ -157,7 +159,7 @@ def shown_to(request: Request, document: T) -> T:
     reveals = getattr(request.state, "awa_reveals", False)
     mask = NO_MASK if reveals else Mask.of(served(request).settings.masked_keys)
     with masking(mask, searchable=caller is not None and caller.actor.role is Role.ADMIN):
-        return shown(document)
+        return in_document(shown(document), partial(for_database, name=served(request).name))
 
 
 def with_actor(request: Request, reason: str | None) -> str:

@@ -31,6 +31,7 @@ from awa.core.errors import (
 )
 from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
+from awa.toolkit.hints import for_database
 
 
 def all_routes(app: FastAPI) -> list[Route]:
@@ -108,7 +109,7 @@ def response_to(request: Request, error: Exception) -> Response:
     """Return the response for any error."""
     match error:
         case AwaError():
-            return of_awa_error(error)
+            return of_awa_error(error, getattr(request.state, "awa_database", None))
         case RequestValidationError():
             return _of_invalid_request(error)
         case HTTPException():
@@ -141,8 +142,8 @@ def problem(
     return Response(body, status, headers=dict(headers or {}), media_type="application/json")
 
 
-def of_awa_error(error: AwaError) -> Response:
-    """Return the response for an AwaError."""
+def of_awa_error(error: AwaError, database: str | None = None) -> Response:
+    """Return the response for an AwaError, perhaps about one `database` of a fleet."""
     if isinstance(error, DatabaseError) and isinstance(error.__cause__, InsufficientPrivilege):
         log.warning("%s", error.message)
         error = Forbidden(
@@ -152,7 +153,7 @@ def of_awa_error(error: AwaError) -> Response:
     status = STATUS_OF_CODE.get(error.code)
     if status is None or (isinstance(error, DatabaseError) and classify(error) in _NOT_RETRIABLE):
         return of_unexpected(error)
-    message, hint = error.message, error.hint
+    message, hint = error.message, error.hint and for_database(error.hint, database)
     if error.code == "database" and not (error.details or {}).get("retryable"):
         reference = secrets.token_hex(4)
         log.warning("%s [%s]: %s", error.code, reference, error.message)

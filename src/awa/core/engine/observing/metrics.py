@@ -299,8 +299,8 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
     for (queue, state), jobs in (+unnamed).items():
         log.log(
             logging.ERROR if state == "failed" else logging.WARNING,
-            "%s of queue %s failed %s for the same reason. To list them: awa job list --queue %s "
-            "--state %s",
+            "%s of queue %s failed %s for the same reason. They are among these: "
+            "awa job list --queue %s --state %s",
             quantity(jobs, "more job"),
             queue,
             "for good" if state == "failed" else "in an attempt",

@@ -1,0 +1,76 @@
+"""Every kind of output keeps a suggested command whole, and in the chosen database."""
+
+import sys
+
+import pytest
+from rich.console import Group
+from rich.padding import Padding
+from rich.text import Text
+
+from awa.batch.cli.preview import outline_lines
+from awa.batch.previewing.outline import Note, Outline
+from awa.core.errors import Conflict
+from awa.toolkit.cli.errors import Interrupted, report_error
+from awa.toolkit.cli.options import take_options
+from awa.toolkit.cli.output import Output
+from awa.toolkit.cli.suggestions import suggesting
+from awa.toolkit.console.render import sentence
+from awa.toolkit.hints import command, with_option
+from tests.fixtures.suggestions import suggested
+
+WORDS = ["bulk", "cancel", """key:shop:100:a error:"it's [b]awa job x" """ + "tag:long " * 70]
+ADVICE = f"To stop them: {command(*WORDS)}"
+WAYS = {
+    "sentence": lambda: Output().say(ADVICE),
+    "line": lambda: Output().literally(ADVICE),
+    "warning": lambda: Output().result({"warnings": [ADVICE]}, "Done."),
+    "text": lambda: Output().show(Text(ADVICE)),
+    "indented": lambda: Output().show(Group(Padding(Text(ADVICE), (0, 0, 0, 4)))),
+    "preview": lambda: Output().show(Group(*outline_lines(Outline(1, [Note(ADVICE)], [])))),
+    "hint": lambda: report_error(Conflict("no", hint=ADVICE), as_json=False, debug=False),
+    "interruption": lambda: report_error(Interrupted(ADVICE), as_json=False, debug=False),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize(
+    "choice",
+    ["", "--embedded", "--database eu", "--database all", "--database-url postgresql://a:pw@h/d"],
+)
+def test_suggestion_is_printed_whole_with_the_chosen_database(way, choice, capsys, monkeypatch):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    with suggesting(take_options(choice.split())[0]):
+        WAYS[way]()
+    assert suggested("".join(capsys.readouterr())) == [*choice.replace(":pw", "").split(), *WORDS]
+
+
+def test_json_warnings_and_hints_keep_the_database(capsys):
+    with suggesting(take_options(["--embedded"])[0]):
+        Output(as_json=True).json({"warnings": ["awa job list"], "reason": "awa job list"})
+        report_error(Conflict("no", hint="run: awa migrate"), as_json=True, debug=False)
+    out, err = capsys.readouterr()
+    assert out == '{"warnings":["awa --embedded job list"],"reason":"awa job list"}\n'
+    assert '"run: awa migrate --embedded"' in err
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "awa --embedded rule end 1",
+        "awa migrate --embedded",
+        "awa migrate --drain eu",
+        "awa dlq list --database eu",
+        "awa bulk move --help",
+        "the schema awa comes first",
+    ],
+)
+def test_option_is_not_added_where_it_would_be_wrong(text):
+    assert with_option(text, "--embedded") == text
+
+
+def test_suggested_search_can_begin_with_a_negated_operation():
+    assert take_options(["-operation:0a1b", "-oc:jobs"])[1] == [" -operation:0a1b", "-oc:jobs"]
+
+
+def test_console_adds_no_full_stop_to_a_command():
+    assert sentence("wait for it: awa bulk watch 1") == "Wait for it: awa bulk watch 1"
