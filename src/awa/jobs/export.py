@@ -30,6 +30,7 @@ from awa.core.fleet.gather import Databases, gather, named_errors
 from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format, with_stored_digits
 from awa.core.json import with_long_integers
+from awa.core.query import operations
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import suspects
@@ -151,7 +152,7 @@ class Export:
 
     async def _pages(self, name: str) -> AsyncIterator[bytes]:
         """Yield the JSON lines of one database, without holding a connection."""
-        ids = None if self.given.ids is None else sorted(set(self.given.ids))
+        ids = await self._ids(name)
         pace = Pace(
             PAGE_TARGET_S, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX
         )
@@ -164,6 +165,7 @@ class Export:
                     bounded(conn, "a page of this export", NARROW_HINT, max_ms=PAGE_MAX_MS),
                 ):
                     page = await self._page(conn, ids, after, rows, self.last_ids[name])
+                    await operations.check_kept(conn, self.given)
             after = page["after"]
             pace.took(rows, monotonic() - began_s)
             pace.cap(_fitting_rows(rows, page))
@@ -172,6 +174,15 @@ class Export:
                 end = b',"database":%b}\x1e' % orjson.dumps(name)
                 lines = page["lines"].replace(b"}\x1e", end) if name else page["lines"]
                 yield lines.replace(b"\n", b" ").replace(b"\r", b" ").replace(b"\x1e", b"\n")
+
+    async def _ids(self, name: str) -> list[int] | None:
+        """Return the only jobs of a database that can match, in order, or None if any can."""
+        given = self.given
+        if given.operation_id is not None:
+            with named_errors(name):
+                async with self.databases[name]() as conn:
+                    given = await suspects.with_ids(conn, given, any_number=True)
+        return None if given.ids is None else sorted(set(given.ids))
 
     async def _page(
         self, conn: Connection, ids: list[int] | None, after: int, rows: int, last_id: int

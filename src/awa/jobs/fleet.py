@@ -15,6 +15,7 @@ from awa.core.errors import invalid_field
 from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, sole
 from awa.core.job import Job
 from awa.core.paging import BY_JOB, Cursor
+from awa.core.query import operations
 from awa.core.query.advising import history, near_matches, remarks
 from awa.core.query.advising.listed_jobs import Found
 from awa.core.query.filter import JobFilter
@@ -105,9 +106,8 @@ async def clock(target: Target) -> datetime:
     return max((await each(target, reading.clock)).values())
 
 
-@takes_target(merge.jobs)
 async def jobs_for_program(
-    conn: Connection,
+    target: Target,
     filter: JobFilter | Mapping[str, Any] | str | None,
     fields: dict[str, Any],
     *,
@@ -115,9 +115,16 @@ async def jobs_for_program(
     before_id: int | None,
 ) -> list[Job[Any]]:
     """Return the jobs that match a filter or a search and more `fields`, with their results."""
+    wanted = await operations.resolved(target, await _with_fields(target, filter, fields))
+    return await _jobs_with_results(target, wanted, limit=limit, before_id=before_id)
+
+
+@takes_target(merge.jobs)
+async def _jobs_with_results(
+    conn: Connection, wanted: JobFilter, *, limit: int, before_id: int | None
+) -> list[Job[Any]]:
     async with reading.omitting_large(conn, reading.PYTHON_FACTOR):
-        wanted = await _with_fields(conn, filter, fields)
-        listed = await near_matches.settle(conn, wanted)
+        listed = await near_matches.accept(conn, wanted)
         remarks.log(listed.remarks)
         jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
         if before_id is None:
@@ -132,11 +139,11 @@ def _found(jobs: list[Job[Any]], limit: int) -> Found:
 
 
 async def _with_fields(
-    conn: Connection, given: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
+    target: Target, given: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
 ) -> JobFilter:
     """Return a filter or a search with more fields. Raises ValidationError."""
     if isinstance(given, str):
-        found = search.parse(given, now=await reading.clock(conn))
+        found = search.parse(given, now=await clock(target))
         remarks.log(found.warnings(zone=None))
         given = found.filter
     own = JobFilter.parse(given).given()
@@ -161,9 +168,12 @@ class Listing(NamedTuple):
 async def jobs_for_reader(
     conn: Connection, chosen: JobFilter, *, limit: int, before_id: int | None
 ) -> Listing:
-    """Return jobs with placeholders for large values, and explain an empty result."""
+    """Return jobs with placeholders for large values, and explain an empty result.
+
+    The caller has resolved the operations that the filter names.
+    """
     async with reading.omitting_large(conn):
-        settled = await near_matches.settle(conn, chosen)
+        settled = await near_matches.accept(conn, chosen)
         wanted = settled.filter
         jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
         misses = []

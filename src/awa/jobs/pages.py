@@ -127,7 +127,12 @@ async def jobs_page(
     if entered.search is None:
         return _page(request, entered, _Results(), cursor, status=422)
     async with target_of(request, Use.SEARCH) as target:
-        settled = await near_matches.settle(target, entered.search.filter)
+        try:
+            settled = await near_matches.settle(target, entered.search.filter)
+        except ValidationError as refusal:
+            problem = {"message": str(refusal), "suggestion": None}
+            entered = SearchInput(entered.text, None, (problem,))
+            return _page(request, entered, _Results(), cursor, status=422)
         wanted, page = replace(entered.search, filter=settled.filter), None
         if step := continuing.STEP.decode(part):
             below, shown = step

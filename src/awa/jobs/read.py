@@ -18,6 +18,7 @@ from awa.core.options import SEQUENTIAL_KEY
 from awa.core.paging import BY_JOB
 from awa.core.query.advising.listed_jobs import Found
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.suspects import with_ids
 from awa.core.query.finding.walk import NARROW_HINT, Walk
 from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
 from awa.core.query.hiding.shown import shown
@@ -200,6 +201,7 @@ async def list_jobs(
     """As `page`, with the number of waiting jobs."""
     check_page(limit)
     before_id = BY_JOB.decode(cursor)
+    given = await with_ids(conn, given)
     if given.matches_nothing():
         return Page([], None)
     walk = Walk(conn, given, limit + 1, before_id or JOB_ID_MAX)

@@ -66,7 +66,7 @@ async def sorted_page(
     order = COLUMNS[sort.removeprefix("-")][1] + (" DESC" if sort.startswith("-") else "")
     params = {**Split.of(given).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):
-        if source == "awa.jobs":
+        if source == "awa.jobs" or given.operation_id:
             found = await narrow(conn, given)
         else:
             found = Narrowed(sql.SQL(source), compile_filter(given))

@@ -318,6 +318,17 @@ TABLE: Final[dict[str, Row]] = {
         STOPS | DELETES: (_KEPT_ENDS,),
         MERGES | EDITS | MOVES | TIMES: CARRIES,
     },
+    "copy": {
+        RERUNS: (
+            Case(
+                "This includes {jobs} that an earlier rerun has made. If the search also selects "
+                "the original of such a copy, the same work runs twice.",
+                "$tie AND n.created_at <> j.created_at",  # a retry makes no new job
+                if_named=False,
+            ),
+        ),
+        STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
     "cancelled": {
         RERUNS: (
             Case(

@@ -1,7 +1,8 @@
 """The last phase of an erasure, after its last chunk.
 
-It walks through the jobs once more, from the newest. It erases what Awa has derived from the erased
-jobs, and notes where the values of the filter still occur.
+It notes the copies that reruns have made of the erased jobs. Then it walks through the jobs once
+more, from the newest. It erases what Awa has derived from the erased jobs, and notes where the
+values of the filter still occur.
 """
 
 import time
@@ -10,7 +11,7 @@ from typing import Any, Final
 from psycopg.types.json import Jsonb
 
 from awa.batch.erasing import leftovers
-from awa.batch.erasing.remains import NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
+from awa.batch.erasing.remains import COPY, NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import BatchOperation
 from awa.core.db import run
@@ -24,6 +25,7 @@ from awa.core.query.sql import compile_filter
 from awa.core.support.pace import Pace
 
 FIRST_PAGE_ROWS: Final = 2_000
+COPIES_PAGE_JOBS: Final = 1_000
 LOCKED_MAX_TRIES: Final = 100
 _SCHEDULE_FIELDS: Final = fields_with(Trait.SCHEDULES)
 _VALUE_FIELDS: Final = fields_with(Trait.PERSONAL) - fields_with(Trait.EXCLUDES)
@@ -39,6 +41,10 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
     are_many = len(work["searched"]) > VALUES_MAX_COUNT
     values = [] if are_many else work["searched"]
     progress = operation.cursor.get("remains") or {"below_id": work["below_id"], "found": {}}
+    if work["has_reruns"] and progress.get("copies_after", 0) is not None:
+        progress = await _note_copies(conn, operation, progress)
+        await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
+        return False
     if values or work["has_tasks"]:
         rows = pace.next_rows()
         progress = await _page(conn, operation, progress, values, rows, has_tasks=work["has_tasks"])
@@ -47,15 +53,26 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
             await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
             return False
     await _erase_schedules(conn, operation)
-    occurrences, remains = progress["found"], None
+    occurrences = progress["found"]
     if work["searched"]:
         _add(
             occurrences, await run.rows(conn, "awa.remains_in_records", {"operation": operation.id})
         )
         _add(occurrences, [{"place": UNSEARCHED, "name": None}] if are_many else [])
-        remains = Jsonb(occurrences)
+    remains = Jsonb(occurrences) if work["searched"] or COPY in occurrences else None
     await run.count(conn, "erasing/remains_end", own | {"remains": remains})
     return True
+
+
+async def _note_copies(
+    conn: Connection, operation: BatchOperation, progress: dict[str, Any]
+) -> dict[str, Any]:
+    """Note the copies that remain of the next erased jobs."""
+    after = progress.get("copies_after", 0)
+    params = {"id": operation.id, "after": after, "rows": COPIES_PAGE_JOBS}
+    (page,) = await run.rows(conn, "erasing/remains_copies", params)
+    _add(progress["found"], [{"place": COPY, "name": str(job_id)} for job_id in page["ids"]])
+    return progress | {"copies_after": page["after"]}
 
 
 async def _page(
@@ -77,7 +94,7 @@ async def _page(
         _add(occurrences, [{"place": "locked", "name": None}])
     if values:
         _add(occurrences, await run.rows(conn, "awa.remains_in_jobs", ids | {"values": values}))
-    return {"below_id": least, "found": occurrences}
+    return progress | {"below_id": least, "tries": 0}
 
 
 async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:

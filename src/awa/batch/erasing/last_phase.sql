@@ -3,8 +3,23 @@
 -- params: id, values_max
 SELECT v.all_values[:%(values_max)s::int + 1] AS searched,
        EXISTS (SELECT FROM awa.erased_tasks t WHERE t.operation_id = %(id)s) AS has_tasks,
+       EXISTS (SELECT FROM awa.batch_operations o WHERE o.op_kind = 'rerun') AS has_reruns,
        (SELECT p.last_value + 1 FROM awa.job_positions p) AS below_id
   FROM awa.erasure_values(%(id)s) v(all_values)
+
+
+-- name: remains_copies
+-- Returns the copies that remain of the next erased jobs, and the id after which the next page
+-- begins, which is null at the end.
+-- index: batch_operation_items primary key; those of awa.remaining_copies
+-- bound: that of awa.remaining_copies for `rows` jobs
+-- params: id, after (job id), rows
+SELECT awa.remaining_copies(array_agg(i.job_id) FILTER (WHERE i.state = 'processed'),
+                            %(id)s) AS ids,
+       CASE WHEN count(*) = %(rows)s THEN max(i.job_id) END AS after
+  FROM (SELECT x.job_id, x.state FROM awa.batch_operation_items x
+         WHERE x.operation_id = %(id)s AND x.job_id > %(after)s
+         ORDER BY x.job_id LIMIT %(rows)s) i
 
 
 -- name: remains_progress
@@ -18,7 +33,7 @@ UPDATE awa.batch_operations
 
 -- name: remains_end
 -- Stores the report of an erasure, and forgets its tasks.
--- params: id, remains (null: it selects by no value)
+-- params: id, remains (null: it selects by no value, and no copy remains)
 WITH forgotten AS (DELETE FROM awa.erased_tasks WHERE operation_id = %(id)s)
 UPDATE awa.batch_operations SET remains = %(remains)s::jsonb, cursor = cursor - 'remains'
  WHERE id = %(id)s

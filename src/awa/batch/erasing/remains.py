@@ -8,6 +8,7 @@ from awa.core.units.formatting import quantity
 
 VALUES_MAX_COUNT: Final = 100
 NAMES_MAX_COUNT: Final = 10
+COPY: Final = "copy"
 UNSEARCHED: Final = "unsearched"
 
 Remains: TypeAlias = dict[str, dict[str, Any]]
@@ -52,9 +53,17 @@ def _of_erasure(remains: Remains) -> list[str]:
     said = []
     for place, next_step in _NEXT_STEPS.items():
         if entry := remains.get(place):
-            more = " and others" if entry["count"] > len(entry["names"]) else ""
-            names = f": {', '.join(entry['names'])}{more}" if entry["names"] else ""
             where = quantity(entry["count"], place)
-            said.append(f"An erased value still occurs in {where}{names}. {next_step}")
+            said.append(f"An erased value still occurs in {where}{_names(entry)}. {next_step}")
+    if entry := remains.get(COPY):
+        said.append(
+            f"A rerun has copied erased data into {quantity(entry['count'])}{_names(entry)}. "
+            "To erase the copies too, select them by id."
+        )
     said += [text for place, text in _GAPS.items() if place in remains]
     return said or ["The erased values occur in no other job, rule, operation, schedule or event."]
+
+
+def _names(entry: dict[str, Any]) -> str:
+    more = " and others" if entry["count"] > len(entry["names"]) else ""
+    return f": {', '.join(entry['names'])}{more}" if entry["names"] else ""

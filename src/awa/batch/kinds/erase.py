@@ -1,6 +1,6 @@
 """The kind `erase`: remove jobs in every state, and all that is stored about them."""
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from awa.batch.kinds.base import Kind, Read, Sentences, register
 from awa.batch.kinds.changes import GONE, Changes
@@ -8,6 +8,8 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import EVERYTHING
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
+
+NAMED_MAX_JOBS: Final = 10
 
 
 @register
@@ -58,4 +60,13 @@ class Erase(Kind):
         (counts,) = await read("kinds/erased_records")
         operations = quantity(counts["operations"], "operation")
         warning = f"The records of at least {operations} can lose values."
-        return [warning] if counts["operations"] else []
+        findings = [warning] if counts["operations"] else []
+        (twins,) = await read("kinds/unerased_twins")
+        if ids := twins["ids"]:
+            named = ", ".join(map(str, ids[:NAMED_MAX_JOBS]))
+            more = " and others" if len(ids) > NAMED_MAX_JOBS else ""
+            findings.append(
+                "A rerun's copy has the data of its original. The search leaves out such copies "
+                f"or originals, in at least {quantity(len(ids))}: {named}{more}."
+            )
+        return findings

@@ -70,3 +70,27 @@ WITH matching AS MATERIALIZED (
 SELECT count(*) AS operations FROM valued o, matching m
  WHERE EXISTS (SELECT FROM awa.batch_operation_items i
                 WHERE i.operation_id = o.id AND i.job_id = ANY (m.ids) OFFSET 0)
+
+
+-- name: unerased_twins
+-- Returns the jobs that don't match, and are copies or originals of the first matching jobs, or
+-- other copies of these originals.
+-- index: that of {jobs}; those of awa.remaining_copies
+-- bound: that of awa.remaining_copies for 5,000 jobs and their originals
+-- params: those of the filter
+WITH RECURSIVE matching AS MATERIALIZED (
+    SELECT j.id, awa.original_of(j.metadata) AS original FROM {jobs} j WHERE {filter} LIMIT 5000
+), originals(id) AS (
+    SELECT m.original FROM matching m WHERE m.original IS NOT NULL
+    UNION
+    SELECT (SELECT awa.original_of(k.metadata) FROM awa.job_places k WHERE k.id = o.id)
+      FROM originals o WHERE o.id IS NOT NULL
+), twins AS MATERIALIZED (
+    SELECT k.id FROM awa.job_places k WHERE k.id = ANY (ARRAY(SELECT id FROM originals))
+    UNION
+    SELECT unnest(awa.remaining_copies(
+        ARRAY(SELECT id FROM matching UNION SELECT id FROM originals), NULL))
+)
+SELECT ARRAY(SELECT id FROM twins
+             EXCEPT SELECT j.id FROM {jobs} j WHERE EXISTS (SELECT FROM twins) AND {filter}
+             ORDER BY 1) AS ids

@@ -11,7 +11,7 @@ from typing import Final
 from psycopg import sql
 
 from awa.core.db import run
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
 
 LANE_PHASES: Final = ("window", "late", "owed", "since")
@@ -48,7 +48,7 @@ class JobSource:
 
 def _waiting_phases(given: JobFilter) -> tuple[str, ...]:
     """Return the phases in the order in which jobs pass through them, so that none is missed."""
-    if given.ids is not None:
+    if is_by_id(given):
         return ("ids",)
     # Available jobs are deferred, too, while they wait for their concurrency key.
     if given.state in (None, JobState.AVAILABLE):
@@ -57,7 +57,7 @@ def _waiting_phases(given: JobFilter) -> tuple[str, ...]:
 
 
 def _running_phases(given: JobFilter) -> tuple[str, ...]:
-    if given.ids is not None:
+    if is_by_id(given):
         return ("ids",)
     if given.state is JobState.RUNNING:
         return ("running",)
@@ -67,7 +67,7 @@ def _running_phases(given: JobFilter) -> tuple[str, ...]:
 
 
 def _retriable_phases(given: JobFilter) -> tuple[str, ...]:
-    if given.ids is not None:
+    if is_by_id(given):
         return ("ids",)
     if given.state is None:
         return ("deferred", "ended")
@@ -79,7 +79,7 @@ def _available_phases(given: JobFilter) -> tuple[str, ...]:
 
 
 def _editable_phases(given: JobFilter) -> tuple[str, ...]:
-    if given.ids is not None:
+    if is_by_id(given):
         return ("ids",)
     waiting = () if given.state in TERMINAL_STATES else _waiting_phases(given)
     return waiting if given.state in WAITING_STATES else (*waiting, "ended")
@@ -95,7 +95,7 @@ def _ended(*states: str, letters: bool = False) -> JobSource:
     return JobSource(
         jobs,
         jobs,
-        lambda given: ("ended" if given.ids is None else "ids",),
+        lambda given: ("ids" if is_by_id(given) else "ended",),
         ended=True,
         letters=letters,
     )

@@ -15,7 +15,7 @@ from awa.batch.kinds.base import Kind
 from awa.batch.selecting.candidates import Counts
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding.suspects import Narrowed, narrow
 from awa.core.query.sql import Split, compile_filter
 from awa.core.states import JobState
@@ -70,7 +70,7 @@ class LeftOut:
         return searched - (self.spec.states - {JobState.FAILED})
 
     async def _has_long_history(self) -> bool:
-        if self.given.ids is not None:
+        if is_by_id(self.given):
             return False
         lanes = Split.of(self.given).places
         statement = run.statement("previewing/has_long_history").format(lanes=lanes.sql)
@@ -78,7 +78,8 @@ class LeftOut:
         return bool(await run.rows_of(self.conn, statement, params))
 
     async def _read(self, states: set[JobState]) -> list[Row]:
-        if states == {JobState.COMPLETED} and self.given.ids is None:
+        is_history = states == {JobState.COMPLETED} and self.given.ids is None
+        if is_history or (self.given.operation_id and states != {JobState.RUNNING}):
             found = await narrow(self.conn, self.given.model_copy(update={"states": list(states)}))
         else:
             view = "running_jobs" if states == {JobState.RUNNING} else "jobs"

@@ -38,16 +38,17 @@ async def previewed(
     target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
 ) -> Preview:
     """Return the `preview` of a filter. Raises ValidationError if its list has near matches."""
-    if not _has_values(filter):
+    if not _needs_settling(filter):
         return await preview(filter)
     given = JobFilter.parse(filter)
     settled = await near_matches.settle(target, given)
     seen = await preview(settled.filter)
-    report = seen["unmatched"]
-    if given.near_matches is None and _has_unchecked_similar(report):
-        await near_matches.check_to_the_end(target, listed_jobs.in_any_state(given))
-    elif given.near_matches is None:
-        near_matches.refuse(given, report.get("similar", {}))
+    if given.args_in is not None and given.near_matches is None:
+        report = seen["unmatched"]
+        if _has_unchecked_similar(report):
+            await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
+        else:
+            near_matches.refuse(given, report.get("similar", {}))
     return seen | {"warnings": settled.remarks + seen["warnings"]}
 
 
@@ -60,7 +61,7 @@ async def to_submit(
     target: Target, filter: Any, options: Mapping[str, Any]
 ) -> tuple[Any, list[str]]:
     """Return the filter to store, and remarks. Raises ValidationError as `previewed`."""
-    if not _has_values(filter):
+    if not _needs_settling(filter):
         return filter, []
     key = options.get("idempotency_key")
     is_checked = options.get("plan_token") is not None
@@ -73,9 +74,10 @@ async def to_submit(
     return settled.filter, settled.remarks
 
 
-def _has_values(filter: Any) -> bool:
+def _needs_settling(filter: Any) -> bool:
     fields = filter.given() if isinstance(filter, JobFilter) else filter
-    return isinstance(fields, Mapping) and ("args_in" in fields or "near_matches" in fields)
+    names = {"args_in", "near_matches", "operation_id", "exclude"}
+    return isinstance(fields, Mapping) and not names.isdisjoint(fields)
 
 
 async def with_values(conn: Connection, stored: Row) -> Row:

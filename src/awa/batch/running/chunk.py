@@ -32,7 +32,13 @@ PASS_WAIT_S: Final = 0.2
 PASS_WAIT_MAX_S: Final = 5.0
 
 # These never change, so the scan's check is enough.
-CONSTANT_FIELDS: Final = ("created_at_gte", "created_at_lt", "workflow_id", "is_workflow")
+CONSTANT_FIELDS: Final = (
+    "created_at_gte",
+    "created_at_lt",
+    "workflow_id",
+    "is_workflow",
+    "operation_id",
+)
 # These are only checked again if an operation has renamed jobs.
 KIND_FIELDS: Final = ("kind", "kinds", "kind_prefix")
 # Faster statements for chunks whose jobs all get the same result.

@@ -59,14 +59,19 @@ class Order:
         self, conn: Connection, operation: BatchOperation, earlier: Sequence[Earlier]
     ) -> bool:
         """Make a pending operation wait if an earlier one can add to its jobs, or can stop the job
-        that it would keep in the place of duplicates.
+        that it would keep in the place of duplicates, or is named in its filter.
         """
+        if approval.is_requested(operation.approval):
+            return False
         is_fixed = operation.confirmed is not None or operation.undo_of is not None
         merges = Effect.MERGES in KINDS.get(operation.op_kind, Kind).effect
-        if (is_fixed and not merges) or approval.is_requested(operation.approval):
+        named = await _named_operations(conn, operation) if earlier else []
+        if is_fixed and not (merges or named):
             return False
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
+            if other["id"] in named:
+                return await _wait_for(conn, operation, own, other)
             # Two dedupes need no order, because each locks and checks the jobs that it keeps.
             is_risky = merges and other["op_kind"] != operation.op_kind and footprint.can_stop(own)
             if is_risky or (not is_fixed and footprint.can_feed(own)):
@@ -128,6 +133,12 @@ class Order:
         if missing := [UUID(id_) for id_ in ids if id_ not in self._footprints]:
             for operation in await _operations(conn, missing):
                 self._footprints[str(operation.id)] = await _footprint(conn, operation)
+
+
+async def _named_operations(conn: Connection, operation: BatchOperation) -> list[str]:
+    """Return the operations in the filter whose further changes would alter the selection."""
+    ids: list[str] = await run.value(conn, "running/named_operations", {"id": operation.id})
+    return ids
 
 
 async def _operations(conn: Connection, ids: list[UUID]) -> list[BatchOperation]:

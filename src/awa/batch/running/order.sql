@@ -64,6 +64,19 @@ SELECT EXISTS (SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARR
                 WHERE {filter}) AS selects
 
 
+-- name: named_operations
+-- Returns the operations that an operation's filter names, with their continuations. Confirmed jobs
+-- can only become fewer, so then only the excluded operations count. An undo has its jobs already.
+-- index: batch_operations primary key; those of awa.operation_chain
+-- params: id
+SELECT ARRAY(
+    SELECT unnest(awa.operation_chain(f.part ->> 'operation_id'))::text
+      FROM awa.batch_operations o
+     CROSS JOIN LATERAL (SELECT o.filter WHERE o.confirmed IS NULL
+                         UNION ALL SELECT jsonb_path_query(o.filter, '$.exclude[*]')) f(part)
+     WHERE o.id = %(id)s AND o.undo_of IS NULL AND f.part ? 'operation_id')
+
+
 -- name: next_jobs
 -- Returns the jobs that the next chunk of an operation can take.
 -- index: batch_operation_items primary key

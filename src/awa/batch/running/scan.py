@@ -16,6 +16,8 @@ Some operations also list ended jobs (`ended`), or running ones (`running`). A j
 retries goes round in a circle, which no order of phases covers. So the phase `started` looks up all
 jobs that have moved during the scan.
 
+A filter with ids or an operation needs only the phase `ids`, which looks up these jobs.
+
 An undo has a single phase, `undone`, which lists the items that the other operation has
 changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
 erasure has two more phases: see `leftovers`. A kind that compares the matching jobs with each other
@@ -24,7 +26,7 @@ has to see all of them at once, and lists them in one statement (`compared`).
 
 import re
 from bisect import bisect_right
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -40,7 +42,7 @@ from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.query.fields import FIELDS
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding import suspects
 from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.sql import Predicate, compile_filter
@@ -87,7 +89,7 @@ def _search(
     states = {given.state} if given.state else set(given.states or ())
     follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
     if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
-        reads_few = parsed.spec.jobs.has_history
+        reads_few = parsed.spec.jobs.has_history or given.operation_id is not None
         return phases(given), compile_filter(given, ids=False, reads_few=reads_few)
     wide = compile_filter(given, recheck=True, ids=False)
     narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("running/was_deferred")])
@@ -148,7 +150,7 @@ class Scan:
     async def _walk(self, cursor: Cursor, rows: int) -> Walked:
         match cursor["phase"]:
             case "ids":
-                return await self._ids(cursor)
+                return await self._ids(cursor, self._list_ids)
             case "ruled" | "started":
                 return await self._moved(cursor)
             case "undone":
@@ -184,23 +186,32 @@ class Scan:
             begun["until"] = await run.value(self._conn, "running/snapshot")
         return begun
 
-    def _next_ids(self, cursor: Cursor) -> list[int]:
-        first = bisect_right(self._sorted_ids, cursor.get("id", 0))
-        return self._sorted_ids[first : first + IDS_PAGE_ROWS]
+    async def _next_ids(self, after: int) -> tuple[list[int], int | None]:
+        """Return a page of the filter's ids or of its operation's jobs, and the next position."""
+        if self._given.ids is None:
+            params = {"operation": self._given.operation_id, "after": after, "rows": IDS_PAGE_ROWS}
+            (row,) = await run.rows(self._conn, "running/operation_page", params)
+            return row["ids"], row["last_id"]
+        first = bisect_right(self._sorted_ids, after)
+        page = self._sorted_ids[first : first + IDS_PAGE_ROWS]
+        return page, max(page, default=None)
 
-    async def _ids(self, cursor: Cursor) -> Walked:
-        page = self._next_ids(cursor)
-        if not page:
+    async def _ids(self, cursor: Cursor, add: Callable[[list[int]], Awaitable[int]]) -> Walked:
+        page, position = await self._next_ids(cursor.get("id", 0))
+        if position is None:
             return Walked(0, 0, None)
-        scanned = await self._list("running/scan_ids", {"ids": page})
-        if scanned["listed"] < len(page):
+        listed = await add(page) if page else 0
+        if listed < len(page) and self._given.ids is not None:
             await unmatched.note_ids(self._conn, self._operation, self._given, page)
-        return Walked(len(page), scanned["listed"], {**cursor, "id": page[-1]})
+        return Walked(len(page), listed, cursor | {"id": position})
+
+    async def _list_ids(self, ids: list[int]) -> int:
+        return int((await self._list("running/scan_ids", {"ids": ids}))["listed"])
 
     async def _stored(self, cursor: Cursor, rows: int) -> Walked:
         given, after = self._given, cursor.get("id", 0)
-        if given.ids is not None:
-            return await self._stored_by_id(cursor)
+        if is_by_id(given):
+            return await self._ids(cursor, self._list_stored)
         params = {
             "lane_rows_max": SORTED_LANE_ROWS_MAX if cursor.get("by_lanes", True) else 0,
             "after": after,
@@ -216,15 +227,6 @@ class Scan:
         listed = await self._list_stored(ids) if ids else 0
         following = cursor | {"id": page["last_id"], "by_lanes": page["by_lanes"]}
         return Walked(page["walked"], listed, following if page["walked"] == rows else None)
-
-    async def _stored_by_id(self, cursor: Cursor) -> Walked:
-        page = self._next_ids(cursor)
-        if not page:
-            return Walked(0, 0, None)
-        listed = await self._list_stored(page)
-        if listed < len(page):
-            await unmatched.note_ids(self._conn, self._operation, self._given, page)
-        return Walked(len(page), listed, cursor | {"id": page[-1]})
 
     async def _list_stored(self, ids: list[int]) -> int:
         """List those of these jobs that match, and return their number."""

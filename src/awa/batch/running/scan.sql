@@ -25,6 +25,24 @@ SELECT ARRAY(
      ORDER BY c.job_id LIMIT %(rows)s)
 
 
+-- name: operation_page
+-- Returns the changed jobs among the next items of an operation and its continuations, and the job
+-- id of the last item, which is null at the end.
+-- index: batch_operation_items primary key
+-- bound: `rows` items of each of these operations
+-- params: operation, after (job id), rows
+WITH page AS MATERIALIZED (
+    SELECT i.* FROM unnest(awa.operation_chain(%(operation)s)) o(id)
+     CROSS JOIN LATERAL (SELECT x.job_id, x.state, x.before FROM awa.batch_operation_items x
+                          WHERE x.operation_id = o.id AND x.job_id > %(after)s
+                          ORDER BY x.job_id LIMIT %(rows)s) i
+     ORDER BY i.job_id FETCH FIRST (%(rows)s) ROWS WITH TIES
+)
+SELECT ARRAY(SELECT DISTINCT awa.changed_job(p.job_id, p.before) FROM page p
+              WHERE p.state = 'processed' ORDER BY 1) AS ids,
+       (SELECT max(p.job_id) FROM page p) AS last_id
+
+
 -- name: unsteady_ids
 -- Returns the next ids of jobs that may have moved during a scan: the running ones, and those that
 -- were deferred or have entered a lane since its start. One snapshot shows all three places.

@@ -34,6 +34,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Statement
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import ValidationError
+from awa.core.query.operations import check_kept
 from awa.core.support.pace import Pace
 
 COUNT_MAX_MS: Final = 60_000
@@ -246,10 +247,12 @@ async def _parse_or_fail(
 ) -> ParsedOperation | None:
     """Return the checked spec and filter, or fail an invalid operation and return None."""
     try:
-        return ParsedOperation.of(operation)
+        parsed = ParsedOperation.of(operation)
+        await check_kept(conn, parsed.filter)
     except ValidationError as problem:
         await context.fail(conn, operation, problem.message)
         return None
+    return parsed
 
 
 def _commit() -> list[Statement]:

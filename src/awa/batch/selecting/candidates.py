@@ -17,7 +17,7 @@ from awa.core.db import run
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, TooSlow
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding import suspects
 from awa.core.query.sql import compile_filter
 from awa.core.query.ties import COLUMNS
@@ -143,9 +143,14 @@ def values_after(change: Change, more: Iterable[str] = ()) -> sql.Composable:
 def matching(spec: Kind, given: JobFilter) -> Candidates:
     """Return the eligible jobs that match the operation's filter."""
     source = spec.jobs
-    predicate = compile_filter(given, whole_rows=True, reads_all=given.ids is None)
+    predicate = compile_filter(
+        given,
+        whole_rows=True,
+        reads_all=not is_by_id(given),
+        reads_few=given.operation_id is not None,
+    )
     return Candidates(
-        jobs=source.by_walk if given.ids is None else source.by_id,
+        jobs=suspects.relation_for(given, by_id=source.by_id, by_walk=source.by_walk),
         where=predicate.sql,
         unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
         if spec.has_noops

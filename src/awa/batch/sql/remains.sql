@@ -169,3 +169,32 @@ LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit =
            SELECT FROM wanted w JOIN awa.list_values v ON v.value = w.value COLLATE "C"
             WHERE v.list = o.filter #>> '{args_in,list}');
 $$;
+
+-- Returns the existing jobs that reruns have made of some jobs, also through other copies. It stops
+-- at the copies that an erasure (null: none) has removed, whose own copies are found from there.
+-- index: batch_operation_items primary key; that of awa.job_places
+-- bound: the operations; for each rerun, a probe for each of the jobs and their copies
+CREATE OR REPLACE FUNCTION awa.remaining_copies(p_ids bigint[], p_erasure uuid) RETURNS bigint[]
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    reruns constant uuid[] := ARRAY(SELECT o.id FROM awa.batch_operations o
+                                     WHERE o.op_kind = 'rerun');
+    copies bigint[];
+BEGIN
+    WITH RECURSIVE family(id, is_copy) AS (
+        SELECT unnest(p_ids), false
+        UNION
+        SELECT c.id, true FROM family f
+         CROSS JOIN LATERAL (
+               SELECT awa.changed_job(i.job_id, i.before) AS id FROM awa.batch_operation_items i
+                WHERE i.operation_id = ANY (reruns) AND i.job_id = f.id AND i.state = 'processed'
+               OFFSET 0) c
+         WHERE NOT EXISTS (SELECT FROM awa.batch_operation_items e
+                            WHERE e.operation_id = p_erasure AND e.job_id = c.id
+                              AND e.state = 'processed' OFFSET 0)
+    )
+    SELECT array_agg(f.id) INTO copies FROM family f WHERE f.is_copy;
+    IF copies IS NULL THEN RETURN '{}'; END IF;
+    RETURN ARRAY(SELECT j.id FROM awa.job_places j WHERE j.id = ANY (copies) ORDER BY j.id);
+END $$;

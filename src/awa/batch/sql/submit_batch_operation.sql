@@ -30,6 +30,7 @@ BEGIN
     IF max_jobs < 1 THEN
         RAISE EXCEPTION 'max_jobs must be at least 1, got %', max_jobs USING ERRCODE = '22023';
     END IF;
+    filter := awa.with_operation_ids(filter);
     WITH stored AS (
         INSERT INTO awa.batch_operations AS o
                (op_kind, filter, spec, submitted_by, reason, priority, max_rows_per_second,

@@ -28,6 +28,16 @@ OF_RELEASE: Final = (
 # A scalar subquery, because for EXISTS the planner may read all dead letters for each chunk.
 _OF_LETTER: Final = "(SELECT q.{} FROM awa.dlq_entries q WHERE q.job_id = j.id)"
 
+_CHAIN: Final = "(SELECT awa.operation_chain($value))::uuid[]"
+# A probe per job. The item of a copy has the id of its original. Null if the record was purged.
+_OF_OPERATION: Final = (
+    f"CASE WHEN {_CHAIN} IS NOT NULL THEN EXISTS (SELECT FROM awa.batch_operation_items item"
+    f" WHERE item.operation_id = ANY ({_CHAIN})"
+    " AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])"
+    " AND item.state = 'processed' AND awa.changed_job(item.job_id, item.before) = j.id"
+    " OFFSET 0) END"
+)
+
 _TIES: Final = f"awa.ties_among($value::text[], {columns_of('j')})"
 
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
@@ -280,6 +290,21 @@ FIELDS: Final[dict[str, FilterField]] = {
         Word("parent", "number", "parent:123", "that the handler of this job has enqueued"),
         refusal="isn't available in a rule; select the jobs by their kind",
         topic="parent",
+    ),
+    "operation_id": FilterField(
+        _OF_OPERATION,
+        "that operation {} has changed or created",
+        Word(
+            "operation",
+            "text",
+            "operation:3f2a9c1b",
+            "that this operation or its continuations have changed; for a rerun, the copies",
+        ),
+        Trait.PUBLIC | Trait.IN_URL,
+        rule_type="text",
+        refusal=_ONLY_EXISTING,
+        topic="operation",
+        index="one look-up per job of the operation",
     ),
     "release": FilterField(
         OF_RELEASE.format(LAST_RUNTIME),

@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping, Set
 from datetime import datetime
 from typing import Annotated, Any, Final, Literal, Self
+from uuid import UUID
 
 import orjson
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, model_validator
@@ -29,7 +30,7 @@ from awa.core.checks import (
     RELEASE_MAX_CHARS,
     TAG_MAX_CHARS,
 )
-from awa.core.errors import FieldProblem, ValidationError, invalid_fields
+from awa.core.errors import FieldProblem, ValidationError, invalid_fields, shortened
 from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
@@ -103,6 +104,17 @@ def _tie(value: object) -> object:
     raise refused(f"expected one of {', '.join(TIES)}, got {value!r}")
 
 
+def _operation_id(value: object) -> str:
+    """Return a whole id with its hyphens, or the digits of a short one."""
+    digits = str(value).replace("-", "").lower() if isinstance(value, str | UUID) else ""
+    if re.fullmatch(r"[0-9a-f]{32}", digits):
+        return str(UUID(digits))
+    if re.fullmatch(r"[0-9a-f]{4,31}", digits):
+        return digits
+    expected = "the id of one operation, or at least its first four characters"
+    raise refused(f"expected {expected}, got {shortened(repr(value), 80)}")
+
+
 def _json_container(value: object) -> object:
     if not isinstance(value, dict | list):
         raise refused(f"expected a JSON object or list, got {type(value).__name__}")
@@ -153,6 +165,7 @@ Key = Annotated[str, Field(max_length=CONCURRENCY_KEY_MAX_CHARS), BeforeValidato
 Release = Annotated[str, Field(max_length=RELEASE_MAX_CHARS), BeforeValidator(_clean_text)]
 Needle = Annotated[str, Field(max_length=ERROR_CONTAINS_MAX_CHARS), BeforeValidator(_clean_text)]
 JobId = Annotated[int, Field(ge=1, le=JOB_ID_MAX)]
+OperationId = Annotated[str, BeforeValidator(_operation_id)]
 Priority = Annotated[int, Field(ge=PRIORITY_FIRST, le=PRIORITY_LAST)]
 Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
 Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
@@ -215,6 +228,7 @@ class JobFilter(BaseModel):
     anywhere: Needle | None = None
     release: Release | None = None
     parent_id: JobId | None = None
+    operation_id: OperationId | None = None
     running_since_gte: Moment | None = None
     running_since_lt: Moment | None = None
     concurrency_key: Key | None = None
@@ -341,3 +355,13 @@ class JobFilter(BaseModel):
             name: value.isoformat() if isinstance(value, datetime) else value
             for name, value in self.given().items()
         } | ({"exclude": [part.to_json() for part in self.exclusions]} if self.exclude else {})
+
+
+def operation_ids(given: JobFilter) -> list[str]:
+    """Return the values of `operation_id`, also in exclusions."""
+    return [part.operation_id for part in (given, *given.exclusions) if part.operation_id]
+
+
+def is_by_id(given: JobFilter) -> bool:
+    """Return whether the jobs can be looked up by their ids, so that no others have to be read."""
+    return given.ids is not None or given.operation_id is not None

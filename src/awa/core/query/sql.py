@@ -174,6 +174,8 @@ def _negated(
             f"awa.args_are_unchecked(j.args, {_with_stored_values(path, source)}, {parses_large})"
         )
         texts[name] = f"CASE WHEN {unsure} THEN true ELSE {texts[name]} END"
+    if excluded.operation_id is not None:  # null after a purge: any job may have been changed
+        return f"({texts['operation_id']}) IS FALSE", params
     return f"({' AND '.join(texts.values())}) IS NOT TRUE", params
 
 

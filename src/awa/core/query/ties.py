@@ -49,7 +49,6 @@ HARMLESS_KEYS: Final = {
     "_awa_original_priority": "records a change for the job's history",
     "_awa_original_queue": "records a change for the job's history",
     "_awa_progress": "is what an earlier attempt has reported",
-    "_awa_rerun_of": "names the job that a rerun has copied",
     "_awa_trace": "links the job to a trace",
 }
 """The other keys that Awa writes into the metadata, and why no operation has to consider them."""
@@ -129,6 +128,12 @@ TIES: Final[dict[str, Tie]] = {
         "j.state = 'cancelled' AND (j.errors #>> '{-1,error}') ^@ ANY ("
         "ARRAY['duplicate of job ', 'superseded by job ', 'its rerun was undone'])",
         named_by=_IS_BY_ID,
+    ),
+    "copy": Tie(
+        "copies made by a rerun",
+        "j.metadata ? '_awa_rerun_of'",
+        keys=("_awa_rerun_of",),
+        named_by=("operation_id",),
     ),
     "cancelled": Tie(
         "cancelled", "j.state = 'cancelled'", named_by=("state", "states", *_IS_BY_ID)

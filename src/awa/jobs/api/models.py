@@ -28,6 +28,7 @@ from pydantic import (
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_fields
 from awa.core.json import loads_strictly
 from awa.core.options import JobOptions, UniqueOpts, options_of
+from awa.core.query import operations
 from awa.core.query.advising import near_matches
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
@@ -306,9 +307,9 @@ async def from_query(request: Request, target: Target) -> JobFilter:
             "filter",
             [FieldProblem(name, "is given twice with different values") for name in doubled],
         )
-    given = JobFilter.parse(fields)
+    given = await operations.resolved(target, JobFilter.parse(fields))
     is_settled = given.near_matches != "accept"
-    return given if is_settled else (await near_matches.settle(target, given)).filter
+    return given if is_settled else (await near_matches.accept(target, given)).filter
 
 
 def _simple(query: Mapping[str, str]) -> dict[str, Any]:

@@ -38,7 +38,9 @@ BLOCK_IDS: Final = 64
 
 SCOPE_FIELDS: Final = fields_with(FieldTrait.SCOPE)
 """The fields of a filter that say which work is meant, whatever its outcome and time."""
-_ALSO_OF_SUCCESSES: Final = frozenset({"created_at_gte", "created_at_lt", "release", "parent_id"})
+_ALSO_OF_SUCCESSES: Final = frozenset(
+    {"created_at_gte", "created_at_lt", "release", "parent_id", "operation_id"}
+)
 
 _PATH_SIGNS: Final = frozenset(".=[]*")
 _INDEXES: Final = tuple(map(str, range(LIST_MAX_ITEMS)))

@@ -10,6 +10,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, ValidationError, invalid_field
 from awa.core.fleet.gather import gather
+from awa.core.query import operations
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
@@ -94,7 +95,7 @@ async def count_by(
 
     Raises ValidationError and TooSlow.
     """
-    matches = _matches(given, check_by(by, mask))
+    matches = _matches(await operations.resolved(target, given), check_by(by, mask))
 
     async def read(_: str, conn: Connection) -> tuple[list[Row], bool]:
         rows, is_exact = (await matches.of_all(conn), True) if exact else await matches.read(conn)

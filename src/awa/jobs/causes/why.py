@@ -11,6 +11,7 @@ from awa.core.db.reading import clock
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
 from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
+from awa.core.query import operations
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.hiding.stored_filters import masked_filter
@@ -85,6 +86,7 @@ async def explain(
 
     Without `since`, the attempts are those of the last hour, or else those around the last failure.
     """
+    given = await operations.resolved(target, given)
     period, failed = await _recent_failures(target, given, since)
     drawn = failed.results
 

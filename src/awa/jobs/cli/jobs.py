@@ -17,6 +17,7 @@ from awa.core.db.reading import omitting_large
 from awa.core.engine import change as engine
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.json import to_text
+from awa.core.query import operations
 from awa.core.query.advising import history, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import hidden_in_output
@@ -177,8 +178,9 @@ def list_jobs(
     async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. The search is unfinished."
         async with activity(session.out, "Searching jobs"):
+            wanted = await session.call(operations.resolved, chosen)
             pages = await session.parts(
-                fleet.jobs_for_reader, chosen, limit=limit, before_id=before_id
+                fleet.jobs_for_reader, wanted, limit=limit, before_id=before_id
             )
         for out, listing in pages:
             _list(context, out, listing, limit)

@@ -10,27 +10,27 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
         'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'error_contains', 'error_fingerprint', 'exclude', 'failed_at_gte', 'failed_at_lt',
         'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in', 'is_workflow', 'kind',
-        'kind_prefix', 'kinds', 'large_args', 'near_matches', 'parent_id', 'priority', 'queue',
-        'queues', 'release', 'run_at_gte', 'run_at_lt', 'running_since_gte', 'running_since_lt',
-        'state', 'states', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties',
-        'ties_none', 'workflow_id']
+        'kind_prefix', 'kinds', 'large_args', 'near_matches', 'operation_id', 'parent_id',
+        'priority', 'queue', 'queues', 'release', 'run_at_gte', 'run_at_lt', 'running_since_gte',
+        'running_since_lt', 'state', 'states', 'tag', 'tag_prefix', 'tags_all', 'tags_any',
+        'tags_none', 'text', 'ties', 'ties_none', 'workflow_id']
     WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'awaits',
         'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys', 'error_contains', 'tag',
         'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
     WHEN 'excludes' THEN ARRAY['exclude', 'tags_none']
-    WHEN 'public' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'queue', 'queues', 'release', 'state',
-        'states', 'ties', 'ties_none']
+    WHEN 'public' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'operation_id', 'queue', 'queues',
+        'release', 'state', 'states', 'ties', 'ties_none']
     WHEN 'not_waiting' THEN ARRAY['dlq_at_gte', 'dlq_at_lt', 'dlq_reason', 'finalized_at_gte',
         'finalized_at_lt', 'running_since_gte', 'running_since_lt']
     WHEN 'not_in_rules' THEN ARRAY['anywhere', 'awaits', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'failed_at_gte', 'failed_at_lt', 'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in',
-        'near_matches', 'parent_id', 'release', 'running_since_gte', 'running_since_lt', 'state',
-        'states']
+        'near_matches', 'operation_id', 'parent_id', 'release', 'running_since_gte',
+        'running_since_lt', 'state', 'states']
     WHEN 'not_in_holds' THEN ARRAY['anywhere', 'awaits', 'near_matches', 'parent_id', 'release']
     WHEN 'not_in_exclusions' THEN ARRAY['exclude', 'is_workflow', 'large_args', 'near_matches',
         'tag', 'tags_all', 'tags_any', 'tags_none', 'ties', 'ties_none']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'checkpointed', 'child',
-        'compensation', 'debounced', 'duplicate', 'expiring', 'grouped', 'halting', 'held',
+        'compensation', 'copy', 'debounced', 'duplicate', 'expiring', 'grouped', 'halting', 'held',
         'labelled', 'later', 'limited', 'ordered', 'sequential', 'started', 'tick', 'unique']
     -- end generated
 END;
@@ -47,8 +47,8 @@ RETURNS TABLE (
         run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
         error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
         large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
-        tag_prefix text, concurrency_key text, concurrency_keys text[], concurrency_key_prefix text,
-        text text
+        operation_id text, tag_prefix text, concurrency_key text, concurrency_keys text[],
+        concurrency_key_prefix text, text text
     -- end generated
 ) LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM jsonb_to_record(p_filter) f(
@@ -59,7 +59,7 @@ RETURNS TABLE (
             run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
             error_contains text, error_fingerprint text, args_contains jsonb, args_match jsonpath,
             large_args text, workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
-            tag_prefix text, concurrency_key text, concurrency_keys text[],
+            operation_id text, tag_prefix text, concurrency_key text, concurrency_keys text[],
             concurrency_key_prefix text, text text
         -- end generated
     );
@@ -215,6 +215,13 @@ BEGIN
                        AND (f.ties_none IS NULL OR cardinality(awa.ties_among(f.ties_none::text[],
                            j.id, j.kind, j.queue, j.priority, j.state, j.attempt, j.created_at,
                            j.run_at, j.tags, j.metadata, j.errors, j.args)) = 0)
+                       AND (f.operation_id IS NULL
+                           OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
+                           THEN EXISTS (SELECT FROM awa.batch_operation_items item
+                           WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
+                           AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
+                           AND item.state = 'processed' AND awa.changed_job(item.job_id,
+                           item.before) = j.id OFFSET 0) END)
                        AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                            WHERE starts_with(t.tag, f.tag_prefix)))
                        AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)

@@ -98,7 +98,8 @@ RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     names constant text[] := ARRAY(SELECT jsonb_object_keys(p_excluded));
-    exempt constant text[] := CASE WHEN p_of_operation THEN '{state,states,ids}' ELSE '{}' END;
+    exempt constant text[] :=
+        CASE WHEN p_of_operation THEN '{state,states,ids,operation_id}' ELSE '{}' END;
     is_one_attempt constant boolean :=
         (p_excluded ->> 'attempt_lt')::int - (p_excluded ->> 'attempt_gte')::int = 1;
 BEGIN

@@ -131,6 +131,13 @@ BEGIN
                 AND (f.ties_none IS NULL OR cardinality(awa.ties_among(f.ties_none::text[], j.id,
                     j.kind, j.queue, j.priority, j.state, j.attempt, j.created_at, j.run_at, j.tags,
                     j.metadata, j.errors, j.args)) = 0)
+                AND (f.operation_id IS NULL
+                    OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
+                    THEN EXISTS (SELECT FROM awa.batch_operation_items item
+                    WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
+                    AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
+                    AND item.state = 'processed' AND awa.changed_job(item.job_id,
+                    item.before) = j.id OFFSET 0) END)
                 AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                     WHERE starts_with(t.tag, f.tag_prefix)))
                 AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
@@ -181,6 +188,13 @@ BEGIN
                AND (f.created_at_lt IS NULL OR j.created_at < f.created_at_lt)
                AND (f.run_at_gte IS NULL OR j.run_at >= f.run_at_gte)
                AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
+               AND (f.operation_id IS NULL
+                   OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
+                   THEN EXISTS (SELECT FROM awa.batch_operation_items item
+                   WHERE item.operation_id = ANY ((SELECT awa.operation_chain(f.operation_id))::uuid[])
+                   AND item.job_id = ANY (ARRAY[j.id, awa.original_of(j.metadata)])
+                   AND item.state = 'processed' AND awa.changed_job(item.job_id,
+                   item.before) = j.id OFFSET 0) END)
                AND (f.tag_prefix IS NULL OR EXISTS (SELECT FROM unnest(j.tags) t(tag)
                    WHERE starts_with(t.tag, f.tag_prefix)))
                AND (f.concurrency_key IS NULL OR j.concurrency_key = f.concurrency_key)
@@ -278,6 +292,7 @@ BEGIN
                WHEN 'duplicate' THEN j.state = 'cancelled'
                    AND (j.errors #>> '{-1,error}') ^@ ANY (ARRAY['duplicate of job ',
                    'superseded by job ', 'its rerun was undone'])
+               WHEN 'copy' THEN j.metadata ? '_awa_rerun_of'
                WHEN 'cancelled' THEN j.state = 'cancelled'
                WHEN 'unique' THEN (awa.stored_keys(j.id)).unique_key IS NOT NULL
                WHEN 'limited' THEN (awa.stored_keys(j.id)).concurrency_key IS NOT NULL

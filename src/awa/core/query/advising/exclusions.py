@@ -14,6 +14,7 @@ from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, nearest, shortened
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding.suspects import relation_for
 from awa.core.query.hiding.masking import hidden_in_output
 from awa.core.query.hiding.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
@@ -48,12 +49,14 @@ async def find(conn: Connection, given: JobFilter) -> Idle:
         return Idle()
 
     wider = given.model_copy(update={"tags_none": None, "exclude": None})
+    jobs = relation_for(wider)
     others = {_shown(fields): fields for fields in _single_values(given)}
 
     async def ask(name: str, **changes: object) -> list[Row]:
         rest = compile_filter(wider.model_copy(update=changes))
         params = {**rest.params, "tags": given.tags_none, "sample": SAMPLE_JOBS}
-        return await run.rows_of(conn, run.statement(name).format(filter=rest.sql), params)
+        statement = run.statement(name).format(jobs=jobs, filter=rest.sql)
+        return await run.rows_of(conn, statement, params)
 
     async def excludes_a_job(fields: dict[str, Any]) -> bool:
         if "is_workflow" in fields:
@@ -61,7 +64,7 @@ async def find(conn: Connection, given: JobFilter) -> Idle:
         rest = compile_filter(wider)
         kept = compile_filter(JobFilter.model_construct(exclude=[fields]))
         left_out = sql.SQL("{} AND NOT ({})").format(rest.sql, kept.sql)
-        statement = run.statement("advising/any_job").format(filter=left_out)
+        statement = run.statement("advising/any_job").format(jobs=jobs, filter=left_out)
         return bool(await run.rows_of(conn, statement, rest.params | kept.params))
 
     if given.is_workflow is False:

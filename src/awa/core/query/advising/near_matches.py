@@ -16,6 +16,7 @@ from typing import Any, Final
 from awa.core.db.run import Connection
 from awa.core.errors import FieldProblem, TooSlow, ValidationError, shortened
 from awa.core.fleet.gather import Databases, gather
+from awa.core.query import operations
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs
 from awa.core.query.advising.listed_jobs import NOT_SEARCHED, Comparison, Found, letters_and_digits
@@ -49,6 +50,16 @@ class Settled:
 
 
 async def settle(target: Connection | Databases, given: JobFilter) -> Settled:
+    """Return the filter to use or store, with whole operation ids and the accepted near matches.
+
+    Raises the errors of `operations.resolve` and `accept`.
+    """
+    given, of_operations = await operations.resolve(target, given)
+    accepted = await accept(target, given)
+    return Settled(accepted.filter, of_operations + accepted.remarks)
+
+
+async def accept(target: Connection | Databases, given: JobFilter) -> Settled:
     """Replace the values whose near matches the filter accepts. Otherwise no job is read.
 
     Raises ValidationError as `refuse`, and TooSlow if some near matches may be unknown.
@@ -74,11 +85,12 @@ async def settle(target: Connection | Databases, given: JobFilter) -> Settled:
 
 async def for_change(target: Connection | Databases, given: JobFilter) -> Settled:
     """As `settle`, but compare a list of values with the jobs unless the filter has decided."""
+    settled = await settle(target, given)
     if given.near_matches or given.args_in is None:
-        return await settle(target, given)
-    compared = await _checked(target, listed_jobs.in_any_state(given))
+        return settled
+    compared = await _checked(target, listed_jobs.in_any_state(settled.filter))
     misses = [] if compared.is_complete else _misses(given, compared)
-    return Settled(given, misses + unfinished(compared))
+    return Settled(settled.filter, settled.remarks + misses + unfinished(compared))
 
 
 async def for_export(target: Connection | Databases, given: JobFilter) -> Settled:

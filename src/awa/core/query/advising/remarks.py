@@ -167,6 +167,8 @@ def about_spelling(given: JobFilter) -> list[str]:
     if words and "values" in (given.args_in or ()):
         free = f"{shortened(' '.join(words), 60)!r} is searched for in kinds, queues and tags."
         remarks.append(f"{free} If it is part of an argument's value, quote that value.")
+    if given.tag_prefix == "key:":
+        remarks.append("key:* selects tags. For the jobs with a concurrency key, write is:limited.")
     return remarks[:SHOWN_MAX_COUNT]
 
 

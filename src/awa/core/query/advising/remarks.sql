@@ -125,7 +125,7 @@ SELECT coalesce(m.paused, false) AS paused, m.paused_by,
 -- bound: the whole store for each such tag; the caller sets a time limit
 -- params: tags
 SELECT t.tag FROM unnest(%(tags)s::text[]) t(tag)
- WHERE NOT EXISTS (SELECT FROM awa.jobs j WHERE j.tags @> ARRAY[t.tag] AND {filter} OFFSET 0)
+ WHERE NOT EXISTS (SELECT FROM {jobs} j WHERE j.tags @> ARRAY[t.tag] AND {filter} OFFSET 0)
 
 
 -- name: some_tags
@@ -133,7 +133,7 @@ SELECT t.tag FROM unnest(%(tags)s::text[]) t(tag)
 -- bound: the whole store; the caller sets a time limit
 -- params: sample
 SELECT DISTINCT unnest(s.tags) AS tag
-  FROM (SELECT j.tags FROM awa.jobs j
+  FROM (SELECT j.tags FROM {jobs} j
          WHERE cardinality(j.tags) > 0 AND {filter} LIMIT %(sample)s) s
  LIMIT %(sample)s
 
@@ -141,4 +141,4 @@ SELECT DISTINCT unnest(s.tags) AS tag
 -- name: any_job
 -- Returns a row if a job matches.
 -- bound: the whole store; the caller sets a time limit
-SELECT j.id FROM awa.jobs j WHERE {filter} LIMIT 1
+SELECT j.id FROM {jobs} j WHERE {filter} LIMIT 1

@@ -13,7 +13,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding import sample, suspects
 from awa.core.query.finding.sample import Counts, Sample
 from awa.core.query.finding.walk import NARROW_HINT
@@ -51,6 +51,7 @@ async def counts_by_state(
     anywhere = given.model_copy(update={"state": None})
     max_ms = ALL_JOBS_MAX_MS if at_most == ALL_JOBS else None
     async with bounded(conn, "this count", NARROW_HINT, max_ms=max_ms):
+        anywhere = await suspects.with_ids(conn, anywhere)
         if anywhere.matches_nothing():
             return {str(state): ZERO for state in STATES}
         if anywhere.ids is not None:
@@ -75,7 +76,7 @@ async def count(conn: Connection, given: JobFilter, *, at_most: int | None = Non
     if given.state is None:
         return total((await counts_by_state(conn, given, at_most=at_most)).values())
     state = str(given.state)
-    if given.ids is not None:
+    if is_by_id(given):
         return (await counts_by_state(conn, given, at_most=at_most)).get(state, ZERO)
     counting = Counting(given.model_copy(update={"state": None}), at_most)
     async with bounded(conn, "this count", NARROW_HINT):

@@ -17,7 +17,7 @@ from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import ALL_JOBS, ALL_JOBS_MAX_MS, AT_MOST_JOBS
 from awa.core.query.finding.sample import SAMPLE_JOBS, compose
-from awa.core.query.finding.suspects import Narrowed, narrow
+from awa.core.query.finding.suspects import Narrowed, narrow, with_ids
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.states import JobState
@@ -50,7 +50,9 @@ class Matches:
 
     async def read(self, conn: Connection) -> tuple[list[Row], bool]:
         """Return the rows, and whether they are about all matches. Raises TooSlow."""
-        if self.given.ids is not None or self.given.implied_state is JobState.RUNNING:
+        if (
+            await with_ids(conn, self.given)
+        ).ids is not None or self.given.implied_state is JobState.RUNNING:
             return await self.of_all(conn, reading.QUERY_MAX_MS), True
         rows = await self.of_sample(conn)
         most = min(self.exact_max_jobs, RELEASE_MAX_JOBS if self.given.release else ALL_JOBS)

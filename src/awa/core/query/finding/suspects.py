@@ -22,6 +22,8 @@ FEW_JOBS: Final = 2_000
 FEW_SHARE: Final = 0.03
 # More suspects aren't collected, because most of the time then goes to the matches anyway.
 SUSPECTS_MAX_JOBS: Final = 300_000
+# The jobs of an operation are always looked up up to this number, which fits a page's time limit.
+OPERATION_FEW_JOBS: Final = 50_000
 
 EVERYWHERE: Final = ("lanes", "deferred", "finished")
 # Where the jobs of each state are. Jobs in other states can be anywhere.
@@ -77,6 +79,9 @@ async def narrow(
     `by_id` and `by_walk` hold the same jobs, for looking up a few and for reading all. Jobs that
     begin to match later are left out. The caller limits the time.
     """
+    if given.operation_id is not None and given.ids is None:
+        predicate = compile_filter(given, whole_rows=True, reads_few=True)
+        return Narrowed(relation_for(given, by_id=by_id, by_walk=by_walk), predicate)
     predicate = compile_filter(given, whole_rows=True, reads_all=given.ids is None)
     if given.ids is not None:
         return Narrowed(by_id, predicate)
@@ -103,6 +108,35 @@ async def narrow(
     else:
         jobs = run.statement("finding/many_suspects").format(jobs=by_walk)
     return Narrowed(jobs, replace(predicate, params=predicate.params | {"suspects": row["ids"]}))
+
+
+def relation_for(
+    given: JobFilter, *, by_id: sql.Composable = _BY_ID, by_walk: sql.Composable = _BY_WALK
+) -> sql.Composable:
+    """Return the relation in which to evaluate a filter. It needs the filter's parameters."""
+    if given.ids is not None:
+        return by_id
+    if given.operation_id is None:
+        return by_walk
+    is_small = run.statement("finding/is_small_operation").format(
+        few_jobs=sql.Literal(OPERATION_FEW_JOBS), few_share=sql.Literal(FEW_SHARE)
+    )
+    return run.statement("finding/operation_suspects").format(
+        by_id=by_id, by_walk=by_walk, is_small=is_small
+    )
+
+
+async def with_ids(conn: Connection, given: JobFilter, *, any_number: bool = False) -> JobFilter:
+    """Return the filter with the `ids` of its operation's jobs in this database, if they are few.
+
+    Lists and counts then look these jobs up, instead of searching or sampling all jobs.
+    """
+    if given.operation_id is None or given.ids is not None:
+        return given
+    most = None if any_number else OPERATION_FEW_JOBS
+    params = {"operation": given.operation_id, "max_jobs": most}
+    ids = await run.value(conn, "finding/operation_ids", params)
+    return given if ids is None else given.model_copy(update={"ids": ids, "operation_id": None})
 
 
 def tables_of(given: JobFilter) -> list[str]:

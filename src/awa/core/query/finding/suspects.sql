@@ -39,3 +39,39 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 -- Reads all of {jobs}, and keeps the suspects.
 -- params: suspects (a multirange)
 (SELECT * FROM {jobs} s WHERE s.id <@ (SELECT %(suspects)s::int8multirange))
+
+
+-- name: operation_suspects
+-- Returns the jobs of an operation from {by_id} if it {is_small}, and otherwise from {by_walk}.
+-- index: that of {by_id}; batch_operation_items primary key
+-- bound: a multiple of the operation's items
+-- params: f_operation_id
+((SELECT * FROM {by_id} s
+   WHERE {is_small} AND s.id = ANY ((SELECT awa.jobs_of_operation(%(f_operation_id)s))::bigint[])
+  OFFSET 0)
+ UNION ALL
+ (SELECT * FROM {by_walk} s
+   WHERE NOT {is_small}
+     AND s.id <@ (SELECT range_agg(int8range(u.id, u.id + 1))
+                    FROM unnest(awa.jobs_of_operation(%(f_operation_id)s)) u(id))
+  OFFSET 0))
+
+
+-- name: is_small_operation
+-- Whether an operation has changed at most {few_jobs} jobs, or a {few_share} of the stored ones.
+-- params: f_operation_id
+(SELECT awa.operation_size(%(f_operation_id)s)
+        <= greatest({few_jobs}, {few_share} * sum(greatest(c.reltuples, 0)))
+   FROM pg_class c
+  WHERE c.relkind = 'r' AND c.oid = ANY (
+        ARRAY(SELECT p.relid FROM pg_partition_tree('awa.ready_entries') p)
+        || ARRAY['awa.ready_entries', 'awa.deferred_jobs', 'awa.finished_jobs']::regclass[]))
+
+
+-- name: operation_ids
+-- Returns the ids of an operation's jobs, or null if it has more than max_jobs.
+-- index: batch_operation_items primary key
+-- bound: the operation's items
+-- params: operation, max_jobs (null: any number)
+SELECT CASE WHEN (awa.operation_size(%(operation)s) > %(max_jobs)s::bigint) IS NOT TRUE
+            THEN awa.jobs_of_operation(%(operation)s) END

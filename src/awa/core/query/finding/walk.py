@@ -269,7 +269,7 @@ async def read_jobs(
 ) -> list[Row]:
     """Return a page of jobs, newest first. Pass the last id as `before_id` for the next page."""
     below = JOB_ID_MAX if before_id is None else check_job_id(before_id, field="before_id")
-    walk = Walk(conn, given, check_page(limit), below)
+    walk = Walk(conn, await suspects.with_ids(conn, given), check_page(limit), below)
     await walk.go_to_the_end()
     return walk.rows
 

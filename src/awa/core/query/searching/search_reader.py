@@ -158,6 +158,10 @@ def _word(text: str, start: int) -> SearchTerm:
 
 def _negated(text: str, start: int) -> SearchTerm:
     """Read the term after a minus."""
+    end = _end_of_word(text, start)
+    name, _, value = text[start + 1 : end].partition(":")
+    if value == "*" and name.lower() not in RESERVED:
+        raise _negated_wildcard(name, end)
     try:
         term = _word(text, start + 1)
     except Unreadable as problem:
@@ -167,6 +171,16 @@ def _negated(text: str, start: int) -> SearchTerm:
     if term.word.takes == "names":
         _check_values(replace(term.word, name=f"-{term.word.name}"), term.values, term.end)
     return replace(term, start=start, text=f"-{term.text}", is_negated=True)
+
+
+def _negated_wildcard(name: str, end: int) -> Unreadable:
+    """Refuse `-key:*`. Without the minus it is the prefix of a tag, which would exclude nothing."""
+    problem = f"-{name}:* can mean the term {name}: or a tag"
+    for_tags = f"to leave out such tags, write -tag:{name}:*"
+    if name.lower() == "key":
+        for_keys = "to leave out jobs with a concurrency key, write -is:limited"
+        return Unreadable(end, f"{problem}; {for_keys}; {for_tags}", "-is:limited")
+    return Unreadable(end, f"{problem}; the term needs a value; {for_tags}")
 
 
 def _find(name: str) -> Word | None:

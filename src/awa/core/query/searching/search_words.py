@@ -68,7 +68,7 @@ _FIRST: Final = (
 WORDS: Final = tuple(dict.fromkeys([*_FIRST, *_OF_FIELDS.values()]))
 BY_NAME: Final = {word.name: word for word in WORDS}
 
-RESERVED: Final = BY_NAME.keys() - {"key", "awaits"}
+RESERVED: Final = BY_NAME.keys() - {"key", "awaits", "operation"}
 """The names that can't begin an unquoted tag. Released searches may have tags like `key:a`."""
 
 ALIASES: Final = {"arg": "in"}
@@ -82,6 +82,7 @@ NEARBY: Final = {
     "finalized_at": "ended",
     "ids": "id",
     "job": "id",
+    "op": "operation",
     "kinds": "kind",
     "queues": "queue",
     "tags": "tag",
