@@ -66,7 +66,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         **dict.fromkeys(("concurrency_key", "concurrency_key_prefix"), '"a-"'),
         "concurrency_keys": '["a"]',
     }
-    for name in JobFilter.model_fields:
+    for name in JobFilter.model_fields.keys() - {"operation_id"}:  # which needs an operation
         lists = name.startswith(("tags_", "kinds", "queues"))
         moment = name.endswith(("at_gte", "at_lt", "since_gte", "since_lt"))
         value = '["a"]' if lists else '"2026-01-01T00:00:00Z"' if moment else values.get(name, "1")

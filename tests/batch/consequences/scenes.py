@@ -366,12 +366,30 @@ class Ordered(Plain):
         return job is not None and job.queue == "elsewhere"
 
 
+class Copy(Plain):
+    """An earlier rerun has made the job, so another copy of it repeats the work once more."""
+
+    states = ("completed",)
+    dedupe_must_keep = None
+
+    async def before_change(self, app, places):
+        for table in ("ready_entries", "finished_jobs"):
+            await app.conn.execute(
+                f"UPDATE awa.{table} SET metadata = coalesce(metadata, '{{}}') || %s",
+                ['{"_awa_rerun_of": 0}'],
+            )
+
+    async def is_harmed(self, app, place):
+        return app.has_run_since(place)
+
+
 SCENES = {
     scene.__name__.lower(): scene
     for scene in (
         *(Untied, Held, Later, Expiring, Labelled, Tick, Debounced, Chained, Grouped, Child),
         *(Started, Callback, Compensation, Duplicate, Cancelled, Unique, Limited, Ordered),
         Checkpointed,
+        Copy,
         Sequential,
     )
 }

@@ -58,6 +58,7 @@ EVERYTHING: dict[str, Any] = {
     "release": "1.5.0",
     "awaits": "approved",
     "parent_id": 7,
+    "operation_id": "3f2a9c1b",
     "running_since_gte": "2026-06-01T00:00:00Z",
     "running_since_lt": "2026-06-02T00:00:00Z",
 }

@@ -177,6 +177,7 @@ async def fields_on_jobs_of_every_sort(conn, pool, world):
         "args_in": [{"path": "a", "values": [1]}],
         "is_workflow": [True, False],
         "awaits": ["go"],
+        "operation_id": ["3f2a9c1b" * 4],
         "ties": [[name] for name in TIES],
         "ties_none": [["limited", "started"]],
         "release": ["old"],

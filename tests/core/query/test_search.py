@@ -82,6 +82,9 @@ def refused(text: str) -> list[dict[str, Any]]:
         ('in:n="17.000","!"', {"args_in": {"path": "n", "values": ["17.000", "!"]}}),
         ("in:n=-5,+4917", {"args_in": {"path": "n", "values": ["-5", "+4917"]}}),
         ("release:1.5.0+build.7", {"release": "1.5.0+build.7"}),
+        ("operation:3F2A9C1B -is:copy", {"operation_id": "3f2a9c1b", "ties_none": ["copy"]}),
+        ("operation:*", {"tag_prefix": "operation:"}),
+        ('-error:"a*"', {"exclude": [{"error_contains": "a*"}]}),
         ("parent:17", {"parent_id": 17}),
         ("anywhere:ada@example.org", {"anywhere": "ada@example.org"}),
         ("failed:>1h", {"failed_at_lt": NOW - timedelta(hours=1)}),
@@ -312,6 +315,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "anywhere": NAMES,
     "release": NAMES,
     "awaits": NAMES,
+    "operation_id": st.uuids().map(str),
     "parent_id": st.integers(1, 2**63 - 1),
     "error_contains": NAMES,
     "args_contains": JSON,
@@ -401,3 +405,18 @@ def test_common_mistakes_get_one_correction(text: str, advice: str, instead: str
     with pytest.raises(ValidationError, match=advice) as caught:
         search.parse(text, now=NOW)
     assert [one["suggestion"] for one in (caught.value.details or {})["problems"]] == [instead]
+
+
+@pytest.mark.parametrize(
+    "term",
+    [
+        *(f"-{word.name}:*" for word in search_words.WORDS if word.name != "match"),
+        *("-KEY:*", "-arg:*", "-release:1.5.*", "-awaits:approv*", "-id:12*", "id:12*"),
+    ],
+)
+def test_wildcard_that_would_be_misread_is_refused(term: str) -> None:
+    assert [problem["word"] for problem in refused(f"queue:mail {term}")] == [term]
+
+
+def test_refusal_of_any_key_suggests_the_term_for_it() -> None:
+    assert refused("kind:post -key:*")[0]["suggestion"] == "kind:post -is:limited"

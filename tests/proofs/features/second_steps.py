@@ -1,4 +1,7 @@
-"""Episodes in which operations are cut short and continued, and undos take a search."""
+"""Episodes in which operations are cut short and continued, and undos take a search.
+
+Further operations select jobs by `operation:` and `is:copy`.
+"""
 
 from dataclasses import replace
 
@@ -6,9 +9,9 @@ from awa.batch.continuing.rest import submit_rest
 from awa.batch.kinds.base import KINDS
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
-from tests.batch.kit import check_sums
+from tests.batch.kit import check_sums, rows
 from tests.proofs.features import promises
-from tests.proofs.features.actions import Episode
+from tests.proofs.features.actions import ITEMS, Episode
 from tests.proofs.features.scene import TENANTS, Operation
 
 # An erasure has no rest, and the others need jobs that are chosen for them.
@@ -16,12 +19,53 @@ UNCUT = {"erase", "set_kind", "signal"}
 
 
 class SecondSteps(Episode):
-    """An episode with three more actions."""
+    """An episode with four more actions."""
 
     def __init__(self, stage, random, tasks=None):
         super().__init__(stage, random, tasks)
         self.begun = []  # each: its steps, its spec, and the jobs that existed at its start
         self.weights |= {self.enqueue: 8, self.begin: 6, self.go_on: 6, self.undo_some: 5}
+        self.weights[self.follow_up] = 6
+        self.changed = {}  # by the id of each operation: the jobs that it has changed or created
+        self.copies = set()
+
+    async def _carry_out(self, operation):
+        before, items = await super()._carry_out(operation)
+        if operation.kind == "rerun":
+            self.changed[operation.id] = self.memory.jobs.keys() - before.keys()
+            self.copies |= self.changed[operation.id]
+        else:
+            self.changed[operation.id] = set(operation.changes)
+        return before, items
+
+    def _jobs_of(self, operation_id):
+        """Return the jobs of an operation and of the steps that have continued it."""
+        chains = ([step.id for step in steps] for steps, _, _ in self.begun)
+        chain = next((ids for ids in chains if operation_id in ids), [operation_id])
+        return set().union(*(self.changed[id_] for id_ in chain[chain.index(operation_id) :]))
+
+    async def follow_up(self):
+        """Search by an earlier operation and for copies, and change the jobs of one such search."""
+        if not self.changed:
+            return await self.begin()
+        jobs, earlier = self.memory.jobs, self.random.choice(list(self.changed))
+        searches = [
+            ({"operation_id": str(earlier)[:8]}, jobs.keys() & self._jobs_of(earlier)),
+            ({"exclude": [{"operation_id": earlier}]}, jobs.keys() - self._jobs_of(earlier)),
+            ({"ties": ["copy"]}, jobs.keys() & self.copies),
+            ({"ties_none": ["copy"]}, jobs.keys() - self.copies),
+        ]
+        for where, meant in searches:
+            assert {job.id for job in await self.client.list_jobs(where)} == meant, where
+        where, meant = self.random.choice(searches)
+        name = self.random.choice(("rerun", "rerun", "cancel", "move_queue", "add_tags"))
+        spec = self._spec(KINDS[name])
+        self.story.append(f"follow up with {name} {spec} {where}")
+        eligible = {id_ for id_ in meant if jobs[id_].state in KINDS[name].parse(spec).states}
+        operation = await self._checked(await submit(self.conn, name, where, spec), spec)
+        items = await rows(self.conn, ITEMS, operation.id)
+        assert {item["job_id"] for item in items} == eligible, "it lists other jobs"
+        return None
 
     def _search(self):
         tenant = {"args_contains": {"tenant": self.random.choice(TENANTS)}}

@@ -26,6 +26,7 @@ from awa.core.db import run
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict
+from awa.core.query.operations import check_kept
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import quantity
 
@@ -85,6 +86,7 @@ async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, who
     is_later_step = whole or operation.continues
     repeats = await run.rows(conn, "records/repeats", {"id": first_id}) if is_later_step else []
     parsed = ParsedOperation.parse(operation.op_kind, first["filter"], operation.spec)
+    await check_kept(conn, parsed.filter)
     jobs = candidates(parsed.spec, parsed.filter)
     async with jobs.reading(conn, max_ms, "they weren't counted"):
         # With outdated statistics, the planner would read all queues to count the jobs of one.

@@ -50,9 +50,8 @@ class Matches:
 
     async def read(self, conn: Connection) -> tuple[list[Row], bool]:
         """Return the rows, and whether they are about all matches. Raises TooSlow."""
-        if (
-            await with_ids(conn, self.given)
-        ).ids is not None or self.given.implied_state is JobState.RUNNING:
+        has_ids = (await with_ids(conn, self.given)).ids is not None
+        if has_ids or self.given.implied_state is JobState.RUNNING:
             return await self.of_all(conn, reading.QUERY_MAX_MS), True
         rows = await self.of_sample(conn)
         most = min(self.exact_max_jobs, RELEASE_MAX_JOBS if self.given.release else ALL_JOBS)

@@ -21,7 +21,13 @@ from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
 from awa.core.query.field import Word
 from awa.core.query.filter import TIMES, JobFilter
 from awa.core.query.listed import doubt_about
-from awa.core.query.searching.search_reader import Problem, SearchTerm, Value, words_of
+from awa.core.query.searching.search_reader import (
+    NO_WILDCARDS,
+    Problem,
+    SearchTerm,
+    Value,
+    words_of,
+)
 from awa.core.query.searching.search_text import phrases, write
 from awa.core.query.searching.search_words import FIELD_OF, NO_IDS
 from awa.core.query.ties import TIES
@@ -269,7 +275,7 @@ def _names(term: SearchTerm) -> dict[str, Any]:
         if name == "-tag":
             return {"exclude": [{"tag_prefix": _prefix(term)}]}
         if name not in {"kind", "tag", "key"}:
-            raise _Wrong(f"{name}: wildcards only work in kind:, tag: and key:; {literal}")
+            raise _Wrong(f"{name}: {NO_WILDCARDS}; {literal}")
         return {f"{stem}_prefix": _prefix(term)}
     listed = [value.text for value in term.values]
     if len(listed) > 1:
@@ -290,6 +296,8 @@ def _prefix(term: SearchTerm) -> str:
 
 def _ids(term: SearchTerm) -> list[int]:
     _refuse_thousands(term)
+    if any(value.starred for value in term.values):
+        raise _Wrong(f"id: {NO_WILDCARDS}")
     if term.values == (Value(NO_IDS),):
         return []
     return [_whole(term, value.text) for value in term.values if value.text]

@@ -21,6 +21,7 @@ from awa.core.query.searching.search_words import (
 )
 from awa.core.units.times import duration
 
+NO_WILDCARDS: Final = "wildcards only work in kind:, tag: and key:"
 _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _BLANK: Final = re.compile(r"\s+")
 _VALUE: Final = re.compile(r"\S+")
@@ -170,6 +171,9 @@ def _negated(text: str, start: int) -> SearchTerm:
     # As text, an operator would exclude nothing. So names are checked like excluded tags.
     if term.word.takes == "names":
         _check_values(replace(term.word, name=f"-{term.word.name}"), term.values, term.end)
+    if term.word.takes == "text" and term.word.name != "match" and term.text.endswith("*"):
+        literal = f'to exclude the character itself, write -{name}:"…*"'
+        raise Unreadable(term.end, f"-{name}: {NO_WILDCARDS}; {literal}")
     return replace(term, start=start, text=f"-{term.text}", is_negated=True)
 
 
