@@ -66,15 +66,23 @@ SELECT EXISTS (SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARR
 
 -- name: named_operations
 -- Returns the operations that an operation's filter names, with their continuations. Confirmed jobs
--- can only become fewer, so then only the excluded operations count. An undo has its jobs already.
--- index: batch_operations primary key; those of awa.operation_chain
+-- can only become fewer, so then only the excluded operations count. For an undo, it returns the
+-- other undos of the same chain, so that sequential jobs return in the order of the submissions.
+-- index: batch_operations primary key and (undo_of); those of awa.operation_chain
 -- params: id
 SELECT ARRAY(
     SELECT unnest(awa.operation_chain(f.part ->> 'operation_id'))::text
       FROM awa.batch_operations o
      CROSS JOIN LATERAL (SELECT o.filter WHERE o.confirmed IS NULL
                          UNION ALL SELECT jsonb_path_query(o.filter, '$.exclude[*]')) f(part)
-     WHERE o.id = %(id)s AND o.undo_of IS NULL AND f.part ? 'operation_id')
+     WHERE o.id = %(id)s AND o.undo_of IS NULL AND f.part ? 'operation_id'
+    UNION ALL
+    SELECT u.id::text
+      FROM awa.batch_operations o
+      JOIN awa.batch_operations undone ON undone.id = o.undo_of
+      JOIN awa.batch_operations u
+        ON u.undo_of = ANY (awa.operation_chain(coalesce(undone.first_operation, undone.id)::text))
+     WHERE o.id = %(id)s AND u.id <> o.id)
 
 
 -- name: next_jobs

@@ -43,6 +43,11 @@ BEGIN
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
     SELECT s.id, session_user, 'pending', reason FROM stored s
     RETURNING operation_id INTO submitted;
+    IF NOT EXISTS (SELECT FROM awa.leases l
+                    WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()) THEN
+        RAISE WARNING 'no maintenance leader is running, so the operation waits'
+            USING HINT = 'Start a worker, or awa maintenance run.';
+    END IF;
     IF submitted IS NOT NULL THEN RETURN submitted; END IF;
     SELECT o.id, o.op_kind = op_kind AND o.filter = awa.short_filter(filter) AND o.spec = spec
            AS same INTO existing
