@@ -24,7 +24,7 @@ from awa.core.errors import (
 from awa.core.fleet.nodes import node_of
 from awa.core.json import loads_strictly
 from awa.core.query.advising import history, near_matches, remarks, search_values
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding.count import too_few_to_estimate
 from awa.core.query.searching import search, search_text, search_words
 from awa.core.states import WAITING_STATES
@@ -56,6 +56,12 @@ class SearchInput:
     text: str
     search: search.Search | None
     problems: tuple[dict[str, Any], ...] = ()
+
+    @property
+    def names_existing_jobs(self) -> bool:
+        """True if it selects or excludes jobs by id or by operation, which a rule can't do."""
+        given = self.search.filter if self.search else JobFilter()
+        return any(map(is_by_id, (given, *given.exclusions)))
 
 
 def read_search(text: str) -> SearchInput:

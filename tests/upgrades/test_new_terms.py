@@ -1,0 +1,41 @@
+"""An older leader never ignores `operation:` or `is:copy`."""
+
+import pytest
+
+import awa
+from tests.batch.kit import add_jobs, value
+from tests.fixtures.waiting import eventually
+from tests.upgrades.releases import RELEASES, Version, check_out
+
+pytestmark = [pytest.mark.long, pytest.mark.slow]
+
+WHERE = {"queue": "unserved"}
+
+
+@pytest.mark.parametrize("release", RELEASES[10:12], ids=["0.7.0", "0.8.0"])
+async def test_older_leader_fails_operations_and_applies_rules(database_url, conn, release):
+    await add_jobs(conn, 3, **WHERE)
+    with Version(check_out(release), database_url).working():
+        async with awa.AsyncClient(database_url) as client:
+
+            async def ended(submitting):
+                return await client.wait_batch_operation((await submitting)["id"], timeout=120)
+
+            first = (await ended(client.set_priority(1, WHERE, max_jobs=2)))["id"]
+            for term in (
+                {"operation_id": first},
+                {"exclude": [{"operation_id": first}]},
+                {"ties": ["copy"]},
+                {"ties_none": ["copy"]},
+            ):
+                cancel = await ended(client.submit_batch_operation("cancel", {}, WHERE | term))
+                undo = await ended(client.undo_batch_operation(first, term))
+                for refused in (cancel, undo):
+                    assert (refused["state"], refused["processed"]) == ("failed", 0), term
+
+            # The database evaluates the filter of a rule, whichever release asks it.
+            copy = """SELECT awa.enqueue('work', '{}', %s, metadata => '{"_awa_rerun_of": 1}')"""
+            await value(conn, copy, WHERE["queue"])
+            await client.create_rule("cancel", {}, WHERE | {"ties": ["copy"]})
+            await eventually(lambda: client.list_jobs(state="cancelled", **WHERE))
+            assert len(await client.list_jobs(state="available", **WHERE)) == 3
