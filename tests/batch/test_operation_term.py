@@ -286,7 +286,7 @@ async def test_cost_follows_the_operation_and_not_the_other_jobs(world, conn, ru
         await selected(conn, of(first))
         for op_kind in ("cancel", "retry", "erase"):
             await preview(conn, op_kind, of(first), {})
-        await operate(conn, runner, "set_priority", URGENT, of(first))
+        await operate(conn, runner, "retry", {}, of(first))
         await operate(conn, runner, "rerun", {}, of(first))
     reads = {cost.statement: n for cost, n in meter.reads.items() if cost.unit == "rows"}
     assert {statement: n for statement, n in reads.items() if n >= others} == {}
