@@ -86,8 +86,11 @@ SELECT g.id, g.name, g.sent_at, g.sent_by, unless_large(g.payload, 4) AS payload
 -- name: health
 -- Returns the age of the oldest unread event or due chore, and by kind the number of workflows that
 -- wait for a retry because their code has changed, and what blocks the oldest waiting workflows.
--- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs (state, queue)
--- bound: max_rows retryable jobs; max_waiting workflows among max_rows rows of the inbox
+-- `rejected` counts by kind and signal the workflows that wait for a signal that they couldn't read.
+-- index: workflow_inbox (added_at), workflow_chores (due_at), deferred_jobs (state, queue),
+--        workflow_steps_rejections
+-- bound: max_rows retryable jobs; max_waiting workflows among max_rows rows of the inbox; the
+--        journals of the latest max_rejections rejections
 SELECT greatest(0, extract(epoch FROM clock_timestamp() - least(
            (SELECT min(i.added_at) FROM awa.workflow_inbox i WHERE i.unread),
            (SELECT min(c.due_at) FROM awa.workflow_chores c))))::float8 AS unread_s,
@@ -106,7 +109,27 @@ SELECT greatest(0, extract(epoch FROM clock_timestamp() - least(
                    AND d.parent_step IS NULL AND d.metadata -> '_awa_awaits' ? 'steps'
                  ORDER BY d.job_id LIMIT %(max_waiting)s) w
          CROSS JOIN LATERAL (SELECT * FROM awa.blocking_jobs(w.job_id, 50) x
-                              WHERE x.reason NOT IN ('signal', 'callback') LIMIT 1) b) AS blocked
+                              WHERE x.reason NOT IN ('signal', 'callback') LIMIT 1) b) AS blocked,
+       (SELECT coalesce(jsonb_agg(k ORDER BY k.kind, k.signal), '[]')
+          FROM (SELECT d.kind, r.signal, count(DISTINCT r.workflow_id) AS workflows,
+                       min(r.workflow_id) AS example,
+                       bool_and(r.examined < %(max_rejections)s) AS is_exact
+                  FROM (SELECT s.*, count(*) OVER () AS examined,
+                               substr(awa.step_name(s.key), length('receive:') + 1) AS signal
+                          FROM (SELECT x.workflow_id, x.key, x.signal_id FROM awa.workflow_steps x
+                                 WHERE x.type = 'rejected'
+                                 ORDER BY x.id DESC LIMIT %(max_rejections)s) s) r
+                 CROSS JOIN LATERAL (
+                       SELECT x.kind FROM awa.deferred_jobs x
+                        WHERE x.job_id = r.workflow_id
+                          AND x.metadata -> '_awa_awaits' -> 'signals' ? r.signal
+                          -- The signal was neither received later nor removed.
+                          AND NOT EXISTS (SELECT FROM awa.workflow_steps e
+                                           WHERE e.workflow_id = x.job_id
+                                             AND e.signal_id = r.signal_id
+                                             AND (e.type = 'signal' OR e.function IS NULL) OFFSET 0)
+                       OFFSET 0) d
+                 GROUP BY d.kind, r.signal) k) AS rejected
 
 
 -- name: open_ids

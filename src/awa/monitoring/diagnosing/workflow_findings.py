@@ -17,7 +17,7 @@ NAMED_MAX_WORKFLOWS: Final = 3
 def about_workflows(
     health: Row, leader: Row | None, active_rules: list[Row] | None = None
 ) -> Iterator[Finding]:
-    """Report events that nobody reads, code that doesn't fit, and blocked descendants.
+    """Report unread events, code that doesn't fit, rejected signals, and blocked descendants.
 
     If none of the `active_rules` is a hold for a held descendant, its rule releases it by itself.
     """
@@ -45,6 +45,7 @@ def about_workflows(
             subject=kind,
             kind=kind,
         )
+    yield from map(_rejected, health.get("rejected", ()))
     by_kind: dict[str, list[Row]] = defaultdict(list)
     for row in health["blocked"]:
         if (
@@ -67,3 +68,19 @@ def about_workflows(
             f"awa workflow show {blocked[0]['workflow_id']}",
             subject=kind,
         )
+
+
+def _rejected(row: Row) -> Finding:
+    """Report a signal that can't be read. The reason may quote its payload, so it is left out."""
+    waiting = ("" if row["is_exact"] else "At least ") + quantity(row["workflows"], "workflow")
+    return Finding(
+        "signals_rejected",
+        Severity.WARNING,
+        f"{waiting} of the kind {row['kind']} rejected the payload of the signal {row['signal']}",
+        "The payload doesn't fit the type in awa.receive, so the wait for that signal goes on.",
+        "Read the reason. Then send a payload that fits to the same workflows, or deploy code that "
+        "accepts this one.",
+        f"awa workflow show {row['example']}",
+        subject=f"{row['kind']} {row['signal']}",
+        job_id=row["example"],
+    )
