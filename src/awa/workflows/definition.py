@@ -27,6 +27,7 @@ COMPENSATES_KEY: Final = "_awa_compensates"
 # Why a worker stops a child that has lost a race or timed out.
 UNAWAITED: Final = "no longer awaited"
 CONTINUED_KEY: Final = "_awa_continued"  # how often the workflow has continued as new
+RERUN_KEY: Final = "_awa_rerun_of"  # of a copy: the id of its original
 
 
 @dataclass(frozen=True, slots=True, eq=False)

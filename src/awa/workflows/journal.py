@@ -53,6 +53,7 @@ class Entry:
     is_kept: bool = False  # it may have been recorded, or its step has run
     signal_id: int | None = None  # of a new entry
     jobs: Sequence[NewJob] = ()  # the children of a new entry
+    branch: str = ""  # of a new entry; see `Branch.position`
 
     def noted(self, name: str) -> Any:
         """Return one of its notes, or None."""

@@ -62,7 +62,7 @@ class Child(Generic[T_co]):
         prepare: Callable[[], NewJob],
     ) -> None:
         replay = current_replay(f"{task.kind}.run")
-        path, name = replay.branch.path, step or task.kind
+        path, name = replay.branch.path, replay.recorded_name(step) if step else task.kind
         self.task, self.is_named = task, step is not None
         self.name, self.number = path + name, replay.branch.next_number(name)
         self.key = f"{self.name}#{self.number}"
@@ -239,6 +239,7 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             remedy = "children inherit the tags of their workflow, so use fewer"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
+        entry.branch = replay.branch.position
         if first.is_named:
             digests = _named_digests(replay, first, first.number, len(series))
             replay.unreached.refuse_displaced(replay, first.key, (first.name, *digests))
@@ -341,6 +342,8 @@ def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> N
             return
         problem = f"has started {entry.function}, but now calls {call.task.kind}"
         replay.changed(entry.key, problem, f"keep an old kind in `aliases`; {NEW_NAME}")
+    if replay.originals is not None:
+        replay.originals.note_compared(replay.job.id, entry.key)
     count = entry.child_count or 0
     if call.is_named and entry.notes is not None:
         _check_order(replay, call, _named_digests(replay, call, first, count), entry)
@@ -358,7 +361,7 @@ def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> N
         problem = f"has started {count} children, but now has {len(calls)} calls"
         replay.changed(entry.key, problem, f"{NOT_DETERMINISTIC}; {NEW_NAME}")
     hint = other_arguments_hint(f"task.options(step={name_of(entry.key)!r})")
-    replay.changed(entry.key, "has other arguments than when it started", hint)
+    replay.differs(entry.key, "has other arguments than when it started", hint)
 
 
 def _check_order(replay: Replay, call: Child[Any], digests: list[int], entry: Entry) -> None:

@@ -89,6 +89,7 @@ class Step(Call[T_co]):
         "_is_plain",
         "_objects",
         "_options",
+        "_position",
         "_retry_at_s",
         "_value",
         "args",
@@ -123,6 +124,7 @@ class Step(Call[T_co]):
         self._arguments: Snapshot | None = None  # before the step, while its changes are needed
         self._objects: Held | None = None  # likewise
         self._compensates = replay.is_compensating()
+        self._position = ""  # of the branch that starts it
         self._value: Any = _UNREAD
         self._cause: BaseException | None = None
         self._failures, self._has_run, self.waits = 0, False, options._waits
@@ -199,6 +201,7 @@ class Step(Call[T_co]):
 
     def _begin(self, replay: Replay) -> None:
         replay.check_room(self.key)
+        self._position = replay.branch.position
         if recorded := replay.unreached.displaced.get((self.key.rpartition("#")[0], self._digest)):
             replay.stop(repeat_error(self.key, recorded))
         if replay.unreached.displacing:
@@ -235,6 +238,8 @@ class Step(Call[T_co]):
 
     def _compare(self, replay: Replay, entry: Entry) -> None:
         """Stop unless the entry is that of this call."""
+        if replay.originals is not None:
+            replay.originals.note_compared(replay.job.id, self.key)
         unreached, call = replay.unreached, (entry.function, entry.digest)
         if entry.function is not None and entry.function != self._identity:
             was, now = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
@@ -244,7 +249,8 @@ class Step(Call[T_co]):
                         f"{NEW_NAME}; if only the function has changed, write "
                         f"awa.step.options(name={self.name!r})"
                     )
-                    replay.changed(self.key, f"has run {was}, but now calls {now}", hint)
+                    replay.differs(self.key, f"has run {was}, but now calls {now}", hint)
+                    return
                 unreached.taken_over[self.key] = call_now
             self._refuse_displaced(replay)
             # No other call can claim the entry of a function that has moved or is gone.
@@ -267,18 +273,19 @@ class Step(Call[T_co]):
             self.args, self.kwargs = recorded  # the paths of its changes refer to these
             return
         problem, unreached = "has other arguments than when it ran", replay.unreached
-        if self.name in replay.workflow.removed:  # the entry may be that of the removed call
-            replay.changed(self.key, f"{problem}, and `removed` names it", DROP_ONE)
         series = self.key.rpartition("#")[0]
-        if (series, self._digest) in unreached.displaced or unreached.has_call(
+        if self.name in replay.workflow.removed:  # the entry may be that of the removed call
+            replay.differs(self.key, f"{problem}, and `removed` names it", DROP_ONE)
+        elif (series, self._digest) in unreached.displaced or unreached.has_call(
             series, self._digest
         ):
-            replay.changed(self.key, problem, f"{NEW_NAME}; {DROP_ONE}; {SORT}")
-        if self._options._name is None:
+            replay.differs(self.key, problem, f"{NEW_NAME}; {DROP_ONE}; {SORT}")
+        elif self._options._name is None:
             hint = other_arguments_hint(f"awa.step.options(name={self.name!r})")
-            replay.changed(self.key, problem, hint)
-        unreached.displaced[series, entry.digest] = self.key
-        unreached.taken_over[self.key] = NEW_ARGUMENTS
+            replay.differs(self.key, problem, hint)
+        else:
+            unreached.displaced[series, entry.digest] = self.key
+            unreached.taken_over[self.key] = NEW_ARGUMENTS
 
     def due_s(self, replay: Replay) -> float | None:
         return RECORDED_S if self.key in replay.journal.entries else self._retry_at_s
@@ -309,7 +316,7 @@ class Step(Call[T_co]):
     def new_entry(self) -> Entry:
         """Return its entry, without a value."""
         entry = Entry(self.key, "step", self._digest, function=self._identity, is_kept=True)
-        entry.compensates = self._compensates
+        entry.compensates, entry.branch = self._compensates, self._position
         return entry
 
     async def run(self, replay: Replay, host: Host) -> None:

@@ -91,7 +91,9 @@ class _OnCancel(Call[OnCancel]):
 
     async def _result(self, replay: Replay) -> OnCancel:
         entry, unreached = replay.find(self.key, "step"), replay.unreached
-        if entry is not None and _is_recorded(self._job, entry):
+        # The arguments of a withdrawn job don't matter. In a copy, they may have another `job.id`.
+        is_void = replay.originals is not None and self.key + OUTCOME in replay.journal.entries
+        if entry is not None and (is_void or _is_recorded(self._job, entry)):
             return OnCancel(self.key)
         for key in unreached.taken_over:
             is_namesake = key.rpartition("#")[0] == self.key.rpartition("#")[0]

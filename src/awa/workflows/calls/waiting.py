@@ -37,7 +37,7 @@ class Call(Wait, Generic[T_co]):
     __slots__ = ("__weakref__", "name")
 
     def __init__(self, replay: Replay, name: str) -> None:
-        branch = replay.branches.current
+        branch, name = replay.branches.current, replay.recorded_name(name)
         super().__init__(f"{branch.path}{name}#{branch.next_number(name)}")
         self.name = name
         replay.unreached.entries.pop(self.key, None)
@@ -94,6 +94,7 @@ class _Sleep(Call[None]):
         if (entry := replay.find(self.key, "sleep")) is None:
             replay.note_new(self.key, (self.name, millis))
             entry = Entry(self.key, "sleep", millis, wake_at_s=replay.after(self._seconds))
+            entry.branch = replay.branch.position
             replay.add(entry)
         elif millis > (entry.digest or 0):
             replay.unreached.longer_sleeps.setdefault(self.key.rpartition("#")[0], set()).add(
@@ -204,7 +205,8 @@ class _Receive(Call[T_co]):
         replay.note_new(self.key, (self.name, None))
         if len(replay.branches.open) > 1 or self._signal(replay) is None:
             self._until_s = None if self._timeout_s is None else replay.after(self._timeout_s)
-            replay.add(Entry(self.key, "receive", wake_at_s=self._until_s))
+            position = replay.branch.position
+            replay.add(Entry(self.key, "receive", wake_at_s=self._until_s, branch=position))
         else:
             replay.check_room(self.key)
 

@@ -3,7 +3,9 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator
+from copy import deepcopy
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from awa.core.db import run
@@ -12,16 +14,18 @@ from awa.core.db.reading import snapshot
 from awa.core.db.run import Row
 from awa.core.errors import text_of
 from awa.core.fleet.gather import Borrow
-from awa.core.job import CURRENT_JOB, JOB_COLUMNS, Job, job_from_row
+from awa.core.job import CURRENT_JOB, job_from_row
 from awa.core.outcome import TerminalError, decision_in
 from awa.core.tasks.task import Task, Tasks
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.definition import Workflow
 from awa.workflows.journal import MARKERS, OUTCOME, Journal, load_journals
+from awa.workflows.replay.originals import Originals, originals_of
 from awa.workflows.replay.probe import evident_error, new_calls, patch_hint, refusal_of_new_calls
 from awa.workflows.replay.state import Replay
 from awa.workflows.replay.unreached import DROP_ONE, NEW_ARGUMENTS, name_of
 from awa.workflows.running.runner import run_replay
+from awa.workflows.running.stand_in import fits_original, stand_in
 
 BATCH_JOBS: Final = 50
 EXAMPLES_MAX_JOBS: Final = 5
@@ -48,20 +52,6 @@ class Remark(NamedTuple):
     step: str = ""
     detail: str = ""
     hint: str | None = None
-
-
-class _CheckedJob(Job[Any]):
-    """The job of a checked workflow, which drops what its function reports."""
-
-    __slots__ = ()
-
-    def _drop(self, *args: Any, **options: Any) -> None:
-        pass
-
-    set_progress = update_metadata = follow_up = flush_progress_sync = _drop
-
-    async def flush_progress(self) -> None:
-        pass
 
 
 @dataclass(slots=True)
@@ -127,20 +117,36 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
 
 
 async def _replay(
-    tasks: Tasks, task: Task[Any], workflow: Workflow, row: Row, journal: Journal
+    tasks: Tasks,
+    task: Task[Any],
+    workflow: Workflow,
+    row: Row,
+    journal: Journal,
+    *,
+    originals: Originals | None = None,
 ) -> list[Remark]:
     has_begun = any(entry.type != "rejected" for entry in journal.entries.values())
+    read_args = partial(task.read, row["args"], row["metadata"])
+
+    async def load() -> Journal:
+        """A replay uses up its journal, and the copy of a rerun may need several."""
+        return journal if originals is None else deepcopy(journal)
+
     try:
-        stored = job_from_row(row | {"args": task.read(row["args"], row["metadata"])})
-        job = _CheckedJob(**{name: getattr(stored, name) for name in (*JOB_COLUMNS, "parent_id")})
+        job = stand_in(job_from_row(row | {"args": read_args()}))
         CURRENT_JOB.set(job)
-        replay = Replay(workflow, job, tasks, journal, lambda: row["now_s"])
+        originals = originals or originals_of(job, journal)
+        replay = Replay(
+            workflow, job, tasks, await load(), lambda: row["now_s"], originals=originals
+        )
         keep_arguments(replay, row["args"])
     except Exception as problem:  # validators may raise anything
         return [Remark("mismatch", detail=f"the arguments don't fit: {text_of(problem)}")]
     try:
         async with asyncio.timeout(REPLAY_MAX_S):
             await run_replay(replay)
+            if await fits_original(replay, load, read_args, row["args"]):
+                return await _replay(tasks, task, workflow, row, journal, originals=originals)
     except TimeoutError:
         return [Remark("error", detail=f"the replay took longer than {REPLAY_MAX_S:g} s")]
     return list(_remarks(replay, has_begun=has_begun))

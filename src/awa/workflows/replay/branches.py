@@ -36,6 +36,8 @@ class Branch:
     context: Context | None = None
     group: Group | None = None
     is_compensating: bool = False  # it began while an exception was being handled
+    # Each group around it with its index there, such as "gather#1/0/first#1/2/".
+    position: str = ""
     counts: dict[str, int] = field(default_factory=dict)
     # Entries for the failures that were raised in it. They are added if the branch goes on.
     unhandled: list[Entry] = field(default_factory=list)
@@ -137,8 +139,10 @@ class Branches:
     ) -> Group:
         """Run new branches before all others, and return when they have ended."""
         group = Group(self.current, is_race, branches, len(branches), waits)
-        for branch in branches:
+        position = self.current.position + key.rpartition("/")[2]
+        for index, branch in enumerate(branches):
             branch.group, self.open[branch] = group, None
+            branch.position = f"{position}/{index}/"
         self.ready.extendleft(reversed(branches))
         await self.park(key, group)
         return group

@@ -43,6 +43,7 @@ from awa.workflows.replay.deadlines import EXPIRED
 from awa.workflows.replay.events import Events
 from awa.workflows.replay.late_signals import Listening
 from awa.workflows.replay.names import is_named
+from awa.workflows.replay.originals import Originals
 from awa.workflows.replay.unreached import CallSignature, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
@@ -108,9 +109,11 @@ class Replay:
         due_s: float = 0.0,
         is_probed: bool = False,
         is_rerun: bool = False,
+        originals: Originals | None = None,
     ) -> None:
         self.workflow, self.job, self.tasks, self.journal = workflow, job, tasks, journal
         self.clock, self.due_s, self.host = clock, due_s, host
+        self.originals = originals
         self.listening = Listening()
         self.events = Events(self, journal)
         self.branches = self.events.branches
@@ -308,13 +311,30 @@ class Replay:
 
     def covering(self, name: str, number: int) -> tuple[int, Entry] | None:
         """Return the entry with the child of a call, and the number of the entry's first call."""
+        if self._fan_outs and (place := self._fan_out_with(name, number)):
+            self.unreached.entries.pop(place[1].key, None)
+            return place
+        found = self.find(f"{name}#{number}", "children")
+        return None if found is None else (number, found)
+
+    def _fan_out_with(self, name: str, number: int) -> tuple[int, Entry] | None:
         if fan_outs := self._fan_outs.get(name):
             first, entry = fan_outs[bisect(fan_outs, number, key=itemgetter(0)) - 1]
             if first <= number < first + (entry.child_count or 0):
-                self.unreached.entries.pop(entry.key, None)
                 return first, entry
-        found = self.find(f"{name}#{number}", "children")
-        return None if found is None else (number, found)
+        return None
+
+    def recorded_name(self, name: str) -> str:
+        """Return the name of the next call in the journal, which may have an original's ID."""
+        if self.originals is None:
+            return name
+        entries, recorded = self.journal.entries, {}
+        for other in self.originals.names(self.job.id, name):
+            series, number = self.branch.path + other, self.branch.counts.get(other, 0) + 1
+            key, place = f"{series}#{number}", self._fan_out_with(series, number)
+            if entry := place[1] if place else entries.get(key) or entries.get(key + OUTCOME):
+                recorded[entry.id] = other
+        return recorded[min(recorded)] if recorded else name
 
     def _index(self, entry: Entry) -> None:
         name, _, first = entry.key.rpartition("#")
@@ -402,6 +422,11 @@ class Replay:
         self.has_enqueued = True
         message = "job %d (%s) fails if it replays, because it would %s again; %s, or use awa.step"
         log.warning(message, self.job.id, self.job.kind, action, instead)
+
+    def differs(self, key: str, problem: str, hint: str) -> None:
+        """Stop because a call differs from its entry, unless a copy's new `job.id` is the cause."""
+        if self.originals is None or not self.originals.accepts_difference(self.job.id, key):
+            self.changed(key, problem, hint)
 
     def changed(self, key: str, problem: str, hint: str | None = None) -> NoReturn:
         """Stop because the function doesn't fit the journal."""

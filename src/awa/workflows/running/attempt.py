@@ -27,9 +27,11 @@ from awa.workflows.errors import WorkflowChanged
 from awa.workflows.hidden import named_values
 from awa.workflows.journal import OUTCOME, RUNS_STEPS, Entry, Journal, Signal
 from awa.workflows.replay.cancelled_children import LONG_WAIT_S, warn_of_long_wait
+from awa.workflows.replay.originals import Originals, originals_of
 from awa.workflows.replay.state import Replay
 from awa.workflows.running.continuation import Continued
 from awa.workflows.running.runner import run_replay
+from awa.workflows.running.stand_in import fits_original
 from awa.workflows.running.store import Owner, Store
 
 # A workflow that awaits children or signals replays after this time, even if nothing wakes it.
@@ -64,6 +66,7 @@ class _Attempt:
         self._due_s = 0.0 if self._store.now is None else self._store.now.timestamp()
         self._recorded: set[str] = set()
         self._latest_signal: int | None = None
+        self._originals: Originals | None = None
         self.announcement: Entry | None = None
         self.verifies, self.holds_timers = self._store.verifies, False
 
@@ -102,6 +105,7 @@ class _Attempt:
 
     async def _replay(self, journal: Journal, previous: str | None) -> Replay:
         """Replay after one with this outcome, and record the new entries. Raises its error."""
+        self._originals = self._originals or originals_of(self._job, journal)
         replay = Replay(
             self._workflow,
             self._job,
@@ -112,6 +116,7 @@ class _Attempt:
             due_s=self._due_s,
             is_probed=previous == "probed",
             is_rerun=previous in ("probed", "returned", "continued"),
+            originals=self._originals,
         )
         keep_arguments(replay, self._attempt.row.args)
         await run_replay(replay)
@@ -125,6 +130,8 @@ class _Attempt:
                 await self.record(list(replay.new.values()))
                 if replay.outcome == "raised" and self._is_last(replay.error):
                     await self._log_unreceived(replay)
+            if await fits_original(replay, self.load, self._read_args, self._attempt.row.args):
+                return replay
             raise replay.error
         # After a stop, later branches haven't had their turn.
         missed = self._recorded & replay.unreached.entries.keys()

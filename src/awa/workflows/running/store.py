@@ -330,6 +330,8 @@ async def record_steps(
             row["function"] = entry.function
             if entry.classes or entry.compensates or entry.notes:
                 row |= {name: getattr(entry, name) for name in _RARE}
+            if entry.branch:
+                row["branch"] = entry.branch
             if entry.type != "step":
                 row |= {name: getattr(entry, name) for name in _OPTIONAL}
             if entry.children is not None:

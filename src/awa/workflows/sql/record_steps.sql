@@ -45,15 +45,15 @@ BEGIN
     WITH recorded AS (
         INSERT INTO awa.workflow_steps AS s
                (id, workflow_id, key, type, digest, wake_at, signal_id, child_count, value,
-                children, function, classes, compensates, notes, recorded_at)
+                children, function, classes, compensates, notes, branch, recorded_at)
         SELECT e.id, p_ids[e.attempt], e.key, e.type, e.digest, to_timestamp(e.wake_at_s),
                e.signal_id, e.child_count, CASE WHEN e.has_value THEN e.value END,
                coalesce(e.children, added ->> e.id::text)::int8multirange,
-               e.function, e.classes, e.compensates, e.notes, now_
+               e.function, e.classes, e.compensates, e.notes, e.branch, now_
           FROM ROWS FROM (unnest(step_ids), unnest(p_values), jsonb_to_recordset(p_entries) AS (
                    attempt int, key text, type text, digest bigint, wake_at_s float8,
                    signal_id bigint, child_count int, has_value boolean, children text,
-                   function text, classes text, compensates boolean, notes text))
+                   function text, classes text, compensates boolean, notes text, branch text))
                e(id, value)
          WHERE e.id <> 0
         RETURNING s.workflow_id, s.id, s.child_count
