@@ -1,6 +1,7 @@
 """A rerun from a step: what the copy keeps, what runs again, and which workflows are skipped."""
 
 import asyncio
+import re
 import shlex
 
 import pytest
@@ -11,61 +12,16 @@ from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo
 from awa.testing import drain
 from tests.batch.kit import delete_ended, rows, run_to_end, value
-from tests.workflows.shop import later, open_shop
+from tests.workflows.reruns import FLOW, complete, open_orders, repeated, rerun
+from tests.workflows.shop import later
 
 pytestmark = pytest.mark.storage
-FLOW = {"kind": "flow"}
 
 
 @pytest.fixture
 async def shop(database_url, conn):
-    async with open_shop(database_url, conn) as shop:
-
-        def task(name, queue="work"):
-            async def handler(n: int = 0) -> str:
-                shop.ran.append(name)
-                return f"{name} {n}"
-
-            return shop.client.task(kind=name, queue=queue)(handler)
-
-        def inline(name):
-            async def run() -> None:
-                shop.ran.append(name)
-
-            return awa.step.options(name=name)(run)
-
-        shop.pay, shop.invoice, shop.mail = map(task, ("pay", "invoice", "mail"))
-        shop.slow, shop.inline = task("slow", "slow"), inline
+    async with open_orders(database_url, conn) as shop:
         yield shop
-
-
-async def complete(shop, body, signals=(), before=()):
-    """Run a workflow to its end. The queues in `before` run first, until nothing else can."""
-
-    async def flow() -> object:
-        return await body()
-
-    job = await shop.client.workflow(kind="flow")(flow).enqueue()
-    for name in signals:
-        await shop.client.signal(job, name, {"by": "ada@example.org"})
-    for _ in range(5):
-        for queue in before:
-            await drain(shop.client, queue)
-    await shop.result(job.id)
-    shop.ran.clear()
-    return job.id
-
-
-async def rerun(shop, step="invoice"):
-    """Return the operation and the newest copy."""
-    operation = await shop.operate("rerun", FLOW, from_step=step)
-    assert operation["totals"] == {"processed": {"changed": 1}}
-    return operation, (await shop.ids("flow"))[-1]
-
-
-async def repeated(shop, step="invoice"):
-    await shop.result((await rerun(shop, step))[1])
-    return sorted(shop.ran)
 
 
 async def test_copy_keeps_results_and_signals_and_outlives_its_original(shop):
@@ -97,9 +53,12 @@ async def test_copy_keeps_results_and_signals_and_outlives_its_original(shop):
         ("pay", ["invoice", "invoice", "note", "note", "pay"]),
         ("note", ["invoice", "invoice", "note", "note"]),
         ("invoice", ["invoice", "invoice", "note"]),
+        ("invoice#1", ["invoice", "invoice", "note"]),
+        ("note#2", ["invoice", "note"]),
+        ("invoice#2", ["invoice"]),
     ],
 )
-async def test_cut_is_at_the_first_occurrence_of_a_child_or_an_inline_step(shop, step, again):
+async def test_cut_is_at_the_named_call_of_a_child_or_an_inline_step(shop, step, again):
     async def body():
         await shop.pay.run()
         for n in range(2):
@@ -110,7 +69,7 @@ async def test_cut_is_at_the_first_occurrence_of_a_child_or_an_inline_step(shop,
     assert await repeated(shop, step) == again
 
 
-@pytest.mark.parametrize("step", ["invoice", "approved", "receive:approved"])
+@pytest.mark.parametrize("step", ["invoice", "approved", "approved#1", "receive:approved"])
 async def test_preview_warns_of_a_consumed_signal_and_the_copy_waits_for_it(shop, step):
     async def body():
         await shop.invoice.run()
@@ -124,7 +83,7 @@ async def test_preview_warns_of_a_consumed_signal_and_the_copy_waits_for_it(shop
     assert (await shop.result(copy), shop.ran) == (2, ["invoice"] * (step == "invoice"))
 
 
-async def test_preview_predicts_each_skip_and_names_the_steps_if_none_fits(shop):
+async def test_preview_predicts_each_skip(shop):
     await shop.season.enqueue(1)
     await shop.order.enqueue(1)
     await drain(shop.client)
@@ -132,7 +91,6 @@ async def test_preview_predicts_each_skip_and_names_the_steps_if_none_fits(shop)
     expected = {"workflow_child": 2, "step_not_found": 4}
     seen = await preview(shop.conn, "rerun", everything, {"from_step": "charge"})
     assert {each["skip_reason"]: each["jobs"] for each in seen["consequences"]} == expected
-    assert "are: note, charge." in await shop.warnings("rerun", {"kind": "order"}, from_step="x")
     done = await shop.operate("rerun", everything, from_step="charge")
     assert done["totals"] == {"processed": {"changed": 1}, "skipped": expected}
 
@@ -167,6 +125,63 @@ async def test_other_branch_keeps_only_what_had_ended(shop, is_inline):
 
     await complete(shop, lambda: awa.gather(shipping(), billing()), before=["default", "work"])
     assert await repeated(shop) == ["invoice", "slow", "track"]
+
+
+@pytest.mark.parametrize("step", ["invoice#2", "billing#1/invoice#2"])
+async def test_numbered_step_is_found_in_a_branch(shop, step):
+    async def billing():
+        for n in range(2):
+            await shop.invoice.run(n)
+
+    await complete(shop, lambda: awa.gather(billing()))
+    assert await repeated(shop, step) == ["invoice"]
+
+
+async def beside(shop, verb="ran"):
+    """Return the concurrent steps that the preview names, and whether each runs again."""
+    text = await shop.warnings("rerun", FLOW, from_step="invoice")
+    said = re.findall(rf"the step (\S+) {verb} beside that step. It (\w+)", text)
+    return {name: fate == "runs" for name, fate in said}
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+async def test_preview_names_each_concurrent_step_with_its_fate_and_no_other(shop, is_inline):
+    async def billing():
+        await shop.pay.run()
+        invoice = shop.inline("invoice") if is_inline else shop.invoice.run()
+        await awa.gather(shop.inline("left"), invoice, shop.inline("right"))
+        await shop.inline("book")
+
+    async def shipping():
+        await shop.inline("pack")
+        await shop.slow.run()
+        await shop.inline("track")
+
+    async def body():
+        await awa.gather(shop.inline("check"), shop.inline("reserve"))
+        await awa.gather(shipping(), billing())
+        await shop.mail.run()
+
+    await complete(shop, body, before=["default", "work"])
+    said, again = await beside(shop), await repeated(shop)
+    assert said == {name: name in again for name in ("left", "right", "pack", "slow", "track")}
+
+
+async def test_preview_names_concurrent_steps_of_a_journal_without_branches(shop):
+    async def body():
+        await shop.pay.run()
+        await awa.gather(map(shop.inline, ("left", "invoice", "right")))
+        await shop.mail.run()
+
+    await complete(shop, body)
+    await shop.conn.execute("UPDATE awa.workflow_steps SET branch = NULL")
+    assert (await beside(shop, "may have run")).keys() == {"left", "right"}
+
+
+@pytest.mark.parametrize("where", [{"release": "1.5.0"}, {"exclude": [{"release": "1.5.1"}]}])
+async def test_preview_warns_that_a_release_is_that_of_the_last_attempt(shop, where):
+    assert "The term release:" in await shop.warnings("rerun", where, from_step="invoice")
+    assert "The term release:" not in await shop.warnings("rerun", where)
 
 
 async def test_copy_of_a_copy_can_be_cut_earlier(shop):

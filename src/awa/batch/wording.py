@@ -44,6 +44,7 @@ _REASONS: Final = {
     "children_started": "a child that the retry revived has started",
     "workflow_child": "a child of a workflow",
     "children_open": "with children that haven't ended",
+    "failure_caught": "caught a failure and went on",
     "step_not_found": "without that step",
     "step_overlaps": "unknown what had ended before the step",
     "not_a_workflow": "not known as a workflow",

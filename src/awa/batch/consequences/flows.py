@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from shlex import quote
-from typing import Any, Final
+from typing import Final
 
 from awa.batch.consequences.cases import (
     CARRIES,
@@ -18,7 +18,7 @@ from awa.core.query.searching import search_text
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
 
-NAMED_MAX_WORKFLOWS: Final = 10
+NAMED_MAX_WORKFLOWS: Final = 50
 CUT_REFUSAL: Final = "(SELECT c.refusal FROM awa.cut_journal(j.id, %(from_step)s::text) c)"
 
 _OPAQUE: Final = f"({HAS_OPAQUE_BODY}) IS TRUE"
@@ -41,6 +41,7 @@ _CHILD_REFUSED: Final[Cell] = tuple(
         skips=reason,
         is_checked_by_kind=True,
         hint=TIES["child"].sql,
+        without_field="from_step",
     )
     for reason, why in (
         ("workflow_continued", "has gone on after the failure or cancellation"),
@@ -56,25 +57,51 @@ _COMPENSATED: Final = Case(
 )
 
 
-def _search_of_failed(lines: str) -> str:
-    """Return the search for workflows, each given as its id and kind. A few are named exactly."""
-    workflows = dict(line.split(" ", 1) for line in lines.splitlines())
-    kinds = sorted(set(workflows.values()))
-    failed: dict[str, Any] = {"kinds": kinds} if kinds[1:] else {"kind": min(kinds, default=None)}
-    failed["state"] = "failed"
-    if 0 < len(workflows) <= NAMED_MAX_WORKFLOWS:
-        failed["ids"] = sorted(map(int, workflows))
-    return quote(search_text.write(failed))
+def _retry_of_failed(lines: str) -> str:
+    """Return the command that retries workflows by their ids. No other term selects only them."""
+    ids = sorted(set(map(int, lines.splitlines())))
+    search = search_text.write({"state": "failed", "ids": ids[:NAMED_MAX_WORKFLOWS]})
+    command = f"awa bulk retry {quote(search)}"
+    if ids[NAMED_MAX_WORKFLOWS:]:
+        return f"For the first {NAMED_MAX_WORKFLOWS} of these workflows: {command}"
+    return f"For these workflows: {command}"
 
 
 _WORKFLOW_STAYS_FAILED: Final = Case(
     "This includes {jobs} whose workflow has failed, and stays failed unless it is retried too. "
-    "Retrying a workflow also retries its children: awa bulk retry {detail}",
+    "Retrying a workflow also retries its children. {detail}",
     "$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) IS NULL",
-    detail="(SELECT w.id || ' ' || w.kind FROM awa.failed_workflow_of(j.id) w)",
+    detail="(SELECT w.id::text FROM awa.failed_workflow_of(j.id) w)",
     lists_details=True,
-    detail_in_words=_search_of_failed,
+    detail_in_words=_retry_of_failed,
     hint=TIES["child"].sql,
+    without_field="from_step",
+)
+_FAILED_WORKFLOW: Final = "j.state = 'failed' AND j.metadata ? '_awa_workflow'"
+_ORIGINAL_STAYS_FAILED: Final = Case(
+    "This copies {jobs}. The originals stay failed. Don't retry them as well, or their remaining "
+    "steps run twice.",
+    f"{_FAILED_WORKFLOW} AND {CUT_REFUSAL} IS NULL",
+    noun="failed workflow",
+    hint=_FAILED_WORKFLOW,
+    with_field="from_step",
+    has_search=False,
+)
+_SIGNALS_STAY: Final = replace(
+    _ORIGINAL_STAYS_FAILED,
+    text="The unreceived signals of {jobs} aren't copied. A copy that needs one waits for it.",
+    when=f"EXISTS (SELECT FROM awa.kept_signals(j.id)) AND {_ORIGINAL_STAYS_FAILED.when}",
+)
+_HAS_COPY: Final = Case(
+    "This includes {jobs} that a rerun has copied. Unless the copy was cancelled, the remaining "
+    "steps run twice.",
+    f"{_FAILED_WORKFLOW} AND EXISTS (SELECT FROM awa.batch_operation_items i"
+    " WHERE i.job_id = j.id AND i.state = 'processed' AND i.operation_id = ANY (ARRAY("
+    "SELECT o.id FROM awa.batch_operations o WHERE o.spec ? 'from_step')) OFFSET 0)",
+    noun="failed workflow",
+    hint=_FAILED_WORKFLOW,
+    without_field="from_step",
+    has_search=False,
 )
 
 
@@ -182,6 +209,7 @@ FLOWS: Final[dict[str, Row]] = {
                 "$tie AND j.state <> 'completed'"
                 " AND awa.closed_step_of(j.id) = 'workflow_cancelled'",
                 hint=TIES["child"].sql,
+                without_field="from_step",
             ),
             _WORKFLOW_STAYS_FAILED,
             Case(
@@ -223,6 +251,15 @@ FLOWS: Final[dict[str, Row]] = {
                 "This skips {jobs} whose journal doesn't say whether a timeout or another branch "
                 "had ended before that step.",
             ),
+            _not_cut(
+                "failure_caught",
+                "This skips {jobs} that caught a failure and went on. A copy could keep a step, "
+                "such as a charge, that the original has compensated.",
+                noun="failed workflow",
+            ),
+            _ORIGINAL_STAYS_FAILED,
+            _SIGNALS_STAY,
+            _HAS_COPY,
         ),
         RESTORES: (_COMPENSATED,),
         EDITS: (

@@ -134,6 +134,8 @@ class Kind(BaseModel):
     """
     eligible: ClassVar[frozenset[JobState]] = WAITING_STATES
     """The states of the jobs that the kind can change."""
+    on_request: ClassVar[Mapping[JobState, str]] = {}
+    """Other states that it takes if the search names them, each with the field that this needs."""
     changes: ClassVar[Changes | None] = None
     """What it changes of a job. Without it, the runner assumes that it can change anything."""
     source: ClassVar[JobSource] = WAITING
@@ -179,6 +181,10 @@ class Kind(BaseModel):
     fleet_warning: ClassVar[str | None] = None
     """What a preview says if it covers several databases."""
 
+    def for_filter(self, given: JobFilter) -> Self:
+        """Return the spec for an operation with this filter. Few kinds depend on it."""
+        return self
+
     def params(self) -> dict[str, Any]:
         """Return the parameters of the kind's SQL."""
         raise NotImplementedError
@@ -214,6 +220,10 @@ class Kind(BaseModel):
     def warnings(self) -> list[str]:
         """Return what an operator must know before submitting."""
         return [] if self.undoable else ["This can't be undone."]
+
+    def advice_for(self, ineligible: Mapping[str, int]) -> str | None:
+        """Return how this operation can take some of the jobs that it leaves out, by state."""
+        return None
 
     async def findings(self, read: Read) -> list[str]:
         """Return the warnings that depend on the matching jobs."""
@@ -290,15 +300,17 @@ class Kind(BaseModel):
 
         `states` are those of an operation; without them, any that the kind can change is allowed.
         """
-        states = states or cls.eligible
+        states = states or cls.eligible.union(cls.on_request)
         if (wanted := given.implied_state) is not None and wanted not in states:
             allowed = ", ".join(state for state in JobState if state in states)
             hint = f'to include them, add "{wanted}": true to the spec'
-            instead = other_states.commands(cls.name, [wanted], "SEARCH")
+            instead = other_states.hint(cls.name, given, wanted)
+            if field := cls.on_request.get(wanted):
+                instead = f"for {wanted} workflows, add --{field.replace('_', '-')}; {instead}"
             raise invalid_field(
                 "state",
                 f"{cls.name} changes jobs that are {allowed}, not {wanted}",
-                hint=hint if wanted in cls.eligible else f"for {wanted} jobs, use {instead}",
+                hint=hint if wanted in cls.eligible else instead,
             )
         for field in ("finalized_at_gte", "finalized_at_lt"):
             if getattr(given, field) is not None and not cls.eligible & TERMINAL_STATES:

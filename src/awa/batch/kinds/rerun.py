@@ -1,9 +1,11 @@
 """The kind `rerun`: run completed jobs again, as new jobs."""
 
+from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any, ClassVar, Final
+from typing import Annotated, Any, ClassVar, Final, Self
 
-from pydantic import Field
+from pydantic import Field, PrivateAttr
 
 from awa.batch.kinds.base import (
     Kind,
@@ -18,16 +20,33 @@ from awa.batch.kinds.base import (
 )
 from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
-from awa.batch.kinds.sources import COMPLETED, UNDONE_COPIES
+from awa.batch.kinds.sources import COMPLETED, EVERYTHING, UNDONE_COPIES, JobSource
 from awa.core.checks import check_kind
+from awa.core.db import run
 from awa.core.db.run import Row
 from awa.core.pydantic_errors import checked_by
+from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
+from awa.toolkit import hints
 
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
 NAMED_MAX_STEPS: Final = 20
+
+_COMPLETED_OR_FAILED: Final = replace(
+    COMPLETED,
+    by_id=run.statement("kinds/completed_or_failed").format(jobs=EVERYTHING.by_id),
+    by_walk=run.statement("kinds/completed_or_failed").format(jobs=EVERYTHING.by_walk),
+    ended=True,
+    letters=None,
+)
+_BY_RELEASE: Final = (
+    "The term release: matches the last attempt of a workflow, and its step {step} may have run on "
+    "another release. So this search can miss affected workflows, and include others. To select "
+    "all that were open while a release ran, use created:<END ended:>START with its times instead. "
+    "That can include workflows whose step was correct."
+)
 
 
 @register
@@ -52,6 +71,7 @@ class Rerun(Kind):
         **SPREAD,
     )
     eligible = frozenset({JobState.COMPLETED})
+    on_request: ClassVar[Mapping[JobState, str]] = {JobState.FAILED: "from_step"}
     source = COMPLETED
     undo_source = UNDONE_COPIES
     undo_summary = "Cancels the new jobs that haven't started."
@@ -80,6 +100,23 @@ class Rerun(Kind):
     priority: Priority | None = Field(default=None, title="Priority of the new jobs")
     spread_seconds: Spread | None = spread_field("Leave it empty to run all jobs at once.")
 
+    _filter: JobFilter = PrivateAttr(default_factory=JobFilter)
+
+    def for_filter(self, given: JobFilter) -> Self:
+        spec = self.model_copy()
+        spec._filter = given
+        return spec
+
+    @property
+    def states(self) -> frozenset[JobState]:
+        named = {self._filter.state, *(self._filter.states or ())}
+        takes_failed = self.from_step is not None and JobState.FAILED in named
+        return self.eligible | {JobState.FAILED} if takes_failed else self.eligible
+
+    @property
+    def jobs(self) -> JobSource:
+        return _COMPLETED_OR_FAILED if JobState.FAILED in self.states else self.source
+
     @property
     def statement(self) -> str:
         return "kinds/rerun_from_step" if self.from_step else super().statement
@@ -93,7 +130,20 @@ class Rerun(Kind):
         }
 
     def warnings(self) -> list[str]:
-        return [] if self.from_step else ["The handlers run again, with all their effects."]
+        if self.from_step is None:
+            return ["The handlers run again, with all their effects."]
+        if any(part.release for part in (self._filter, *self._filter.exclusions)):
+            return [_BY_RELEASE.format(step=self.from_step)]
+        return []
+
+    def advice_for(self, ineligible: Mapping[str, int]) -> str | None:
+        if self.from_step is None or JobState.FAILED not in ineligible:
+            return None
+        return (
+            f"This leaves out {quantity(ineligible[JobState.FAILED], 'failed job')}. A retry would "
+            "reuse the recorded results. To rerun failed workflows from the step, add state:failed "
+            "to the search."
+        )
 
     async def findings(self, read: Read) -> list[str]:
         (row,) = await read("kinds/earlier_reruns")
@@ -128,22 +178,41 @@ def _about_steps(steps: list[Row]) -> list[str]:
         f"Steps that are kept: {_names(kept) or 'none'}.",
         f"Steps that run again, with all their effects: {_names(list(repeated.values()))}.",
     ]
-    sentences += [
-        f"In {quantity(step['beside'], 'workflow')}, such as job {step['example']}, the step "
-        f"{step['name']} ran beside that step and hadn't ended before it. So it runs again, too."
-        for step in again
-        if step["beside"]
-    ][:NAMED_MAX_STEPS]
-    for step in signals[:NAMED_MAX_STEPS]:
-        name = step["name"].removeprefix("receive:")
-        sentences.append(
-            f"{quantity(step['workflows'], 'new workflow')} will wait for the signal {name}, which "
-            f"the original has consumed. To send it again, use awa bulk signal with "
-            f"{word('awaits', name)}."
-        )
+    sentences += _about_concurrent(again, "It runs again, too.")
+    sentences += _about_concurrent(kept, "It ended earlier there, so it doesn't run again.")
+    sentences += map(_about_signal, signals[:NAMED_MAX_STEPS])
     if steps[0]["examined"] == EXAMINED_MAX_WORKFLOWS:
         sentences.append(f"These are the steps of the first {EXAMINED_MAX_WORKFLOWS:,} workflows.")
     return sentences
+
+
+def _about_concurrent(steps: list[Row], fate: str) -> list[str]:
+    """Warn about the steps whose fate depends on the order in which concurrent calls have ended."""
+    beside = [step for step in steps if step["beside"]]
+    sentences = [
+        f"In {quantity(step['beside'], 'workflow')}, such as job {step['example']}, the step "
+        f"{step['name']} {'ran' if step['is_certain'] else 'may have run'} beside that step. {fate}"
+        for step in beside[:NAMED_MAX_STEPS]
+    ]
+    if more := beside[NAMED_MAX_STEPS:]:
+        sentences.append(f"The same applies to: {_names(more)}.")
+    return sentences
+
+
+def _about_signal(step: Row) -> str:
+    """Say how to send a consumed signal again, without reaching a workflow that never had it."""
+    name = step["name"].removeprefix("receive:")
+    waiting = (
+        f"{quantity(step['workflows'], 'new workflow')} will wait for the signal {name}, which the "
+        "original has consumed."
+    )
+    if step["workflows"] < step["copies"] or step["examined"] == EXAMINED_MAX_WORKFLOWS:
+        return (
+            f"{waiting} Other copies may wait for it although their originals never got it, so "
+            "choose its receivers by their IDs."
+        )
+    command = hints.command("bulk", "signal", f"operation:ID {word('awaits', name)}", name)
+    return f"{waiting} To send it again, use the ID of this rerun, and add any payload: {command}"
 
 
 def _names(steps: list[Row]) -> str:

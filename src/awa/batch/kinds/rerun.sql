@@ -14,9 +14,11 @@ SELECT r.*
 -- name: rerun_from_step
 -- As rerun, for workflows whose copies keep the journal before a step.
 -- moves: nothing -> available | scheduled
--- params: from_step, and those of rerun
+-- params: from_step, ended, and those of rerun
+-- Somebody may retry a failed workflow, so an operation that takes those copies only locked jobs.
 SELECT r.*
-  FROM (SELECT ARRAY(SELECT i.id FROM picked k, unnest(k.items) i(id)
+  FROM (SELECT ARRAY(SELECT i.id
+                       FROM picked k, unnest(CASE WHEN %(ended)s THEN k.ids ELSE k.items END) i(id)
                       WHERE i.id NOT IN (SELECT id FROM drifted)) AS items) s
  CROSS JOIN progress p
  CROSS JOIN LATERAL awa.rerun_workflows(
@@ -27,31 +29,78 @@ SELECT r.*
 -- name: steps_at_cut
 -- Returns the names of the steps of the first matching workflows in their order, with what a rerun
 -- from a step does with them: kept, again, or signal if it waits again. Null if it skips them.
--- `beside` counts the workflows in which the step was under way at the cut.
+-- `beside` counts the workflows in which the step ran concurrently with the cut, or may have.
 -- index: that of {jobs}; those of awa.cut_journal
 -- bound: the journals of max_jobs jobs
 -- params: from_step, max_jobs, and those of the filter
 WITH cuts AS MATERIALIZED (
-    SELECT k.id, c.refusal, c.kept, (c.cut).id AS cut_id, (c.cut).recorded_at AS cut_at,
-           (c.cut).type = 'children' AS is_child
+    SELECT k.id, c.refusal, c.kept, c.cut
       FROM (SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
              LIMIT %(max_jobs)s) k,
            awa.cut_journal(k.id, %(from_step)s::text) c
+), steps AS (
+    SELECT c.id AS workflow_id, s.key, s.no,
+           CASE WHEN c.refusal IS NOT NULL THEN NULL
+                WHEN s.id = ANY (c.kept) AND NOT s.has_failed_workflow THEN 'kept'
+                WHEN s.type = 'signal' THEN 'signal' ELSE 'again' END AS fate,
+           CASE WHEN s.id < (c.cut).id AND s.id <> ALL (c.kept) AND s.type = 'children' THEN true
+                ELSE s.is_certain END AS is_certain  -- null unless it ran beside the cut
+      FROM cuts c CROSS JOIN LATERAL (
+           SELECT x.*, b.is_certain
+             FROM (SELECT e.id, e.key, e.type, row_number() OVER (ORDER BY e.id) AS no,
+                          CASE WHEN e.type <> 'failed_step' THEN false
+                               ELSE awa.awaits_retry(c.id, e.key) END AS has_failed_workflow
+                     FROM awa.workflow_steps e
+                    WHERE e.workflow_id = c.id AND awa.is_step(e.type, e.function)) x
+             FULL JOIN (SELECT y.* FROM awa.steps_beside(c.cut) y WHERE c.refusal IS NULL) b
+               ON b.id = x.id OFFSET 0) s  -- full: no nested loop
 )
-SELECT awa.step_name(s.key) AS name, count(DISTINCT c.id) AS workflows,
-       CASE WHEN c.refusal IS NOT NULL THEN NULL WHEN s.id = ANY (c.kept) THEN 'kept'
-            WHEN s.type = 'signal' THEN 'signal' ELSE 'again' END AS fate,
-       count(DISTINCT c.id) FILTER (WHERE b.is_beside) AS beside,
-       min(c.id) FILTER (WHERE b.is_beside) AS example,
+SELECT awa.step_name(s.key) AS name, count(DISTINCT s.workflow_id) AS workflows, s.fate,
+       count(DISTINCT s.workflow_id) FILTER (WHERE s.is_certain IS NOT NULL) AS beside,
+       min(s.workflow_id) FILTER (WHERE s.is_certain IS NOT NULL) AS example,
+       bool_and(s.is_certain) AS is_certain,
        (SELECT count(*) FROM cuts WHERE refusal IS NULL) AS copies,
        (SELECT count(*) FROM cuts) AS examined
-  FROM cuts c CROSS JOIN LATERAL (
-       SELECT x.id, x.key, x.type, x.recorded_at, row_number() OVER (ORDER BY x.id) AS no
-         FROM awa.workflow_steps x WHERE x.workflow_id = c.id AND awa.is_step(x.type, x.function)) s
- CROSS JOIN LATERAL (SELECT s.type = 'children' AND s.id <> c.cut_id
-                            AND (s.id < c.cut_id OR s.recorded_at = c.cut_at AND c.is_child))
-       b(is_beside)
- GROUP BY 1, 3 ORDER BY min(s.no), 1
+  FROM steps s GROUP BY 1, 3 ORDER BY min(s.no), 1, 3
+
+
+-- name: steps_unless_found
+-- Returns whether a matching workflow has a step. If none has, also returns whether any workflow
+-- matches, and their steps as `awa workflow show` names them, with repeated calls last.
+-- index: that of {jobs}; workflow_steps (workflow_id, key)
+-- bound: the matching jobs and their journals, up to the first that has the step
+-- params: from_step, max_jobs (whose steps are listed), max_names, and those of the filter
+WITH workflows AS MATERIALIZED (
+    SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
+), found AS MATERIALIZED (
+    SELECT FROM workflows w CROSS JOIN LATERAL (
+           SELECT FROM awa.workflow_steps s
+            WHERE s.workflow_id = w.id AND awa.names_step(%(from_step)s::text, s.key)
+              AND awa.is_step(s.type, s.function) LIMIT 1) s
+     LIMIT 1
+)
+SELECT EXISTS (SELECT FROM found) AS is_found, EXISTS (SELECT FROM workflows) AS has_workflows,
+       ARRAY(SELECT s.name || CASE WHEN s.number = '#1' THEN '' ELSE s.number END
+               FROM (SELECT id FROM workflows LIMIT %(max_jobs)s) w
+              CROSS JOIN LATERAL (
+                    SELECT x.id, regexp_replace(awa.step_name(x.key), '^receive:', '') AS name,
+                           substring(awa.call_of(x.key) FROM '#[0-9]+$') AS number
+                      FROM awa.workflow_steps x
+                     WHERE x.workflow_id = w.id AND awa.is_step(x.type, x.function) OFFSET 0) s
+              WHERE NOT EXISTS (SELECT FROM found)
+              GROUP BY s.name, s.number ORDER BY s.number <> '#1', min(s.id)
+              LIMIT %(max_names)s) AS steps
+
+
+-- name: ended_items
+-- Returns the ended jobs of an operation, unless it is one part of a fleet's operation.
+-- index: batch_operation_items, finished_jobs and fleet_operations primary keys
+-- bound: the items of the operation
+-- params: id
+(SELECT f.job_id AS id, f.metadata FROM awa.batch_operation_items i
+  CROSS JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = i.job_id OFFSET 0) f
+  WHERE i.operation_id = %(id)s
+    AND NOT EXISTS (SELECT FROM awa.fleet_operations p WHERE p.operation_id = %(id)s))
 
 
 -- name: undo_rerun

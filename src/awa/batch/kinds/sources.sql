@@ -4,6 +4,12 @@
 SELECT * FROM {jobs} k WHERE k.state = 'completed'
 
 
+-- name: completed_or_failed
+-- Returns the completed and the failed jobs of {jobs}, including dead letters.
+-- bound: the ring, and the ended jobs that are kept
+(SELECT * FROM {jobs} k WHERE k.state IN ('completed', 'failed'))
+
+
 -- name: ended
 -- Returns the ended jobs in {states} that are dead letters, or with {negation} those that aren't.
 -- index: finished_jobs and dlq_entries primary keys

@@ -235,5 +235,7 @@ def _read_spec(form: OperationForm, kind: type[Kind], now: datetime) -> None:
         given["shift_seconds"] = "0"
     try:
         form.spec = kind.parse_form({name: _expand(name, given[name], now) for name in given})
+        if form.filter is not None:
+            form.spec = form.spec.for_filter(form.filter)
     except ValidationError as refused:
         form.problems |= {f"{prefix}{problem.field}": problem.message for problem in refused.fields}

@@ -187,6 +187,11 @@ def _field_problem(spec: Kind, given: JobFilter, error: ValidationError) -> dict
     if given.state in spec.eligible - spec.states:
         problem = f"The search selects only {given.state} jobs. Include them to continue."
         return {f"{spec.name}.{given.state}": problem}
+    for state, name in spec.on_request.items():
+        if given.state is state and state not in spec.states:
+            return {f"{spec.name}.{name}": f"This is required for {given.state} workflows."}
+    if own := [refused for refused in error.fields if refused.field in spec.spec_fields()]:
+        return {f"{spec.name}.{refused.field}": refused.message for refused in own}
     return {"q": ". ".join(filter(None, [error.message, error.hint]))}
 
 
@@ -288,16 +293,18 @@ async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
 
 def _offered(counts: MatchCounts | None) -> list[str]:
     """Return the kinds that apply to some of the jobs, or all kinds if none does."""
-    fitting = [name for name, kind in KINDS.items() if counts and kind.eligible & counts.states]
+    states = counts.states if counts else frozenset()
+    fitting = [name for name, kind in KINDS.items() if states & {*kind.eligible, *kind.on_request}]
     return fitting or list(KINDS)
 
 
 def _groups(kind: Kind | type[Kind]) -> frozenset[str]:
     """Return the states that a kind changes. Dead letters count as a state of their own."""
-    if kind.source.letters:
+    source = kind.jobs if isinstance(kind, Kind) else kind.source
+    if source.letters:
         return frozenset({_DEAD})
     states: frozenset[str] = kind.states if isinstance(kind, Kind) else kind.eligible
-    return states | {_DEAD} if kind.source.letters is None else states
+    return states | {_DEAD} if source.letters is None else states
 
 
 def _states(operation: OperationForm) -> frozenset[str]:

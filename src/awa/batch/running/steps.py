@@ -27,6 +27,7 @@ from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_ch
 from awa.batch.running.order import Earlier
 from awa.batch.running.scan import Scan
 from awa.batch.running.time_shares import TimeShares
+from awa.batch.selecting import missing_step
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting.submission import apply_policy
@@ -282,5 +283,8 @@ async def _end_if_due(
         return True
     if operation.pending or not await last_phase.is_done(conn, operation, pages):
         return False
-    await context.set_state(conn, operation, OperationState.COMPLETED)
+    if problem := await missing_step.failure(conn, operation):
+        await context.fail(conn, operation, problem)
+    else:
+        await context.set_state(conn, operation, OperationState.COMPLETED)
     return True

@@ -103,7 +103,7 @@ class ParsedOperation:
         """Check the kind, the filter and the spec. Raises `ValidationError`."""
         kind = base.get(op_kind)
         given = JobFilter.parse(filter)
-        checked = kind.parse(spec)
+        checked = kind.parse(spec).for_filter(given)
         refuse_copied(filter=given.to_json(), spec=checked.to_json())
         kind.check_filter(given, checked.states)
         return cls(checked, given)

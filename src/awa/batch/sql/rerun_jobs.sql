@@ -19,7 +19,7 @@ BEGIN
     RETURN kept || jsonb_build_object('_awa_rerun_of', p_original);
 END $$;
 
--- Returns the values for a copy of each given job that has completed, by job id. It is inlined.
+-- Returns the values for a copy of each given completed or failed job, by id. It is inlined.
 -- index: those of awa.lane_states_of; finished_jobs and queue_meta primary keys
 -- params: as awa.rerun_jobs, and the time
 CREATE OR REPLACE FUNCTION awa.planned_copies(
@@ -47,7 +47,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
             SELECT f.job_id, f.queue, f.priority, f.max_attempts, f.route_shard, f.kind, f.args,
                    f.tags, f.metadata, f.kept_columns
               FROM (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = ANY (p_ids) OFFSET 0) f
-             WHERE f.state = 'completed') o
+             WHERE f.state IN ('completed', 'failed')) o
       LEFT JOIN awa.queue_meta m ON m.queue = coalesce(p_queue, o.queue)
      CROSS JOIN LATERAL (SELECT CASE WHEN p_spread_s > 0 THEN p_start + awa.spread(
            p_spread_s, p_done + width_bucket(o.job_id, p_ids) - 1, p_total) END AS run_at) s
@@ -91,8 +91,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
      WHERE cardinality(p_originals) IS DISTINCT FROM cardinality(p_ids);
 END;
 
--- Enqueues a copy of each of these jobs that has completed. Completed jobs don't change, so they
--- need no lock.
+-- Enqueues a copy of each of these jobs that has completed or failed. The caller has locked the
+-- failed jobs. Completed jobs don't change, so they need no lock.
 -- moves: nothing -> available | scheduled
 -- index: those of awa.lane_states_of; finished_jobs and unique_keys primary keys
 -- bound: the given rows

@@ -18,36 +18,52 @@ END;
 -- bound: the journals of the given jobs
 -- One statement, whose snapshot is older than that of awa.rerun_jobs: if that still finds a job,
 -- retention hadn't begun to delete its journal. The jobs of inherited on_cancel are withdrawn. The
--- failures of inherited children become values, through which an erasure finds them.
+-- failures of inherited children become values, through which an erasure finds them. A failed
+-- workflow hasn't enqueued the follow-ups of its steps, so its copy does. The copy of a copy gets an
+-- entry for each earlier original, whose job ID its kept calls may have.
 CREATE OR REPLACE FUNCTION awa.rerun_workflows(
     p_ids bigint[], p_step text, p_queue text, p_priority int, p_spread_s float8, p_done bigint,
     p_total bigint, p_start timestamptz) RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
     WITH cuts AS MATERIALIZED (
-        SELECT u.id, c.refusal, c.kept, c.last_round, c.last_events
-          FROM unnest(p_ids) u(id), awa.cut_journal(u.id, p_step) c
+        SELECT u.id, c.refusal, c.kept, c.last_round, c.last_events, f.state, f.rerun_of
+          FROM unnest(p_ids) u(id) CROSS JOIN LATERAL awa.cut_journal(u.id, p_step) c
+          LEFT JOIN LATERAL (SELECT x.state, x.metadata ->> '_awa_rerun_of' AS rerun_of
+                               FROM awa.finished_jobs x WHERE x.job_id = u.id OFFSET 0) f ON true
     ), results AS MATERIALIZED (
         SELECT * FROM awa.rerun_jobs(ARRAY(SELECT id FROM cuts WHERE refusal IS NULL ORDER BY id),
                                      p_queue, p_priority, p_spread_s, p_done, p_total, p_start)
+    ), copies AS MATERIALIZED (
+        SELECT k.*, (r.before -> 'copy_id')::bigint AS copy_id  -- full: no nested loop
+          FROM cuts k FULL JOIN results r ON r.job_id = k.id
     ), kept AS MATERIALIZED (
         SELECT c.copy_id, nextval('awa.workflow_step_ids') AS new_id, s.*,
-               CASE WHEN s.id = c.last_round THEN c.last_events ELSE s.value END AS new_value
-          FROM (SELECT k.*, (r.before -> 'copy_id')::bigint AS copy_id  -- full: no nested loop
-                  FROM cuts k FULL JOIN results r ON r.job_id = k.id OFFSET 0) c
+               CASE WHEN s.id = c.last_round THEN c.last_events ELSE s.value END AS new_value,
+               CASE WHEN c.state = 'failed' THEN s.notes
+                    ELSE awa.inherited_notes(s.notes) END AS new_notes
+          FROM copies c
          CROSS JOIN LATERAL (SELECT x.* FROM awa.workflow_steps x
                               WHERE x.workflow_id = c.id AND array_position(c.kept, x.id) > 0
                                 AND c.copy_id IS NOT NULL ORDER BY x.id) s
     ), steps AS (
         INSERT INTO awa.workflow_steps
                (id, workflow_id, key, type, value, notes, recorded_at, digest, wake_at, signal_id,
-                child_count, children, function, classes, compensates)
-        SELECT new_id, copy_id, key, type, new_value, awa.inherited_notes(notes), recorded_at,
-               digest, wake_at, signal_id, child_count, children, function, classes, compensates
+                child_count, children, function, classes, compensates, branch)
+        SELECT new_id, copy_id, key, type, new_value, new_notes, recorded_at, digest, wake_at,
+               signal_id, child_count, children, function, classes, compensates, branch
           FROM kept
-    ), withdrawn AS (
+    ), originals AS (
+        SELECT c.copy_id, k.key FROM copies c CROSS JOIN LATERAL (
+               SELECT '#original' || c.rerun_of || '!'
+               UNION
+               SELECT x.key FROM awa.workflow_steps x
+                WHERE x.workflow_id = c.id AND x.key ~ '^#original[0-9]+!$') k(key)
+         WHERE c.copy_id IS NOT NULL AND c.rerun_of IS NOT NULL
+    ), markers AS (
         INSERT INTO awa.workflow_steps (workflow_id, key, type, value, recorded_at)
         SELECT w.*, 'handled', '[]', now()
           FROM (SELECT copy_id, key || '!' FROM kept WHERE function = 'awa.on_cancel'
+                UNION SELECT copy_id, key FROM originals
                 EXCEPT SELECT copy_id, key FROM kept WHERE type = 'handled') w
     ), child_values AS (
         INSERT INTO awa.workflow_values

@@ -7,6 +7,34 @@ CREATE OR REPLACE FUNCTION awa.step_name(p_key text) RETURNS text
 LANGUAGE sql IMMUTABLE
     RETURN regexp_replace(p_key, '^.*#[0-9]+/|#[0-9]+(![0-9]*)?$', '', 'g');
 
+-- Returns the key of the call that an entry belongs to.
+CREATE OR REPLACE FUNCTION awa.call_of(p_key text) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN regexp_replace(p_key, '![^#]*$', '');
+
+-- Returns the branches in the key of a call.
+CREATE OR REPLACE FUNCTION awa.path_of_call(p_key text) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN coalesce(substring(p_key FROM '^.*#[0-9]+/'), '');
+
+-- Returns whether an operator's name for a step means this key: pack, pack#2 or ship#1/pack#2. The
+-- name of a signal needs no prefix.
+CREATE OR REPLACE FUNCTION awa.names_step(p_step text, p_key text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN strpos(p_key, p_step) = 0 THEN false
+                WHEN p_key = p_step || '#1' THEN true
+                ELSE ARRAY[p_step, 'receive:' || p_step] && ARRAY[
+                     awa.step_name(p_key), awa.call_of(p_key),
+                     substr(awa.call_of(p_key), length(awa.path_of_call(p_key)) + 1)] END;
+
+-- Returns whether two values of workflow_steps.branch lie in different branches of one group.
+CREATE OR REPLACE FUNCTION awa.are_concurrent(p_branch text, p_other text) RETURNS boolean
+LANGUAGE sql IMMUTABLE STRICT
+    RETURN (SELECT min(u.no) % 2 = 0  -- the first difference is an index, and not a group
+              FROM unnest(string_to_array(p_branch, '/'), string_to_array(p_other, '/'))
+                   WITH ORDINALITY u(own, other, no)
+             WHERE u.own <> u.other) IS TRUE;
+
 -- Returns whether an entry is a call that runs or waits, and not a marker or a note about a call.
 CREATE OR REPLACE FUNCTION awa.is_step(p_type text, p_function text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -57,6 +85,7 @@ END;
 -- bound: the entries and events of the workflow
 -- A call without an event had no other branch beside it, or has lost a race. If a race ends after
 -- the cut, such a wait may be part of it. It then begins anew, which is harmless if it isn't.
+-- The failure of the workflow interrupts waits as a race does.
 CREATE OR REPLACE FUNCTION awa.cut_branches(
     p_cut awa.workflow_steps, OUT is_unclear boolean, OUT kept bigint[], OUT last_round bigint,
     OUT last_events json)
@@ -66,13 +95,15 @@ BEGIN
     WITH events AS MATERIALIZED (
         SELECT * FROM awa.events_at_cut(p_cut)
     ), entries AS MATERIALIZED (
-        SELECT s.*, regexp_replace(s.key, '![^#]*$', '') AS call, s.key ~ '^#[0-9]+!$' AS is_round
+        SELECT s.*, awa.call_of(s.key) AS call, s.key ~ '^#[0-9]+!$' AS is_round
           FROM awa.workflow_steps s
          WHERE s.workflow_id = p_cut.workflow_id AND awa.is_heritable(s.type, s.function, s.wake_at)
     ), later AS MATERIALIZED (
         SELECT min(s.id) FILTER (WHERE s.is_round) AS round,
                bool_or(s.function = 'awa.first' AND s.type = 'step') IS TRUE
-               OR EXISTS (SELECT FROM events e WHERE e.is_expiry AND NOT e.precedes) AS has_race
+               OR EXISTS (SELECT FROM events e WHERE e.is_expiry AND NOT e.precedes)
+               OR (SELECT f.state = 'failed' FROM awa.finished_jobs f
+                    WHERE f.job_id = p_cut.workflow_id) AS has_race
           FROM entries s WHERE s.id > p_cut.id
     ), calls AS (
         SELECT s.call, min(s.id) AS id, array_agg(s.id) AS ids,
@@ -91,7 +122,7 @@ BEGIN
         SELECT c.ids, c.has_ended OR c.is_on_cancel AND NOT starts_with(p_cut.key, b.path)
                    AND bool_and(c.has_ended) FILTER (WHERE NOT c.is_on_cancel)
                        OVER (PARTITION BY b.path ORDER BY c.id) AS is_kept
-          FROM calls c, coalesce(substring(c.call FROM '^.*#[0-9]+/'), '') b(path)
+          FROM calls c, awa.path_of_call(c.call) b(path)
     )
     SELECT EXISTS (SELECT FROM events e WHERE e.is_unclear),
            ARRAY(SELECT unnest(j.ids) FROM judged j WHERE j.is_kept
@@ -103,9 +134,77 @@ BEGIN
       INTO is_unclear, kept, last_round, last_events FROM later l;
 END $$;
 
--- Returns the entries of a completed workflow that a rerun from a step keeps, and the events that
--- remain of the last kept round. Or the refusal: workflow_child, step_not_found, children_open, or
--- step_overlaps if the journal doesn't say what had ended before the step. It is inlined.
+-- Returns whether a workflow went on after a failed child or step, a timeout, or any other
+-- exception. An expiry that has failed its attempt has an entry which takes it back.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries and events of the workflow
+CREATE OR REPLACE FUNCTION awa.has_caught_failure(p_workflow bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN (
+        SELECT bool_or(s.compensates
+                       OR s.type = 'children' AND o.id IS NOT NULL AND o.function IS NULL
+                       OR s.type = 'failed_step' AND s.wake_at IS NULL AND o.id IS NULL
+                       OR s.type = 'timeout' AND s.value IS NULL)
+               OR sum(r.expiries) > count(*) FILTER (WHERE s.key ~ '~timeout[0-9]+![0-9]+$')
+          FROM awa.workflow_steps s
+          LEFT JOIN LATERAL (SELECT x.id, x.function FROM awa.workflow_steps x
+                              WHERE x.workflow_id = p_workflow AND x.key = s.key || '!'
+                             OFFSET 0) o ON true
+         CROSS JOIN LATERAL (
+               SELECT count(*)
+                 FROM json_array_elements_text(CASE WHEN s.key ~ '^#[0-9]+!$' THEN s.value END) e
+                WHERE e ~ '~timeout[0-9]+$') r(expiries)
+         WHERE s.workflow_id = p_workflow) IS TRUE;
+END $$;
+
+-- Returns why a failed workflow can't be rerun from a step, or null. A failure cancels no children,
+-- so descendants at any depth may still be open.
+-- index: workflow_inbox (workflow_id, step_id); those of awa.descendants and awa.failed_children
+-- bound: the journals and failed children of the workflow and its descendants
+CREATE OR REPLACE FUNCTION awa.refusal_of_failed(p_workflow bigint) RETURNS text
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    family constant int8multirange
+        := awa.descendants(p_workflow) + int8multirange(int8range(p_workflow, p_workflow + 1));
+BEGIN
+    IF awa.has_caught_failure(p_workflow) THEN RETURN 'failure_caught'; END IF;
+    PERFORM FROM unnest(family) r(ids) CROSS JOIN LATERAL (
+            SELECT i.step_id, sum(i.delta) AS not_completed FROM awa.workflow_inbox i
+             WHERE i.workflow_id >= lower(r.ids) AND i.workflow_id < upper(r.ids)
+             GROUP BY i.step_id) k
+      WHERE k.not_completed > (SELECT count(*) FROM awa.failed_children(k.step_id, now())) LIMIT 1;
+    RETURN CASE WHEN FOUND THEN 'children_open' END;
+END $$;
+
+-- Returns the given entries of a failed workflow without the calls of children that have failed or
+-- were cancelled. They have no result that a copy could keep.
+-- index: workflow_steps (workflow_id, key), workflow_values (step_id); finished_jobs_failed_children
+-- bound: the entries of the workflow
+CREATE OR REPLACE FUNCTION awa.without_failed_calls(p_workflow bigint, p_entries bigint[])
+RETURNS bigint[]
+LANGUAGE plpgsql STABLE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT unnest(p_entries)
+        EXCEPT
+        SELECT unnest(array_agg(s.id)) FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow
+         GROUP BY awa.call_of(s.key)
+        HAVING NOT bool_or(s.key = awa.call_of(s.key) || '!')  -- the loser of a decided race
+           AND bool_or(s.type = 'children' AND (
+               EXISTS (SELECT FROM awa.finished_jobs f
+                        WHERE f.parent_step = s.id AND f.state <> 'completed' OFFSET 0)
+               OR EXISTS (SELECT FROM awa.workflow_values v
+                           WHERE v.step_id = s.id AND v.error IS NOT NULL OFFSET 0))));
+END $$;
+
+-- Returns the entries of a completed or failed workflow that a rerun from a step keeps, and the
+-- events that remain of the last kept round. Or the refusal: workflow_child, step_not_found,
+-- children_open, failure_caught, or step_overlaps if the journal doesn't say what had ended before
+-- the step. It is inlined.
 -- index: workflow_steps (workflow_id, key), workflow_chores (workflow_id, step_id); finished_jobs
 --        primary key
 -- bound: the entries of the workflow
@@ -115,21 +214,24 @@ CREATE OR REPLACE FUNCTION awa.cut_journal(p_workflow bigint, p_step text)
 RETURNS TABLE (refusal text, kept bigint[], last_round bigint, last_events json,
                cut awa.workflow_steps)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT CASE WHEN (SELECT f.parent_step FROM awa.finished_jobs f WHERE f.job_id = p_workflow) > 0
-                    THEN 'workflow_child'
+    SELECT CASE WHEN f.parent_step > 0 THEN 'workflow_child'
                 WHEN (c.cut).id IS NULL THEN 'step_not_found'
                 WHEN EXISTS (SELECT FROM awa.workflow_chores h WHERE h.workflow_id = p_workflow
-                                AND h.action = 'abandon' OFFSET 0) THEN 'children_open'
-                WHEN coalesce(b.is_unclear, j.has_unordered_branches) THEN 'step_overlaps' END,
-           coalesce(b.kept, j.earlier, '{}'), b.last_round, b.last_events, c.cut
+                                AND h.action IN ('abandon', 'outlast') OFFSET 0)
+                    THEN 'children_open'
+                WHEN coalesce(b.is_unclear, j.has_unordered_branches) THEN 'step_overlaps'
+                WHEN f.state = 'failed' THEN awa.refusal_of_failed(p_workflow) END,
+           CASE WHEN f.state = 'failed'
+                THEN awa.without_failed_calls(p_workflow, coalesce(b.kept, j.earlier))
+                ELSE coalesce(b.kept, j.earlier, '{}') END,
+           b.last_round, b.last_events, c.cut
       FROM (SELECT (SELECT s FROM awa.workflow_steps s
-                     WHERE s.workflow_id = p_workflow
-                       AND CASE WHEN strpos(s.key, p_step || '#') = 0
-                                  OR NOT awa.is_step(s.type, s.function) THEN false
-                                WHEN s.key = p_step || '#1' THEN true
-                                ELSE awa.step_name(s.key) IN (p_step, 'receive:' || p_step) END
+                     WHERE s.workflow_id = p_workflow AND awa.names_step(p_step, s.key)
+                       AND awa.is_step(s.type, s.function)
                      ORDER BY s.type IN ('receive', 'signal', 'timeout'), s.id LIMIT 1)
             OFFSET 0) c(cut)
+      LEFT JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
+                          WHERE x.job_id = p_workflow OFFSET 0) f ON true
      CROSS JOIN LATERAL (
            SELECT array_agg(s.id) FILTER (
                       WHERE s.id < (c.cut).id AND awa.is_heritable(s.type, s.function, s.wake_at)
@@ -141,6 +243,42 @@ LANGUAGE sql STABLE BEGIN ATOMIC
              FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow) j
       LEFT JOIN LATERAL (SELECT x.* FROM awa.cut_branches(c.cut) x
                           WHERE j.has_rounds AND (c.cut).id IS NOT NULL OFFSET 0) b ON true;
+END;
+
+-- Returns whether the failure of an inline step has failed its workflow, and no retry has followed.
+-- A copy that inherits it runs the step again, as a retry would.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries of the workflow
+CREATE OR REPLACE FUNCTION awa.awaits_retry(p_workflow bigint, p_key text) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN (SELECT bool_or(s.key = awa.call_of(p_key) || '!')
+                   AND NOT bool_or(starts_with(s.key, awa.call_of(p_key) || '/'))
+              FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow);
+
+-- Returns the steps that ran concurrently with a cut, whichever ended first.
+-- index: workflow_steps (workflow_id, key)
+-- bound: the entries and events of the workflow
+-- Older releases recorded no branch. Their keys and events only show that a call was in some group,
+-- so such a step isn't certain.
+CREATE OR REPLACE FUNCTION awa.steps_beside(p_cut awa.workflow_steps)
+RETURNS TABLE (id bigint, is_certain boolean)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    WITH steps AS (
+        SELECT s.id, s.key, s.branch,
+               s.type = 'children' AND p_cut.type = 'children' AND s.recorded_at = p_cut.recorded_at
+                   OR awa.are_concurrent(s.branch, p_cut.branch) AS is_certain,
+               awa.path_of_call(s.key) <> '' OR awa.call_of(s.key) IN (
+                   SELECT e.call FROM awa.events_at_cut(p_cut) e WHERE NOT e.is_expiry) AS has_group
+          FROM awa.workflow_steps s
+         WHERE s.workflow_id = p_cut.workflow_id AND awa.is_step(s.type, s.function)
+           AND s.type NOT IN ('signal', 'timeout')  -- these conclude a receive
+    )
+    SELECT s.id, s.is_certain IS TRUE FROM steps s
+     WHERE awa.call_of(s.key) <> awa.call_of(p_cut.key)
+       AND coalesce(s.is_certain,
+                    s.has_group AND (SELECT c.has_group FROM steps c WHERE c.id = p_cut.id)
+                    AND (awa.path_of_call(s.key) <> awa.path_of_call(p_cut.key)
+                         OR awa.path_of_call(s.key) = ''));
 END;
 
 -- Returns the notes of an inherited step without its follow-ups, which the original has enqueued.
