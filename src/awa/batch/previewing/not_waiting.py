@@ -23,6 +23,6 @@ async def warnings(conn: Connection, spec: Kind, given: JobFilter, max_ms: int) 
     text = (
         f"The term awaits: leaves out {quantity(count, 'open workflow')} not waiting for "
         f"{given.awaits} now.{awaited} Some may not have reached that wait yet. To include them, "
-        "remove the term."
+        "replace the term with is:workflow."
     )
     return [text] if count else []
