@@ -2,7 +2,6 @@
 findings.
 """
 
-import re
 from collections.abc import Callable
 from typing import Any
 
@@ -50,7 +49,7 @@ def test_names_are_shown_unchanged_and_quoted_in_commands(awa: Awa) -> None:
     ran = awa("doctor")
     assert ran.code == 0, ran.err
     assert "Queue -x[/red] is paused" in ran.out
-    assert re.search(r"awa queue resume\s+--database-url.*\s--\s+'-x\[/red]'", ran.out, re.S)
+    assert "awa queue resume -- '-x[/red]'" in ran.out
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """Programs that start before `awa migrate` wait for it."""
 
+import shlex
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -48,7 +49,7 @@ def test_migration_prints_its_result_in_one_line(bare: Awa, empty_database_url: 
     there = ("--database-url", empty_database_url)
     assert bare(*there, "queue", "list").err.splitlines() == [
         "Error: Awa's schema hasn't been created in this database.",
-        "Hint: Run: awa migrate",
+        f"Hint: Run: awa migrate {shlex.join(there)}",
     ]
     assert "hasn't been created" in bare(*there, "doctor").out
     assert "would apply 0001_common" in bare(*there, "migrate", "--pending").out

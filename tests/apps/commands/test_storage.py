@@ -1,6 +1,7 @@
 """`awa storage` shows the storage engine and converts it after a confirmation."""
 
 from tests.fixtures.commands import Awa
+from tests.fixtures.suggestions import suggested
 
 
 def test_storage_is_shown(awa: Awa) -> None:
@@ -19,7 +20,7 @@ def test_canonical_storage_is_converted_after_confirmation(
     other = bare(*there, "migrate", "--storage", "lanes")
     assert other.code == 2
     assert ("canonical" in other.err, "lanes" in other.err) == (True, True)
-    assert "awa storage convert" in other.err
+    assert suggested(other.err) == [*there, "storage", "convert"]
     bare(*there, "enqueue", "--kind", "send", "--repeat", "25")
     status = bare(*there, "storage", "status").out
     assert "canonical" in status
