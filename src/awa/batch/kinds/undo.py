@@ -88,7 +88,7 @@ class Undo(Kind):
         return ["Restored jobs that are available go to the end of their queue."]
 
     def params(self) -> dict[str, Any]:
-        return {"undo_of": UUID(self.operation_id), "also_ran": bool(self.also_ran)}
+        return {"undo_of": UUID(self.operation_id)}
 
     def target(self) -> str:
         return get(self.op_kind).undo_target

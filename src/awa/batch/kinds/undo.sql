@@ -1,7 +1,7 @@
 -- name: undo
 -- Restores the old values of the selected jobs, if they are as the operation left them.
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
--- params: undo_of (that operation), also_ran
+-- params: undo_of (that operation)
 SELECT r.*
   FROM chosen s
- CROSS JOIN LATERAL awa.undo_changes(%(undo_of)s, s.ids, s.lanes, s.seqs, s.slots, %(also_ran)s) r
+ CROSS JOIN LATERAL awa.undo_changes(%(undo_of)s, s.ids, s.lanes, s.seqs, s.slots) r

@@ -21,6 +21,7 @@ DECLARE
     k record;
 BEGIN
     PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
+    PERFORM set_config('awa.chunk_of', p_id::text, true);  -- see awa.undo_changes
     SELECT coalesce(array_agg(t.job_id), '{}') AS ids, array_agg(t.ctid) AS addresses,
            array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots,
            array_agg(t.job_id) FILTER (WHERE t.attempt IS NOT NULL) AS completed

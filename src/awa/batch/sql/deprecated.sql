@@ -59,3 +59,73 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
     SELECT r.job_id FROM awa.job_results r
      WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, ARRAY[p_value]);
 $$;
+
+-- A leader of an older release must refuse the operations that it doesn't understand. It rejects
+-- unknown kinds, fields and values itself, and `explain_older_leader` adds the advice. Whatever it
+-- would misread needs a trigger with awa.refuse_older_leader.
+
+-- Returns whether the runner of this step is older than a schema version. Runners before version 42
+-- don't announce theirs.
+CREATE OR REPLACE FUNCTION awa.is_older_leader(p_version int) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN coalesce(nullif(current_setting('awa.leader_version', true), '')::int, 0) < p_version;
+
+-- Rolls back a step, which fails its operation. The argument says what the leader can't do.
+CREATE OR REPLACE FUNCTION awa.refuse_older_leader() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RAISE EXCEPTION 'the maintenance leader is too old to %; finish the upgrade, and submit the '
+                    'operation again', TG_ARGV[0] USING ERRCODE = '0A000';
+END $$;
+
+CREATE OR REPLACE FUNCTION awa.explain_older_leader() RETURNS trigger
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF awa.is_older_leader((SELECT max(m.version) FROM awa.schema_migrations m)) THEN
+        new.last_error := 'the maintenance leader runs an older release; finish the upgrade, and '
+                          'submit the operation again. The leader reported: ' || new.last_error;
+    END IF;
+    RETURN new;
+END $$;
+
+-- A leader checks an operation in each step, so it rejects it in the first step that it takes.
+CREATE OR REPLACE TRIGGER explain_older_leader BEFORE UPDATE OF state ON awa.batch_operations
+    FOR EACH ROW WHEN (new.state = 'failed' AND new.last_error NOT LIKE '%finish the upgrade%'
+                       AND new.runner_instance IS DISTINCT FROM old.runner_instance)
+    EXECUTE FUNCTION awa.explain_older_leader();
+
+CREATE OR REPLACE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations
+    FOR EACH ROW WHEN (new.trial ->> 'state' NOT IN ('passed', 'overridden')
+                       AND new.processed > (new.trial ->> 'jobs')::int)
+    EXECUTE FUNCTION awa.refuse_older_leader('run a trial');
+DROP FUNCTION IF EXISTS awa.refuse_skipped_trial();
+
+-- Returns whether an operation has listed a job that wasn't confirmed.
+-- index: batch_operation_items and confirmed_jobs primary keys
+-- bound: the items of the operation
+-- The statement that ends a scan deletes the confirmed jobs, but a STABLE function still sees them.
+CREATE OR REPLACE FUNCTION awa.has_unconfirmed_items(p_operation uuid) RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN EXISTS (
+        SELECT FROM awa.batch_operation_items i
+         WHERE i.operation_id = p_operation
+           AND NOT i.job_id <@ (SELECT coalesce(range_agg(c.ids), int8multirange())
+                                  FROM awa.confirmed_jobs c WHERE c.operation_id = p_operation));
+
+-- Release 0.7.0 ignores the search of an undo, and only its items tell it from 0.8.0. It lists too
+-- many jobs, or with max_jobs the wrong ones, which shows at the end of the scan.
+CREATE OR REPLACE TRIGGER enforce_undo_count BEFORE UPDATE OF total_matched ON awa.batch_operations
+    FOR EACH ROW WHEN (new.undo_of IS NOT NULL AND new.total_matched > new.confirmed)
+    EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
+
+CREATE OR REPLACE TRIGGER enforce_undo_search
+    BEFORE UPDATE OF left_before_scan ON awa.batch_operations
+    FOR EACH ROW WHEN (CASE WHEN new.undo_of IS NOT NULL THEN awa.has_unconfirmed_items(new.id) END)
+    EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
+
+-- Release 0.8.0 leaves out the failed workflows if the filter also names completed ones.
+CREATE OR REPLACE TRIGGER enforce_failed_workflows
+    BEFORE UPDATE OF total_matched, processed ON awa.batch_operations
+    FOR EACH ROW WHEN (new.op_kind = 'rerun' AND new.spec ->> 'from_step' IS NOT NULL
+                       AND new.filter -> 'states' ? 'failed' AND awa.is_older_leader(42))
+    EXECUTE FUNCTION awa.refuse_older_leader('rerun failed workflows');

@@ -19,17 +19,3 @@ BEGIN
     END IF;
     RETURN trial || '{"state": "sampling"}';
 END $$;
-
--- Stops a leader of an older release that can't run trials. Its chunk is rolled back, and the
--- operation fails.
-CREATE OR REPLACE FUNCTION awa.refuse_skipped_trial() RETURNS trigger
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RAISE EXCEPTION 'the maintenance leader is too old to run a trial; upgrade it, and submit the '
-                    'operation again' USING ERRCODE = '0A000';
-END $$;
-
-CREATE OR REPLACE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations
-    FOR EACH ROW WHEN (new.trial ->> 'state' NOT IN ('passed', 'overridden')
-                       AND new.processed > (new.trial ->> 'jobs')::int)
-    EXECUTE FUNCTION awa.refuse_skipped_trial();

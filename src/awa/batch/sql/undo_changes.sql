@@ -11,6 +11,7 @@
 --         or forgotten.
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
 -- With p_also_ran, jobs that still wait where a move has put them return although they have changed.
+-- The stored spec of the chunk's undo has the same effect, so that a leader needn't know the option.
 DROP FUNCTION IF EXISTS awa.undo_changes(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.undo_changes(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
@@ -20,6 +21,10 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
+    also_ran constant boolean := p_also_ran OR EXISTS (
+        SELECT FROM awa.batch_operations o
+         WHERE o.id = nullif(current_setting('awa.chunk_of', true), '')::uuid
+           AND o.spec @> '{"also_ran": true}');
     k record;
 BEGIN
     PERFORM awa.require_read_committed();
@@ -29,7 +34,7 @@ BEGIN
         ), checked AS (
             SELECT v.* FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots,
                                              ARRAY(SELECT s.job_id FROM stayed s)) r,
-                   awa.values_to_restore(p_operation, r.ids, r.lanes, r.seqs, r.slots, p_also_ran) v
+                   awa.values_to_restore(p_operation, r.ids, r.lanes, r.seqs, r.slots, also_ran) v
              WHERE r.ids <> '{}'
         )
         SELECT v.why, v.before ? 'state' AS has_state,

@@ -24,16 +24,17 @@ SELECT f.pid, a.usename AS role, a.application_name AS application,
 
 
 -- name: still_leads
--- Returns whether this runtime still holds the lease and is alive.
+-- Returns whether this runtime still holds the lease and is alive. Also announces its schema
+-- version, for awa.is_older_leader.
 -- index: leases and runtimes primary keys
--- params: name, holder, fence
+-- params: name, holder, fence, version
 -- A runtime that was declared dead registers under a new id, and may take the lease again under
 -- that.
 SELECT holder = %(holder)s::uuid AND fence = %(fence)s AND expires_at > clock_timestamp()
        AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = holder
                           AND r.state <> 'alive') AS leads
-  FROM awa.leases
- WHERE name = %(name)s
+  FROM (SELECT set_config('awa.leader_version', %(version)s::text, true) OFFSET 0) announced
+  LEFT JOIN awa.leases ON name = %(name)s
 
 
 -- name: held

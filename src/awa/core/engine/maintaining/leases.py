@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, Protocol, Self
 from uuid import UUID
 
 from awa.core.db import run
+from awa.core.db.migrate import SCHEMA_VERSION
 from awa.core.db.run import Connection, Row, Statement
 
 LEASE_NAME: Final = "maintenance"
@@ -65,7 +66,7 @@ class LeaseGuard:
         own = [
             *([] if run.in_transaction(conn) else [run.BEGIN]),
             (run.statement("engine/enter_barrier"), bounds),
-            (run.statement("engine/still_leads"), mine),
+            (run.statement("engine/still_leads"), mine | {"version": SCHEMA_VERSION}),
         ]
         lease, *results = (await run.together(conn, [*own, *then]))[len(own) - 1 :]
         if self.fence is not None and not (lease and lease[0]["leads"]):

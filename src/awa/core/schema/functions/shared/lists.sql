@@ -177,6 +177,7 @@ CREATE OR REPLACE TRIGGER take_list BEFORE INSERT ON awa.batch_operations
     FOR EACH ROW WHEN (new.filter ?| '{args_in,ids_in,ids}') EXECUTE FUNCTION awa.take_list();
 
 -- Returns an operation for its chunks. They compare no ids, so its filter keeps only the first id.
+-- Release 0.7.0 would reject the field also_ran, which awa.undo_changes reads from the stored row.
 CREATE OR REPLACE FUNCTION awa.for_chunks(p_operation awa.batch_operations)
 RETURNS awa.batch_operations
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -184,6 +185,9 @@ BEGIN
     IF p_operation.state = 'running' AND p_operation.filter ? 'ids' THEN
         p_operation.filter := p_operation.filter - 'ids' || jsonb_build_object(
             'ids', jsonb_path_query_array(p_operation.filter, '$.ids[0]'));
+    END IF;
+    IF p_operation.undo_of IS NOT NULL AND p_operation.spec @> '{"also_ran": true}' THEN
+        p_operation.spec := p_operation.spec - 'also_ran';
     END IF;
     RETURN p_operation;
 END $$;
