@@ -12,6 +12,7 @@ from awa.batch.gates.trial import Verdict
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.records import read
 from awa.batch.rows import TrialError, TrialProgress
+from awa.batch.running import oldest
 from awa.batch.running.chunk import ChunkDone, run_chunk
 from awa.batch.running.steps import StepContext
 from awa.batch.selecting.plan import ParsedOperation
@@ -79,9 +80,10 @@ async def _sample(
     """Change the job after the cursor, and move the cursor a random distance ahead.
 
     The distances spread the sample over the items that are `left` after the cursor. Each step reads
-    only its own part of them.
+    only its own part of them. The cursor also has the job that was `drawn`, in case an older
+    sequential job takes its place.
     """
-    state, done = operation.trial, None
+    state, done, drawn = operation.trial, None, operation.cursor.get("drawn")
     sample, draws, left = list(state.get("sample", ())), state.get("draws", 0), state.get("left", 0)
     if draws:
         parsed = ParsedOperation.of(operation)
@@ -96,13 +98,14 @@ async def _sample(
         event = ("trial_started", context.actor, f"changed a sample of {len(sample):,}")
         await trial.store(conn, operation, changes, cursor={}, event=event)
         return done
-    after, left = (operation.cursor["after"], left) if left else (0, operation.pending)
+    after, left = (drawn or operation.cursor["after"], left) if left else (0, operation.pending)
     skip = random.randrange(max(1, 2 * left // (wanted + 1)))
     params = {"id": operation.id, "after": after, "skip": skip}
     job_id = await run.value(conn, "running/trial_next", params)
     # Without an item, the next draw begins again at the first one.
     changes = {"sample": sample, "draws": draws + 1, "left": left - skip - 1 if job_id else 0}
-    await trial.store(conn, operation, changes, cursor={"after": (job_id or 1) - 1})
+    chosen = await oldest.for_trial(conn, operation, job_id) if job_id else 1
+    await trial.store(conn, operation, changes, cursor={"after": chosen - 1, "drawn": job_id})
     return done
 
 
