@@ -221,7 +221,7 @@ class BatchMethods(ClientBase):
 
         Raises NotFound, Conflict.
         """
-        return await service.resume(self._databases, operation_id, reason=reason)
+        return remarks.logged(await service.resume(self._databases, operation_id, reason=reason))
 
     async def approve_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
@@ -231,7 +231,7 @@ class BatchMethods(ClientBase):
         Raises NotFound, and Conflict if it doesn't wait for an approval, is your own, has expired,
         or matches many more jobs than its preview.
         """
-        return await service.approve(self._databases, operation_id, reason=reason)
+        return remarks.logged(await service.approve(self._databases, operation_id, reason=reason))
 
     async def reject_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
@@ -298,9 +298,10 @@ class BatchMethods(ClientBase):
         replaces them. Raises NotFound, and Conflict if the operation or its rest is still active.
         """
         given: Any = {name: value for name, value in options.items() if value is not None}
-        return await rest.submit_rest(
+        row = await rest.submit_rest(
             self._databases, operation_id, plan_limits=self.settings.plan_limits, **given
         )
+        return remarks.logged(row)
 
     async def preview_undo_batch_operation(
         self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False

@@ -11,6 +11,7 @@ from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
 from awa.batch.records import read
 from awa.batch.running import retention
+from awa.batch.submitting.delays import NO_LEADER
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.working import runtimes
@@ -86,8 +87,5 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
             "unfrozen."
         )
     if await runtimes.leader(conn) is None:
-        warnings.append(
-            "No maintenance leader is running, so the operation waits until you start a worker "
-            "or awa maintenance run."
-        )
+        warnings.append(NO_LEADER)
     return warnings

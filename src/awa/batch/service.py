@@ -31,6 +31,7 @@ from awa.batch.records.since import Since, since
 from awa.batch.rows import Event, Hold, Item, Operation, Preview, Unmatched
 from awa.batch.selecting import plan
 from awa.batch.selecting.plan import Count, Plan, PlanSubject
+from awa.batch.submitting import delays
 from awa.batch.submitting.submission import Options, submission_of
 from awa.batch.submitting.submit import Rounds
 from awa.batch.undoing.undo import preview_restored, search_of, undo_submission
@@ -99,11 +100,16 @@ def _for_each_part(
 
 get: Final = by_short_id(parts.get)
 pause: Final = _for_each_part(control.pause)
-resume: Final = _for_each_part(control.resume)
 cancel: Final = _for_each_part(control.cancel)
 change: Final = _for_each_part(control.change)
 reject: Final = _for_each_part(answers.reject)
 counted: Final = _for_each_part(answers.counted)
+
+
+async def resume(target: Target, given: UUID | str, **who: Unpack[control.Author]) -> Operation:
+    """Resume a paused operation, and warn if it still has to wait."""
+    resumed = await _for_each_part(control.resume)(target, given, **who)
+    return await delays.added_to(target, resumed)
 
 
 @by_short_id
@@ -114,7 +120,7 @@ async def approve(
     answer = partial(answers.approve, operation_id=operation_id, **who)
     if not is_fleet(databases):
         async with sole(databases) as conn:
-            return await answer(conn)
+            return await delays.added_to(conn, await answer(conn))
     operation = await get(databases, operation_id)
     if unknown := sorted(operation["unreachable"].keys() - operation["missing"]):
         raise DatabaseError(
@@ -133,7 +139,7 @@ async def approve(
     (await gather(waiting, rehearse)).check_all("nothing was approved; try again")
     done = await gather(waiting, lambda _, conn: answer(conn))
     done.check_all("the other parts are approved; repeat the approval")
-    return await get(databases, operation_id)
+    return await delays.added_to(databases, await get(databases, operation_id))
 
 
 async def operations_page(
@@ -314,12 +320,13 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
     _refuse_stopped(operation)
     stored = await _stored_request(databases, operation)
+    limits |= {"is_subset": True, "max_jobs": parts.jobs_left(operation)}
     if operation["undo_of"] is not None:
         seen = await preview_restored(missing, operation["undo_of"], **_which(stored), **limits)
     elif operation["continues"] is not None:
         seen = await (await Rest.of(target, operation["continues"])).preview(missing, **limits)
     else:
-        seen = await preview_jobs(missing, **stored, is_subset=True, **limits)
+        seen = await preview_jobs(missing, **stored, **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     seen["filter"] = operation["filter"]
     for part in seen["databases"].values():
@@ -355,7 +362,7 @@ async def submit_missing(
     checked = await rounds.check(only(databases, operation["missing"]), given.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):
         checked.check_all()
-    return await rounds.complete(operation, checked)
+    return await delays.added_to(databases, await rounds.complete(operation, checked))
 
 
 def _which(undo: Row) -> Row:

@@ -44,6 +44,7 @@ async def approve(
         if out.can_ask and not yes:
             confirm(out, "Approve?")
     row = await session.call(service.approve, row["id"], reason=reason)
+    out.warn(row.get("warnings", ()))
     if follow:
         await watch(session, row["id"])
     else:

@@ -14,7 +14,6 @@ from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, SubmitFlags
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import NothingToChange
-from awa.batch.cli.spelling import search_words
 from awa.batch.cli.submit import (
     bound,
     confirm_and_submit,
@@ -25,11 +24,12 @@ from awa.batch.cli.submit import (
 from awa.batch.continuing.rest import preview_rest, submit_rest
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
-from awa.batch.previewing.preview import with_limit
 from awa.batch.records import story
 from awa.batch.records.parts import has_nothing_to_undo
 from awa.batch.records.short_ids import short
+from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
+from awa.batch.selecting.spelling import search_words
 from awa.batch.undoing import undo as undos
 from awa.core.errors import Conflict, NotConfirmed
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
@@ -68,8 +68,8 @@ def rest(
     async def work(session: Session) -> None:
         preview = bound(session, preview_rest, operation_id, options)
         if only_preview:
-            seen = with_limit(with_fixed_search(await preview()), flags.max_jobs)
-            show_preview(session.out, seen, ["bulk", "rest", operation_id, *_spelled(context)])
+            again = ["bulk", "rest", operation_id, *_spelled(context)]
+            show_preview(session.out, with_fixed_search(await preview()), again, flags.max_jobs)
         else:
             submit = bound(session, submit_rest, operation_id, **options)
             await confirm_and_submit(
@@ -112,18 +112,23 @@ def undo(
     which = {"filter": search, "also_ran": also_ran or is_move_back}
 
     async def undo_one(session: Session, undone: UUID | str) -> None:
-        preview = bound(session, undos.preview_undo, undone, **which)
+        preview = bound(session, undos.preview_undo, undone, **which, max_jobs=flags.max_jobs)
         submit = bound(session, undos.undo, undone, **which, **options)
-        if search.given():  # it may be mistyped
+        if search.given() or is_move_back:  # a search may be mistyped
             preview = partial(_unless_empty, session, preview)
         await confirm_and_submit(session, preview, submit, flags)
 
     async def work(session: Session) -> None:
         if only_preview:
-            seen = await bound(session, undos.preview_undo, operation_id, **which)()
-            show_preview(session.out, seen, again)
+            preview = bound(session, undos.preview_undo, operation_id, **which)
+            show_preview(session.out, await preview(max_jobs=flags.max_jobs), again, flags.max_jobs)
             return
-        others = [] if flags.yes or flags.plan else await _other_steps(session, operation_id)
+        is_alone = flags.yes or flags.plan or flags.max_jobs
+        scope = UndoScope(search.to_json(), also_ran or is_move_back)
+        earlier, later = ([], []) if is_alone else await _other_steps(session, operation_id, scope)
+        await offer(session, earlier, "is an older part of the same change, so it comes first")
+        if earlier:
+            session.out.say(f"\nNext is operation {operation_id}.")
         try:
             with suppress(NothingToChange):
                 await undo_one(session, operation_id)
@@ -131,23 +136,32 @@ def undo(
             if not (is_move_back and has_nothing_to_undo(refused)):
                 raise
             session.out.result({}, _NOTHING)  # scripts repeat it until it says so
+        await offer(session, later, "belongs to the same change")
+
+    async def offer(session: Session, others: list[UUID], relation: str) -> None:
         for other in others:
-            session.out.say(f"\nOperation {short(other)} belongs to the same change.")
-            with suppress(NothingToChange, NotConfirmed):
-                await undo_one(session, other)
+            session.out.say(f"\nOperation {short(other)} {relation}.")
+            try:
+                with suppress(NothingToChange, NotConfirmed):
+                    await undo_one(session, other)
+            except Conflict as refused:
+                session.out.warn([f"It wasn't undone: {refused.message}."])
 
     run(context, work)
 
 
-async def _other_steps(session: Session, operation_id: str) -> list[UUID]:
-    """Return the other ended operations of a story that have jobs to restore, newest first."""
+async def _other_steps(
+    session: Session, operation_id: str, scope: UndoScope
+) -> tuple[list[UUID], list[UUID]]:
+    """Return the earlier and the later ended operations of a story that have jobs to restore."""
     async with undos.located(session.databases, operation_id) as (wanted, _):
         operation = await session.call(service.get, wanted)
     if operation["undo_of"]:
-        return []
-    steps = (await session.call(story.of, operation)).still_changed()
-    ended = (step for step in reversed(steps) if step["state"] in FINAL_OPERATION_STATES)
-    return [step["id"] for step in ended if step["id"] != wanted]
+        return [], []
+    whole = await session.call(story.of, operation)
+    steps = [step for step in whole.to_undo(scope) if step["state"] in FINAL_OPERATION_STATES]
+    earlier = [step["id"] for step in whole.to_undo_before(wanted, scope) if step in steps]
+    return earlier, [step["id"] for step in steps if step["id"] not in (*earlier, wanted)]
 
 
 async def _unless_empty(session: Session, preview: Callable[[], Awaitable[Preview]]) -> Preview:

@@ -375,8 +375,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         )
         await show_remaining(session, row)
         if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
-            what = "it, and then the earlier parts" if row.get("continues") else "it"
-            session.out.literally(f"To undo {what}: awa bulk undo {short(row['id'])}")
+            session.out.literally((await session.call(story.of, row)).undo_offer(row["id"]))
     if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(

@@ -27,10 +27,10 @@ from awa.batch.previewing.outline import leaving_out, with_fixed_search
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
 from awa.batch.selecting.plan import Count, ParsedOperation
+from awa.batch.submitting import delays
 from awa.batch.submitting import submit as submissions
 from awa.batch.submitting.drift import PlanDrifted
 from awa.batch.submitting.submission import empty_filter
-from awa.batch.watching.progress import NO_LEADER_TEXT
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
@@ -98,10 +98,11 @@ async def show_operation(
 ) -> None:
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
-    seen = await bound(session, previews.preview, *arguments(operation))()
+    max_jobs = context.params.get("max_jobs")
+    seen = await bound(session, previews.preview, *arguments(operation), max_jobs=max_jobs)()
     save_unmatched(context, session.out, seen)
     shown = cast("Preview", {**seen, **list_read(context)})
-    show_preview(session.out, shown, command_words(context, operation, seen["spec"]))
+    show_preview(session.out, shown, command_words(context, operation, seen["spec"]), max_jobs)
 
 
 def command_words(
@@ -153,9 +154,11 @@ def check_submission(
         raise empty_filter(operation.filter)
     new_trial(operation.spec.name, flags.options()["trial"])
     if not flags.yes:
-        name = bulk_words(operation.spec.name, {}, {})[1]
-        has_option = "only_preview" in context.params
-        refuse_unattended(context, "--preview" if has_option else f"awa bulk {name} --preview")
+        how = "--preview"
+        if "only_preview" not in context.params:
+            words = command_words(context, operation, operation.spec.to_json())
+            how = shlex.join(["awa", *words, how])
+        refuse_unattended(context, how)
 
 
 async def submit_one(
@@ -172,7 +175,8 @@ async def submit_one(
     op_kind, given, spec = arguments(operation)
 
     async def preview(*declined: Consequence) -> Preview:
-        seen = await bound(session, previews.preview, op_kind, leaving_out(given, declined), spec)()
+        count = bound(session, previews.preview, op_kind, max_jobs=flags.max_jobs)
+        seen = await count(leaving_out(given, declined), spec)
         if after is None and not declined:
             save_unmatched(context, session.out, seen)
         return seen
@@ -242,10 +246,7 @@ async def confirm_and_submit(
 async def follow(session: Session, row: Operation, flags: Flags) -> None:
     """Show the progress and the result with `--watch`, or after a "y" if it can start now."""
     is_awaited = not (flags.yes or row["not_before"] or approval.is_requested(row["approval"]))
-    if is_awaited and not all((await service.leaders(session.databases)).values()):
-        session.out.warn([NO_LEADER_TEXT])
-        is_awaited = False
-    if flags.follow or is_awaited:
+    if flags.follow or (is_awaited and not delays.about_leader(row)):
         await watch(session, row["id"])
     else:
         session.out.say(f"To watch it: awa bulk watch {row['id']}")
@@ -314,6 +315,7 @@ def _report(session: Session, row: Operation, flags: Flags) -> None:
         out.say(submitted)
         for line in missing_lines(row):
             out.show(line)
+    out.warn(delays.about_leader(row))
     for name in row.get("missing", ()):
         why = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
         session.errors.setdefault(name, AwaError(f"its part wasn't submitted{why}"))
@@ -355,11 +357,11 @@ def refuse_unattended(context: typer.Context, preview_command: str) -> None:
         )
 
 
-def show_preview(out: Output, seen: Preview, words: list[str]) -> None:
+def show_preview(out: Output, seen: Preview, words: list[str], max_jobs: int | None = None) -> None:
     """Show a preview, and the command that submits it: `awa` with `words`."""
-    out.show(preview_page(seen))
+    out.show(preview_page(seen, max_jobs))
     if out.as_json:
-        out.json(seen)
+        out.json(previews.with_limit(seen, max_jobs))
     elif seen["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
     elif seen["total_matched"] and out.is_terminal:

@@ -15,9 +15,10 @@ from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
-from awa.batch.previewing.preview import Part, added_up, preview_part, with_policy
+from awa.batch.previewing.preview import Part, preview_part, whole_preview, with_policy
 from awa.batch.records import parts, read, remaining
 from awa.batch.records.short_ids import resolve
+from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation, PlanSubject
@@ -27,7 +28,7 @@ from awa.batch.undoing.undo import located
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict
-from awa.core.fleet.gather import Databases, as_databases, gather
+from awa.core.fleet.gather import as_databases, gather
 from awa.core.query.hiding.stored_filters import mask_filters
 from awa.core.states import JobState
 from awa.toolkit.fleet import Target
@@ -45,9 +46,10 @@ class Rest:
         operation = await parts.get(as_databases(target), await resolve(target, given))
         kind, undone = KINDS.get(operation["op_kind"]), operation["undo_of"]
         if kind is None or kind.erases_records:
+            again = undone and f"undo it again: {UndoScope.of(operation).command(undone)}"
             raise Conflict(
                 f"operation {operation['id']} has no record of remaining jobs",
-                hint=f"undo it again: awa bulk undo {undone}" if undone else "submit a new one",
+                hint=again or "submit a new one",
             )
         return cls(operation)
 
@@ -72,8 +74,10 @@ class Rest:
             gathered = await gather(databases, lambda _, conn: self._parsed(conn))
         return next(iter(gathered.check().results.values())).subject
 
-    async def preview(self, databases: Databases, **limits: Any) -> Preview:
-        """Preview the continuation in these databases, without the approval policy."""
+    async def preview(
+        self, target: Target, *, is_subset: bool = False, max_jobs: int | None = None, **limits: Any
+    ) -> Preview:
+        """Preview the continuation, without the approval policy."""
 
         async def of_database(name: str, conn: Connection) -> Part:
             parsed, ids = await self._remaining(conn)
@@ -82,7 +86,9 @@ class Rest:
             mask_filters([cast("dict[str, Any]", part.seen)])
             return replace(part, why=part.why or await self._approval_reason(conn))
 
-        return added_up(parts.undoable(await gather(databases, of_database)))
+        async with located(target, self.first_id) as (_, databases):
+            gathered = parts.undoable(await gather(databases, of_database))
+        return await whole_preview(target, gathered, None, is_subset=is_subset, max_jobs=max_jobs)
 
     async def submission(self, conn: Connection, options: Options) -> Submission:
         """Check the request, and lock the first operation until the transaction ends."""
@@ -136,9 +142,9 @@ async def preview_rest(
 ) -> Preview:
     """Count and sample the jobs that a continuation with these options would change now."""
     rest = await Rest.of(target, given)
-    async with located(target, rest.first_id) as (_, databases):
-        seen = await with_policy(target, await rest.preview(databases, **limits))
     options = rest.kept | (options or {})
+    seen = await rest.preview(target, max_jobs=options.get("max_jobs"), **limits)
+    seen = await with_policy(target, seen)
     said = wording.continuation(rest.operation["id"], options, in_fleet="databases" in seen)
     return seen | {"warnings": [said, *seen["warnings"]]}
 

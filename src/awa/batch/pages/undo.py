@@ -18,6 +18,7 @@ from awa.batch.pages.check import Refusal, form_context, submit_checked
 from awa.batch.previewing.outline import with_fixed_search
 from awa.batch.records import story
 from awa.batch.records.parts import as_known
+from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
@@ -149,7 +150,7 @@ async def _page(
     limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
-        steps = (await story.of(target, operation)).still_changed()
+        whole = story.Story([]) if operation["undo_of"] else await story.of(target, operation)
         try:
             if preview is not None:
                 spec = (
@@ -164,6 +165,7 @@ async def _page(
             refused = error.message
         except TooSlow:
             pass  # the page shows that
+    scope = UndoScope.of(check.preview) if check else UndoScope()
     return render(
         request,
         "batch/undo_operation.html",
@@ -173,6 +175,7 @@ async def _page(
         title=wording.headline(as_known(operation)),
         refused=refused,
         is_move=undo_spec(operation)["op_kind"] == "move_queue",
-        others=[] if operation["undo_of"] else [s for s in steps if s["id"] != operation["id"]],
+        others=[other for other in whole.to_undo(scope) if other["id"] != operation["id"]],
+        earlier=whole.to_undo_before(operation["id"], scope),
         **form_context(request, form, refusal, check) | context,
     )

@@ -6,7 +6,7 @@ exact, which is why a plan token can bind a submission to them.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import zip_longest
@@ -24,6 +24,7 @@ from awa.batch.previewing import (
     groups,
     indirect_stops,
     left_out,
+    limit,
     lists,
     moves,
     not_waiting,
@@ -40,6 +41,7 @@ from awa.batch.selecting.candidates import (
     candidates,
     count_of,
     matching,
+    values_after,
 )
 from awa.batch.selecting.plan import Bound, ParsedOperation, PlanSubject
 from awa.core.db import run
@@ -92,10 +94,11 @@ async def estimate(conn: Connection, op_kind: str, jobs: int) -> Estimate:
 BREAKDOWN_MAX_VALUES: Final = 100
 INELIGIBLE_MAX_MS: Final = 500
 PREVIEW_MAX_MS: Final = 60_000
-MISSES_RUNNING: Final = (
+_RUNNING_STAY: Final = (
     "Some of the matching jobs are running or between attempts. A job that is running isn't "
-    "cancelled, and keeps retrying if it fails. To cancel such jobs too, add --running."
+    "cancelled, and keeps retrying if it fails."
 )
+MISSES_RUNNING: Final = f"{_RUNNING_STAY} To cancel such jobs too, add --running."
 # An item with its index entry, and the room that its page keeps free for the update.
 ITEM_BYTES: Final = 380
 LARGE_MIN_JOBS: Final = 100_000
@@ -108,6 +111,7 @@ class Part:
 
     seen: Preview
     change: Change
+    jobs: Candidates
     counted: list[cases.Counted]
     findings: Sequence[str] = ()
     """The kind's own warnings, whose numbers can't be added to those of other databases."""
@@ -115,6 +119,8 @@ class Part:
     """The reason for an approval that only the jobs give."""
     uncounted: frozenset[JobState] = frozenset()
     """The states that are missing from `ineligible`."""
+    of_queues: Sequence[str] = ()
+    """Why the jobs would wait in their new queues."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
@@ -134,7 +140,14 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
 
 
 async def preview_jobs(
-    target: Target, op_kind: str, filter: Any, spec: Any, *, is_subset: bool = False, **limits: Any
+    target: Target,
+    op_kind: str,
+    filter: Any,
+    spec: Any,
+    *,
+    is_subset: bool = False,
+    max_jobs: int | None = None,
+    **limits: Any,
 ) -> Preview:
     """As `preview`, without the approval policy. A subset leaves out databases on purpose.
 
@@ -145,22 +158,62 @@ async def preview_jobs(
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
-        names = await remarks.check(
-            databases, operation.filter, operation.subject.spec, without=parts.unreachable
+        seen = await whole_preview(
+            databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
         )
-        if names.matches_nothing:  # so there was nothing to count
-            for name, part in parts.results.items():
-                parts.results[name] = replace(part.having(ineligible={}), uncounted=frozenset())
-        seen, warnings = added_up(parts), names.remarks
-        if is_fleet(databases) and not is_subset:
-            warnings = await _unlisted_warnings(databases, seen) + warnings
-    if not seen["unchecked"]:  # so no job is too large for the filter
-        warnings = [text for text in warnings if text not in operation.filter.warnings()[-1:]]
-    warnings += unchecked.warnings(seen["unchecked"])
+    warnings = []
     if seen["ineligible"] and not (seen["total_matched"] or limits.get("rule")):
         warnings.append(other_states.warning(op_kind, operation.filter, seen["ineligible"]))
     warnings += lists.warnings(operation.filter, seen.get("unmatched"))
     return seen | {"warnings": warnings + seen["warnings"]}
+
+
+async def whole_preview(
+    target: Target,
+    gathered: Gathered[Part],
+    typed: JobFilter | None,
+    *,
+    is_subset: bool = False,
+    max_jobs: int | None = None,
+) -> Preview:
+    """Add up the parts of an operation, an undo or a continuation, with the warnings that all get.
+
+    `typed` is the search of this request. A continuation has none.
+    """
+    databases, parts = as_databases(target), gathered.check().results
+    names = await remarks.check(databases, typed, without=databases.keys() - parts.keys())
+    if names.matches_nothing:  # so there was nothing to count
+        for name, part in parts.items():
+            parts[name] = replace(part.having(ineligible={}), uncounted=frozenset())
+    if max_jobs:
+        parts.update(await _limited(databases, parts, max_jobs))
+    seen = added_up(gathered)
+    of_queues = remarks.by_database({name: part.of_queues for name, part in parts.items()})
+    warnings = of_queues + names.remarks
+    if is_fleet(databases) and not is_subset:
+        warnings = await _unlisted_warnings(databases, seen) + warnings
+    # An undo doesn't count the jobs that are too large for its search.
+    if typed and not seen["unchecked"] and not seen.get("undo_of"):
+        warnings = [text for text in warnings if text not in typed.warnings()[-1:]]
+    warnings += unchecked.warnings(seen["unchecked"])
+    return seen | {"warnings": warnings + seen["warnings"]}
+
+
+async def _limited(
+    databases: Databases, parts: Mapping[str, Part], max_jobs: int
+) -> dict[str, Part]:
+    """Return the parts that exceed their share of a limit, with the consequences of that share."""
+    totals = {name: part.seen["total_matched"] for name, part in parts.items()}
+    shares = limit.shares(max_jobs, totals)
+    exceeded = {name: share for name, share in shares.items() if share and share < totals[name]}
+
+    async def recount(name: str, conn: Connection) -> Part:
+        part, share = parts[name], exceeded[name]
+        async with part.jobs.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
+            counted = await limit.recounted(conn, part.change, part.jobs, part.counted, share)
+        return replace(part, counted=counted)
+
+    return (await gather(only(databases, exceeded), recount)).check().results if exceeded else {}
 
 
 async def preview_part(
@@ -213,9 +266,9 @@ async def preview_part(
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "previewing/relatives"))
     family = await relatives.warnings(conn, operation.spec.relatives, count)
     findings = [text for text in part.findings if text not in warnings]
-    findings += await _several_ticks(conn, operation.spec, jobs, max_ms)
-    findings += [] if rule else await _between_states(conn, operation.spec, given)
-    findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
+    if among is None:  # the search of a continuation can't be widened
+        findings += [] if rule else await _between_states(conn, operation.spec, given)
+        findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
     part = replace(part, findings=findings + family)
     if is_member(database) and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
@@ -380,9 +433,12 @@ async def preview_candidates(
         first_jobs = await sample.read(conn, change, shown, has_skips=count.skipped > 0)
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
+        warnings += await _several_ticks(conn, change, jobs)
         reasons = await ineligible(grouped.ineligible)
+    new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in moved)]
+    of_queues = await about_queues(conn, new_queues)
     if _misses_running(change, grouped, reasons):
-        warnings.append(MISSES_RUNNING)
+        warnings.append(MISSES_RUNNING if jobs.among is None else _RUNNING_STAY)
     seen: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
@@ -409,7 +465,13 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": until,
     }
-    return Part(seen, change, counted, warnings, why)
+    return Part(seen, change, jobs, counted, warnings, why, of_queues=of_queues)
+
+
+async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
+    """Return why jobs that are put into these queues would wait there."""
+    names = list(dict.fromkeys(filter(None, queues)))[: moves.WARNINGS_MAX_COUNT]
+    return [text for name in names for text in await remarks.about_target(conn, name)]
 
 
 def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
@@ -435,26 +497,35 @@ async def _between_states(conn: Connection, spec: Kind, given: JobFilter) -> lis
     jobs = matching(Cancel(running=True), given.model_copy(update=wider))
     rows = await rows_if_quick(conn, partial(jobs.read, conn, jobs.counts))
     count = None if rows is None else count_of(rows)[0].jobs
+    # Without any state, the search would also select scheduled or ended jobs.
+    states = ",".join(sorted(named | (others & spec.states)))
+    terms = f"state:{states}" if given.attempt_gte else f"attempt:>=1 state:{states}"
     text = (
         f"The state in the search leaves out {quantity(count) if count else 'any jobs'} in an "
-        "attempt or between attempts. To select such jobs too, replace it with attempt:>=1."
+        "attempt or between attempts."
     )
+    if others & spec.states:
+        text += f" To select such jobs too, replace it with {terms}."
     return [] if count == 0 else [text]
 
 
-async def _several_ticks(conn: Connection, spec: Kind, jobs: Candidates, max_ms: int) -> list[str]:
+async def _several_ticks(conn: Connection, change: Change, jobs: Candidates) -> list[str]:
     """Warn if the jobs that run again include several ticks of one schedule."""
-    if not spec.effects & Effect.RERUNS:
+    effects = change.spec.effects
+    if not effects & (Effect.RERUNS | Effect.RESTORES):
         return []
-    async with jobs.reading(conn, max_ms, "nothing was changed"):
-        (ticks,) = await jobs.read(conn, "previewing/several_ticks")
+    holes, reruns = {"after": values_after(change)}, Effect.RERUNS in effects
+    (ticks,) = await jobs.read(conn, "previewing/several_ticks", holes, reruns=reruns)
     if not ticks["schedules"]:
         return []
     text = (
         f"This selects several ticks of the same schedule: {quantity(ticks['jobs'])} of "
         f"{quantity(ticks['schedules'], 'schedule')}, up to {ticks['most']:,} of one. Each of them "
-        "runs. If only the latest tick is needed, narrow the search with age:, such as age:<1d."
+        "runs."
     )
+    is_continuation = change.filter is not None and jobs.among is not None
+    if not is_continuation:
+        text += " If only the latest tick is needed, narrow the search with age:, such as age:<1d."
     return [text]
 
 

@@ -26,12 +26,14 @@ OFFSET %(max_rows)s LIMIT 1
 
 
 -- name: several_ticks
--- Counts the schedules that have several matching jobs, and these jobs.
+-- Counts the schedules that have several matching jobs that will run again, and these jobs.
 -- index: that of {jobs}
 -- bound: the matching jobs
--- params: those of the filter
+-- params: reruns (false: only ended jobs count), and those of the filter and of the kind
 SELECT count(*) AS schedules, sum(s.jobs)::bigint AS jobs, max(s.jobs) AS most
-  FROM (SELECT count(*) AS jobs FROM {jobs} j WHERE j.metadata ? '_awa_cron' AND {filter}
+  FROM (SELECT count(*) AS jobs FROM {jobs} j, LATERAL (SELECT {after}) n
+         WHERE j.metadata ? '_awa_cron' AND {filter} AND n.state NOT IN ('failed', 'cancelled')
+           AND (%(reruns)s OR j.state IN ('failed', 'cancelled'))
          GROUP BY j.metadata -> '_awa_cron' ->> 'name' HAVING count(*) > 1) s
 
 
@@ -112,3 +114,12 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.tags, j.max_attempts, j.con
 SELECT q.name, m.*,
        (SELECT coalesce(jsonb_agg(w.kinds), '[]') FROM awa.queue_workers(q.name) w) AS workers
   FROM unnest(%(names)s::text[]) q(name) LEFT JOIN awa.queue_meta m ON m.queue = q.name
+
+
+-- name: oldest
+-- Returns the ids of the oldest matching jobs, as a multirange.
+-- index: that of {jobs}
+-- bound: the matching jobs
+-- params: max_jobs, and those of the filter
+SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS ids
+  FROM (SELECT j.id FROM {jobs} j WHERE {filter} ORDER BY j.id LIMIT %(max_jobs)s) k

@@ -1,11 +1,13 @@
 """An operation and its continuations as one story, and what their undos have left of it."""
 
 from dataclasses import dataclass
+from itertools import takewhile
 from uuid import UUID
 
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.records import parts, remaining
 from awa.batch.records.short_ids import short
+from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Row
@@ -36,45 +38,83 @@ class Story:
     def left(self, operation: Operation) -> list[str]:
         """Describe what an operation has left, unless a continuation has taken that over."""
         if operation["undo_of"]:
-            return remaining.sentences(operation) + self._left_by(operation)
+            return self._left_by(operation)
         return remaining.sentences(operation) if self._ends_with(operation) else []
 
     def _ends_with(self, operation: Operation) -> bool:
         return bool(self.steps) and self.steps[-1]["id"] == operation["id"]
 
-    def still_changed(self) -> list[Row]:
-        """Return the steps that have jobs to restore, or may still change some."""
-        return [
-            step
-            for step in self.steps
-            if step["processed"] > step["restored"] or step["state"] in ACTIVE_OPERATION_STATES
-        ]
+    def to_undo(self, scope: UndoScope) -> list[Row]:
+        """Return the steps that such an undo hasn't covered, oldest first.
 
-    def other_undos(self, undone: UUID) -> list[str]:
+        That is the order in which sequential jobs have to be restored.
+        """
+        return [step for step in self.steps if any(_is_left(p, scope) for p in step["parts"])]
+
+    def to_undo_before(self, undone: UUID, scope: UndoScope) -> list[Row]:
+        """Return the steps that should be undone before this one."""
+        return Story(list(takewhile(lambda step: step["id"] != undone, self.steps))).to_undo(scope)
+
+    def undo_offer(self, operation_id: UUID) -> str:
+        """Return the sentence with the command that begins to undo an operation."""
+        if earlier := self.to_undo_before(operation_id, UndoScope()):
+            oldest = short(earlier[0]["id"])
+            return f"To undo the change, begin with its oldest part: awa bulk undo {oldest}"
+        return f"To undo it: awa bulk undo {short(operation_id)}"
+
+    def before_undo(self, undone: UUID, scope: UndoScope) -> list[str]:
+        """Return the warnings about the other steps for the preview of an undo."""
+        warnings = self.other_undos(undone, scope)
+        if earlier := self.to_undo_before(undone, scope):
+            order = (
+                f"Undo the older operation {short(earlier[0]['id'])} first. Otherwise, these jobs "
+                "can run before older ones, even those with the same sequential key."
+            )
+            warnings.insert(0, order)
+        return warnings
+
+    def other_undos(self, undone: UUID, scope: UndoScope) -> list[str]:
         """Name the steps that the undo of one of them leaves, with their commands."""
-        return [_other_undo(step) for step in self.still_changed() if step["id"] != undone]
+        return [_other_undo(step, scope) for step in self.to_undo(scope) if step["id"] != undone]
 
     def _left_by(self, undo: Operation) -> list[str]:
-        """Describe what an ended undo hasn't reached: other jobs of its step, and other steps."""
-        undone = undo["undo_of"]
+        """Describe what an ended undo hasn't restored: jobs of its step, and other steps."""
+        undone, scope = undo["undo_of"], UndoScope.of(undo)
         if undone is None or undo["finalized_at"] is None:
             return []
-        own = [step for step in self.still_changed() if step["id"] == undone]
-        jobs = sum(step["processed"] - step["restored"] for step in own)
-        jobs -= undo["skipped"] + undo["errored"]
-        text = (
-            f"The undo leaves {quantity(jobs, 'other job')} of operation {short(undone)} as "
-            f"changed. To see which can be restored: awa bulk undo {undone} --preview"
+        is_whole = undo["state"] == "completed" and all(
+            part["total_matched"] != part["max_jobs"] for part in parts.parts_of(undo).values()
         )
-        return [text] * (jobs > 0) + self.other_undos(undone)
+        skipped = undo.get("totals", {}).get("skipped")
+        sentences = scope.not_moved_back(undo["spec"], skipped, is_whole=is_whole)
+        jobs = sum(s["processed"] - s["restored"] for s in self.steps if s["id"] == undone)
+        jobs -= undo["skipped"] + undo["errored"]
+        if jobs > 0:
+            left = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
+            text = f"The undo leaves {left} as changed."
+            if not is_whole:  # the later steps have to wait for the rest of this one
+                again = f"{scope.command(undone)} --preview"
+                return [*sentences, f"{text} To see which can be restored: {again}"]
+            sentences.append(text)
+        return sentences + self.other_undos(undone, scope)
 
 
-def _other_undo(step: Row) -> str:
+def _is_left(part: Row, scope: UndoScope) -> bool:
+    """Return whether a database's part of a step has such jobs to restore, or may change some."""
+    if part["state"] in ACTIVE_OPERATION_STATES:
+        return True
+    is_covered = any(UndoScope.of(undo).covers(scope) for undo in part["whole_undos"])
+    return part["processed"] > part["restored"] and not is_covered
+
+
+def _other_undo(step: Row, scope: UndoScope) -> str:
     same = f"Operation {short(step['id'])} belongs to the same change, and"
     if step["state"] in ACTIVE_OPERATION_STATES:
         return f"{same} is {step['state']}. To undo it too, stop it: awa bulk stop {step['id']}"
     jobs = quantity(step["processed"] - step["restored"], "more job")
-    return f"{same} has changed {jobs}. To undo it too: awa bulk undo {step['id']}"
+    if scope.filter:
+        jobs += ", some of which may match the search"
+    return f"{same} has changed {jobs}. To undo it too: {scope.command(step['id'])}"
 
 
 async def of(target: Target, operation: Operation) -> Story:
@@ -90,6 +130,7 @@ async def of(target: Target, operation: Operation) -> Story:
     steps = [
         min(same, key=lambda row: parts.STATE_ORDER.index(row["state"]))
         | {name: parts.total(same, name) for name in ("processed", "restored")}
+        | {"parts": same}
         for same in parts.grouped(rows, "id")
     ]
     return Story(sorted(steps, key=lambda step: step["submitted_at"]))

@@ -1,10 +1,16 @@
 -- name: story
 -- Returns an operation and its continuations, with the number of jobs that undos have restored.
+-- `whole_undos` has the filter and the spec of the undos that no limit, stop or error has cut short.
 -- index: batch_operations primary key, (first_operation) and (undo_of)
 -- bound: these operations and their undos
 -- params: first (id)
 SELECT o.id, o.state, o.processed, o.submitted_at,
        (SELECT coalesce(sum(u.processed), 0)::bigint FROM awa.batch_operations u
-         WHERE u.undo_of = o.id) AS restored
+         WHERE u.undo_of = o.id) AS restored,
+       ARRAY(SELECT jsonb_build_object('filter', u.filter, 'spec', u.spec)
+               FROM awa.batch_operations u
+              WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running', 'completed')
+                AND (u.max_jobs IS NULL OR u.state = 'completed' AND u.total_matched < u.max_jobs))
+           AS whole_undos
   FROM awa.batch_operations o
  WHERE o.id = %(first)s OR o.first_operation = %(first)s

@@ -1,4 +1,4 @@
-"""Keep a trial and `max_jobs` from changing a sequential job without the earlier ones of its key."""
+"""Keep a trial and `max_jobs` from changing a sequential job before older ones of its key."""
 
 from typing import Final
 

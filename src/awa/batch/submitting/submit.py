@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
-from itertools import accumulate, pairwise
 from typing import Any, Final, TypeAlias, Unpack
 from uuid import UUID, uuid4, uuid5
 
@@ -19,7 +18,7 @@ from psycopg.types.json import Jsonb
 from awa.batch import wording
 from awa.batch.gates import approval
 from awa.batch.gates.trial import JOBS_DEFAULT
-from awa.batch.previewing import indirect_stops, lists
+from awa.batch.previewing import indirect_stops, limit, lists
 from awa.batch.records import read
 from awa.batch.records.parts import (
     get,
@@ -33,6 +32,7 @@ from awa.batch.records.parts import (
 )
 from awa.batch.rows import Operation
 from awa.batch.selecting.plan import ParsedOperation, tokens_in
+from awa.batch.submitting import delays
 from awa.batch.submitting.submission import Options, Submission, existing, submission_of
 from awa.core.checks import check_idempotency_key
 from awa.core.db import run
@@ -74,14 +74,14 @@ async def submit(
     if is_fleet(databases):
         refuse_old_ids(databases, filter)
         row = await Rounds(databases, new_id(options), prepare).submit(databases, options)
-        warnings = await remarks.about(databases, filter, row["spec"], without=row["unreachable"])
-        return remarks.added(row, of_list + warnings + wording.left_out(row))
+        warnings = await remarks.about(databases, filter, without=row["unreachable"])
+        return await _reported(databases, row, of_list + warnings)
     async with sole(databases) as conn:
         submission = await prepare(conn)
-        warnings = await remarks.about(conn, submission.subject.filter, submission.subject.spec)
+        warnings = await remarks.about(conn, submission.subject.filter)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        row = remarks.added(row, of_list + warnings + wording.left_out(row))
+        row = await _reported(conn, row, of_list + warnings)
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
@@ -91,14 +91,20 @@ async def submit_to(
     """Submit an undo or a continuation to the `databases` that have the earlier operation."""
     if is_fleet(databases):
         rounds = Rounds(as_databases(target), new_id(options), prepare)
-        return await rounds.submit(databases, options)
+        return await _reported(target, await rounds.submit(databases, options), [])
     async with sole(databases) as conn:
         async with conn.transaction():  # `prepare` locks the earlier operation
             submission = await prepare(conn)
             submitted = await submission.record(conn, options.get("plan_token"))
             operation_id = submitted or await existing(conn, submission.params)
-        row = await read.get(conn, operation_id)
+        row = await _reported(conn, await read.get(conn, operation_id), [])
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
+async def _reported(target: Target, row: Operation, of_search: list[str]) -> Operation:
+    """Return a new operation with all its warnings."""
+    warnings = [*of_search, *wording.left_out(row), *row.get("warnings", ())]
+    return await delays.added_to(target, remarks.added(row, warnings))
 
 
 async def jobs_for_policy(target: Target, operation: ParsedOperation) -> int:
@@ -180,7 +186,7 @@ class Rounds:
         if not ready:
             checked.check_all()
             raise invalid_field("plan_token", "covers other databases", hint="preview again")
-        shares = _shares(options.get("max_jobs"), ready)
+        shares = limit.shares(options.get("max_jobs"), ready)
         left_out = sorted({*checked.results, *checked.errors} - ready.keys())
         note = {
             "databases": [*shares, *left_out],
@@ -192,7 +198,7 @@ class Rounds:
         sample = None if trial is None else int(trial.get("jobs", JOBS_DEFAULT))
         jobs = {name: min(ready[name], share or ready[name]) for name, share in shares.items()}
         why = await self._approval_reason(checked, sum(jobs.values()), left_out)
-        parts = _Parts(shares, _shares(sample, jobs), why, checked.results)
+        parts = _Parts(shares, limit.shares(sample, jobs), why, checked.results)
         store = partial(self._store, parts, note, now)
         stored = await gather(only(self.databases, checked.results), store)
         operation = whole(Gathered(stored.results, checked.errors | stored.errors), self.id)
@@ -214,7 +220,7 @@ class Rounds:
                 f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
                 hint="try again when all databases with a part are reachable",
             )
-        shares, left_out = _shares(left, ready), sorted(missing - ready.keys())
+        shares, left_out = limit.shares(left, ready), sorted(missing - ready.keys())
         note = {
             "databases": [*operation["databases"], *unknown, *shares, *left_out],
             "left_out": left_out,
@@ -295,12 +301,3 @@ class Rounds:
                     await existing(conn, submission.params)
             await run.count(conn, "submitting/note_parts", {"id": self.id, **note})
         return await read_part(self.id, name, conn)
-
-
-def _shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | None]:
-    """Divide a limit in proportion to the matching jobs. Databases without a share get no part."""
-    if max_jobs is None:
-        return dict.fromkeys(jobs)
-    weights = list(jobs.values()) if any(jobs.values()) else [1] * len(jobs)
-    ends = [0, *(max_jobs * upto // sum(weights) for upto in accumulate(weights))]
-    return {name: b - a for name, (a, b) in zip(jobs, pairwise(ends), strict=True) if b > a}

@@ -6,7 +6,8 @@ undo skips jobs that have changed since. Everything else works as for any operat
 tokens, chunks, pause, rate, cancellation, and undoing the undo.
 
 Recording an undo locks the row of the first operation. So there is one undo at a time, and none of
-an operation whose items are being deleted, because retention takes the same lock.
+an operation whose items are being deleted, because retention takes the same lock. Only an undo with
+`also_ran` may follow an active one, to return the jobs that the earlier undo skips.
 """
 
 import re
@@ -21,6 +22,7 @@ from psycopg import sql
 
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import UNDO, get
+from awa.batch.kinds.set_kind import SetKind
 from awa.batch.kinds.sources import EVERYTHING
 from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
@@ -29,16 +31,17 @@ from awa.batch.previewing import lists, relatives
 from awa.batch.previewing.preview import (
     PREVIEW_MAX_MS,
     Part,
-    added_up,
     preview_candidates,
     rows_if_quick,
+    whole_preview,
     with_policy,
 )
-from awa.batch.records import parts, read, remaining, story
+from awa.batch.records import parts, read, story
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve
+from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview, UndoSummary
-from awa.batch.selecting.candidates import Candidates, Counts
+from awa.batch.selecting.candidates import Candidates, Counts, matching
 from awa.batch.selecting.plan import PlanSubject, refuse_copied
 from awa.batch.submitting.submission import Options, Submission, submit_params
 from awa.batch.submitting.submit import submit_to
@@ -130,6 +133,7 @@ def _refused(
 # Up to this many jobs are looked up one by one; for more, the backlog is read once.
 BY_ID_MAX_JOBS: Final = 2_000
 GONE_MAX_JOBS: Final = 10_000
+EFFECTS_MAX_COUNT: Final = 3
 _NOT_WAITING: Final = "not_waiting"
 
 
@@ -177,8 +181,8 @@ class UndoTarget:
         )
         holes = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
         async with stored.reading(conn, max_ms, "nothing was changed"):
-            (matching,) = await stored.read(conn, "undoing/matching", holes)
-        return jobs.only(matching["ids"])
+            (found,) = await stored.read(conn, "undoing/matching", holes)
+        return jobs.only(found["ids"])
 
 
 def search_of(filter: Any) -> JobFilter:
@@ -205,9 +209,10 @@ async def undo(
     async with located(target, given) as (operation_id, databases):
         parts.refuse_old_ids(databases, filter)
         prepare = partial(undo_submission, operation_id=operation_id, options=options, **which)
+        warnings += await remarks.about(databases, which["filter"])
         row = await submit_to(target, databases, prepare, options)
-        others = (await story.of(target, row)).other_undos(operation_id)
-    return remarks.added(row, warnings + others)
+        others = (await story.of(target, row)).other_undos(operation_id, UndoScope.of(row))
+    return remarks.added(row, [*warnings, *row.get("warnings", ()), *others])
 
 
 @asynccontextmanager
@@ -264,25 +269,35 @@ async def preview_undo(
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
-    filter, _ = await lists.to_submit(target, filter, {})
-    return await with_policy(target, await preview_restored(target, given, filter, **limits))
+    filter, of_list = await lists.to_submit(target, filter, {})
+    seen = await with_policy(target, await preview_restored(target, given, filter, **limits))
+    return seen | {"warnings": of_list + seen["warnings"]}
 
 
 async def preview_restored(
-    target: Target, given: UUID | str, filter: Any = None, **limits: Any
+    target: Target,
+    given: UUID | str,
+    filter: Any = None,
+    *,
+    is_subset: bool = False,
+    max_jobs: int | None = None,
+    **limits: Any,
 ) -> Preview:
     """As `preview_undo`, without the approval policy."""
     search = search_of(filter)
     async with located(target, given) as (wanted, databases):
         parts.refuse_old_ids(databases, search)
         others = await story.of(target, await parts.get(databases, wanted))
-        about = await remarks.about(databases, search) if search.given() else []
         gathered = await gather(
             databases, lambda _, conn: _preview_part(conn, wanted, search, **limits)
         )
-    seen = added_up(parts.undoable(gathered))
-    left = remaining.not_moved_back(seen["spec"], seen["filter"], seen["ineligible"])
-    return seen | {"warnings": about + others.other_undos(wanted) + seen["warnings"] + left}
+    seen = await whole_preview(
+        target, parts.undoable(gathered), search, is_subset=is_subset, max_jobs=max_jobs
+    )
+    scope = UndoScope.of(seen)
+    is_whole = max_jobs is None
+    left = scope.not_moved_back(seen["spec"], seen["ineligible"], is_whole=is_whole)
+    return seen | {"warnings": others.before_undo(wanted, scope) + seen["warnings"] + left}
 
 
 async def _preview_part(
@@ -315,7 +330,24 @@ async def _preview_part(
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
-    return replace(part, findings=family).having(undo_of=operation["id"], warnings=warnings)
+    findings = [*part.findings, *family, *await _of_same_effect(conn, spec, jobs, max_ms)]
+    return replace(part, findings=findings).having(undo_of=operation["id"], warnings=warnings)
+
+
+async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
+    """Return the warnings of the kinds that would make the same changes as an undo."""
+    may_cancel = get(undo.op_kind).descendants and await run.value(conn, "previewing/any_workflows")
+    if not (may_cancel or undo.op_kind == SetKind.name):
+        return []
+    warnings = []
+    async with jobs.reading(conn, max_ms, "nothing was changed"):
+        for row in await jobs.read(conn, "undoing/same_effect", limit=EFFECTS_MAX_COUNT):
+            spec = get(row["op_kind"]).parse(row["spec"])
+            read = partial(matching(spec, JobFilter()).only(row["ids"]).read, conn)
+            count = partial(rows_if_quick, conn, partial(read, "previewing/relatives"))
+            warnings += spec.warnings() + await spec.findings(read)
+            warnings += await relatives.warnings(conn, spec.relatives, count)
+    return list(dict.fromkeys(warnings))
 
 
 async def _target(
@@ -333,7 +365,8 @@ async def _target(
         )
     undos = await undos_of(conn, operation["id"])
     if check:
-        check_undoable(operation, undos)
+        ended = [undo for undo in undos if undo["state"] not in ACTIVE_OPERATION_STATES]
+        check_undoable(operation, ended if also_ran else undos)
     return UndoTarget(operation, undos, filter, also_ran)
 
 

@@ -109,3 +109,20 @@ SELECT i.job_id FROM awa.batch_operation_items i
  WHERE i.operation_id = %(id)s AND i.state = 'processed'
    AND (awa.stored_keys(i.job_id)).route_shard IS NOT NULL
  LIMIT 1
+
+
+-- name: same_effect
+-- Returns the ordinary operations that would do to some of the jobs what their undo does.
+-- index: that of {jobs}
+-- bound: the changed jobs, and the backlog if there are many
+-- params: limit, and those of {jobs}
+SELECT e.op_kind, e.spec, range_agg(int8range(j.id, j.id + 1))::text AS ids
+  FROM {jobs} j
+ CROSS JOIN LATERAL (
+       SELECT 'cancel', jsonb_build_object() WHERE j.before ->> 'state' = 'cancelled'
+       UNION ALL
+       SELECT 'set_kind', jsonb_build_object('kind', j.before -> 'kind') WHERE j.before ? 'kind'
+       ) e(op_kind, spec)
+ WHERE {filter}
+ GROUP BY 1, 2 ORDER BY count(*) DESC, 1, 2
+ LIMIT %(limit)s

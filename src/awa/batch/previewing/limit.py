@@ -1,0 +1,39 @@
+"""What `max_jobs` changes about a preview."""
+
+from collections.abc import Mapping, Sequence
+from itertools import accumulate, pairwise
+
+from awa.batch.consequences.change import Change
+from awa.batch.previewing import consequence_counts as cases
+from awa.batch.previewing.consequence_counts import Counted
+from awa.batch.selecting.candidates import Candidates
+from awa.core.db.run import Connection
+
+
+def shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | None]:
+    """Divide a limit in proportion to the matching jobs. Databases without a share get no part."""
+    if max_jobs is None:
+        return dict.fromkeys(jobs)
+    weights = list(jobs.values()) if any(jobs.values()) else [1] * len(jobs)
+    ends = [0, *(max_jobs * upto // sum(weights) for upto in accumulate(weights))]
+    return {name: b - a for name, (a, b) in zip(jobs, pairwise(ends), strict=True) if b > a}
+
+
+async def recounted(
+    conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted], max_jobs: int
+) -> list[Counted]:
+    """Count the cases about other jobs again, because a limit leaves more jobs behind.
+
+    The other cases can only apply to fewer jobs, and keep the numbers of the whole selection.
+    """
+    if not any(case.applied.case.counts_others for case in counted):
+        return list(counted)
+    (oldest,) = await jobs.read(conn, "previewing/oldest", max_jobs=max_jobs)
+    taken = jobs.only(oldest["ids"])
+    hints = await cases.hints_of(conn, change, taken)
+    again = {
+        case.applied: case
+        for case in await cases.count(conn, change, taken, hints, max_jobs)
+        if case.applied.case.counts_others and case.jobs
+    }
+    return [again.get(case.applied, case) for case in counted]

@@ -1,0 +1,55 @@
+"""Suggest further undos, with the search and the options of the one that an operator asked for."""
+
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, Self
+from uuid import UUID
+
+from awa.batch.selecting.spelling import search_words
+from awa.core.units.formatting import quantity
+
+
+@dataclass(frozen=True, slots=True)
+class UndoScope:
+    """Which jobs of an operation an undo restores."""
+
+    filter: Mapping[str, Any] = field(default_factory=dict)
+    also_ran: bool = False
+
+    @classmethod
+    def of(cls, undo: Mapping[str, Any]) -> Self:
+        """Return the scope of an undo or of its preview."""
+        return cls(undo["filter"], "also_ran" in undo["spec"])
+
+    def covers(self, other: "UndoScope") -> bool:
+        """Return whether an undo with this scope leaves nothing for one with the other."""
+        return self.filter in ({}, other.filter) and (self.also_ran or not other.also_ran)
+
+    def command(self, operation_id: UUID | str) -> str:
+        """Return the command that undoes these jobs of an operation."""
+        words = ["awa", "bulk", "undo", str(operation_id), *search_words(self.filter)]
+        return shlex.join([*words, "--also-ran"] if self.also_ran else words)
+
+    def not_moved_back(
+        self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
+    ) -> list[str]:
+        """Describe the jobs that an undo leaves where a move has put them.
+
+        If a limit or a stop has left other jobs too, no command selects only these.
+        """
+        reasons = ("claimed",) if self.also_ran else ("claimed", "changed_since")
+        jobs = sum((skipped or {}).get(reason, 0) for reason in reasons)
+        if not jobs or spec["op_kind"] != "move_queue":
+            return []
+        if self.also_ran:
+            text = f"The undo leaves {quantity(jobs, 'running job')} in the new queue."
+        else:
+            text = (
+                f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a "
+                "change since the move."
+            )
+        if is_whole:
+            command = replace(self, also_ran=True).command(spec["operation_id"])
+            text += f" To return those that wait again: {command}"
+        return [text]

@@ -1,0 +1,21 @@
+"""Write a filter as the arguments of a command, without importing the command line."""
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any
+
+from awa.core.errors import ValidationError
+from awa.core.query.searching import search, search_text
+
+
+def search_words(selection: Mapping[str, Any] | str) -> list[str]:
+    """Return the search for a filter, or `--filter` if no search can express it."""
+    if isinstance(selection, str):
+        return ["--filter", selection]
+    with suppress(ValidationError):
+        text = search_text.write(selection)
+        if search.parse(text, now=datetime.now(UTC)).filter.to_json() == selection:
+            return [text] if text else []
+    return ["--filter", json.dumps(selection, ensure_ascii=False, separators=(",", ":"))]

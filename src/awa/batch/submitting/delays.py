@@ -1,0 +1,43 @@
+"""Warn if a submitted operation won't start, or if its jobs will wait in their new queues."""
+
+from typing import Final
+
+from awa.batch.previewing.preview import about_queues
+from awa.batch.records.parts import parts_of
+from awa.batch.rows import Operation
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.engine.working import runtimes
+from awa.core.fleet.gather import as_databases, gather, only
+from awa.core.query.advising import remarks
+from awa.toolkit.fleet import Target
+
+NO_LEADER: Final = (
+    "No maintenance leader is running, so the operation waits until you start a worker or "
+    "awa maintenance run."
+)
+EXAMINED_MAX_ITEMS: Final = 20_000
+
+
+async def added_to(target: Target, operation: Operation) -> Operation:
+    """Return an operation with these warnings. A fleet's unreachable databases add none."""
+    active = [name for name, part in parts_of(operation).items() if not part["finalized_at"]]
+    if not active:
+        return operation
+    databases = only(as_databases(target), active)
+    found = await gather(databases, lambda _, conn: _warnings(conn, operation))
+    warnings = [*remarks.by_database(found.results), *operation.get("warnings", ())]
+    return remarks.added(operation, warnings)
+
+
+def about_leader(operation: Operation) -> list[str]:
+    """Return those of the warnings that no preview has shown."""
+    return [text for text in operation.get("warnings", ()) if text.endswith(NO_LEADER)]
+
+
+async def _warnings(conn: Connection, operation: Operation) -> list[str]:
+    params = {"id": operation["id"], "items_max": EXAMINED_MAX_ITEMS}
+    warnings = await about_queues(conn, await run.value(conn, "submitting/new_queues", params))
+    if await runtimes.leader(conn) is None:
+        warnings.append(NO_LEADER)
+    return warnings

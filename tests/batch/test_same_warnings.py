@@ -1,0 +1,100 @@
+"""Undos, continuations and limited operations get the warnings of an ordinary operation."""
+
+import asyncio
+import shlex
+
+import pytest
+
+from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.previewing.preview import preview
+from awa.batch.submitting.delays import NO_LEADER
+from awa.batch.undoing.undo import preview_undo, undo
+from tests.batch.kit import WORK, a_runtime, add_jobs, add_scheduled, lead, operate, undone
+from tests.batch.sequential import STRICT
+
+DEFAULT, SLOW = {"queue": "default"}, {"queue": "slow"}
+
+
+@pytest.fixture
+def command(awa):
+    async def run(text):
+        result = await asyncio.to_thread(awa, *shlex.split(text))
+        assert result.code == 0, result.err
+        return result.out
+
+    return run
+
+
+def warnings(result):
+    return " ".join(result.get("warnings", ()))
+
+
+async def test_paused_target_is_a_warning_of_a_continuation_and_an_undo(conn, client, runner):
+    for queue in ("mail", "post", "post"):
+        await add_jobs(conn, 1, queue=queue, tags=[queue])
+    move = (await operate(conn, runner, "move_queue", SLOW, WORK, max_jobs=2))["id"]
+    for queue in ("mail", "post", "slow"):
+        await client.pause_queue(queue)
+    for call in (preview_rest, submit_rest):
+        assert "queue slow is paused" in warnings(await call(conn, move))
+    for call in (preview_undo, undo):
+        text = warnings(await call(conn, move, {"tag": "mail"}))
+        assert ("queue mail is paused" in text, "queue post" in text) == (True, False)
+
+
+async def test_undo_warns_about_several_ticks_only_if_they_will_run(conn, runner):
+    await add_scheduled(conn, 3)
+    await conn.execute("""UPDATE awa.deferred_jobs SET metadata =
+        jsonb_build_object('_awa_cron', jsonb_build_object('name', 'a', 'tick', now()))""")
+    cancel = await operate(conn, runner, "cancel", {}, WORK)
+    assert "several ticks" in warnings(await preview_undo(conn, cancel["id"]))
+    back = await undone(conn, runner, cancel)
+    assert "several ticks" not in warnings(await preview_undo(conn, back["id"]))
+
+
+async def test_undo_of_a_rename_warns_if_no_worker_knows_the_old_kind(conn, runner):
+    await add_jobs(conn, 2)
+    rename = await operate(conn, runner, "set_kind", {"kind": "new"}, WORK)
+    await a_runtime(conn)
+    await conn.execute("UPDATE awa.runtimes SET kinds = '{new}'")
+    ordinary = (await preview(conn, "set_kind", DEFAULT, WORK))["warnings"]
+    assert "knows the kind work" in " ".join(ordinary)
+    assert set(ordinary) <= set((await preview_undo(conn, rename["id"]))["warnings"])
+
+
+async def test_limit_warns_about_the_sequential_jobs_that_it_leaves(conn, runner, world, command):
+    await world.enqueue_keyed(6, "a", **STRICT)
+    assert "later job" not in await command("bulk cancel queue:default --preview")
+    assert "4 later jobs" in await command("bulk cancel queue:default --preview --max-jobs 2")
+    first = await operate(conn, runner, "cancel", {}, DEFAULT, max_jobs=1)
+    assert "3 later jobs" in await command(f"bulk rest {first['id']} --preview --max-jobs 2")
+    assert "2 later jobs" in await command("bulk cancel queue:default --yes --max-jobs 3")
+
+
+async def test_every_interface_warns_without_a_leader(conn, runner, client, api, command):
+    await add_jobs(conn, 3)
+    first = (await operate(conn, runner, "cancel", {}, WORK, max_jobs=1))["id"]
+    await conn.execute("DELETE FROM awa.leases")
+    rest = await client.continue_batch_operation(first)
+    await client.pause_batch_operation(rest["id"])
+    body = {"op_kind": "cancel", "filter": WORK, "spec": {}}
+    for result in (
+        rest,
+        await client.resume_batch_operation(rest["id"]),
+        await client.submit_batch_operation("cancel", {}, WORK),
+        (await api.post("/api/batch-ops", json=body)).json(),
+        (await api.post(f"/api/batch-ops/{first}/undo")).json(),
+    ):
+        assert result["warnings"].count(NO_LEADER) == 1
+    for options in ("--yes", "--yes --json"):
+        printed = await command(f"bulk cancel kind:work {options}")
+        assert printed.count("No maintenance leader") == 1
+    await lead(conn)
+    assert "leader" not in await command("bulk cancel kind:work --yes")
+
+
+async def test_submission_in_sql_warns_without_a_leader(conn):
+    notices = []
+    conn.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    await conn.execute("SELECT awa.submit_batch_operation('cancel', '{}', '{}', true)")
+    assert "no maintenance leader" in " ".join(notices)
