@@ -30,7 +30,7 @@ def assert_refused(operation):
 async def move(conn, client, release):
     for kind in ("newsletter", "invoice"):
         await add_jobs(conn, 4, kind=kind, **MAIL)
-    return (await ended(client, client.move_queue("elsewhere", MAIL)))["id"]
+    return (await ended(client, client.move_queue("elsewhere", filter=MAIL)))["id"]
 
 
 async def test_undo_restores_only_the_jobs_that_it_means(conn, client, world, release, move):
@@ -45,3 +45,15 @@ async def test_undo_restores_only_the_jobs_that_it_means(conn, client, world, re
     assert (await ended(client, client.undo_batch_operation(move)))["processed"] == 0
     await ended(client, client.undo_batch_operation(move, also_ran=True))
     assert (await jobs_by(conn, "queue"))["unserved"] == 8
+
+
+async def test_newer_requests_fail_with_the_advice_to_upgrade(client, move):
+    step = {"from_step": "invoice"}
+    for kind, spec, search in (
+        ("cancel", {}, {"operation_id": move}),
+        ("cancel", {}, {"ties_none": ["copy"]}),
+        ("rerun", step, {"state": "failed"}),
+        ("rerun", step, {"states": ["completed", "failed"]}),
+    ):
+        submitting = client.submit_batch_operation(kind, spec, INVOICES | search)
+        assert_refused(await ended(client, submitting))

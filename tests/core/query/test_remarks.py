@@ -6,6 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 import awa as package
+from awa.batch.submitting.delays import NO_LEADER
 from awa.core.query.advising import remarks
 from awa.queues import service as queues
 from tests.fixtures.engine import World
@@ -73,7 +74,8 @@ async def test_target_without_a_worker_is_named_if_other_queues_have_one(conn, j
 def test_command_suggests_the_queue(awa, command):
     awa("enqueue", "--kind", "send", "--queue", "mail")
     assert MEANT in awa(*command.split()).out
-    (warning,) = awa("--json", *command.replace("mial", "maill").split()).document["warnings"]
+    result = awa("--json", *command.replace("mial", "maill").split()).document
+    (warning,) = (text for text in result["warnings"] if text != NO_LEADER)
     assert MEANT in warning
 
 
@@ -99,7 +101,8 @@ async def test_api_suggests_the_queue(api, job):
         ("PUT", "/api/dlq/queues/MAil", None),
         ("PATCH", f"/api/jobs/{job}", {"queue": "mial"}),
     ]:
-        (warning,) = (await api.request(method, path, json=body)).json()["warnings"]
+        result = (await api.request(method, path, json=body)).json()
+        (warning,) = (text for text in result["warnings"] if text != NO_LEADER)
         assert MEANT in warning, path
 
 

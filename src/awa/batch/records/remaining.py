@@ -6,9 +6,9 @@ for it, and wait again a moment later. The operation's `remaining` counts such j
 `error`. A continuation counts what is left of its first operation.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 from uuid import UUID
 
 from psycopg import sql
@@ -157,26 +157,7 @@ def sentences(operation: Operation) -> list[str]:
             f"The jobs that still match couldn't be counted ({error.replace('_', ' ')}). Repeat "
             "the preview to see them."
         )
-    if operation.get("undo_of"):
-        skipped = operation.get("totals", {}).get("skipped")
-        facts += not_moved_back(operation["spec"], operation["filter"], skipped)
     return facts
-
-
-def not_moved_back(
-    spec: Mapping[str, Any], filter: Mapping[str, Any], skipped: Mapping[str, int] | None
-) -> list[str]:
-    """Describe the jobs that an undo leaves where a move has put them."""
-    jobs = sum((skipped or {}).get(reason, 0) for reason in ("changed_since", "claimed"))
-    if not jobs or spec["op_kind"] != "move_queue" or "also_ran" in spec:
-        return []
-    text = (
-        f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a change "
-        "since the move. To return those that wait again"
-    )
-    if filter:
-        return [f"{text}, repeat it with --also-ran."]
-    return [f"{text}: awa bulk undo {spec['operation_id']} --also-ran"]
 
 
 def offer(operation: Operation) -> str | None:

@@ -35,7 +35,7 @@ from psycopg import sql
 from awa.batch.consequences.change import Change
 from awa.batch.erasing import leftovers
 from awa.batch.operation import BatchOperation
-from awa.batch.running import unmatched
+from awa.batch.running import oldest, unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import matching, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
@@ -141,6 +141,8 @@ class Scan:
         walked = await self._walk(cursor, rows)
         self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
         self._listed += walked.listed
+        if self.left == 0:
+            await oldest.for_limit(self._conn, self._operation, self._spec, self._given)
         following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
         if following is None:
             await unchecked.store_total(self._conn, self._operation.id, self._given)

@@ -27,7 +27,8 @@ async def added_to(target: Target, operation: Operation) -> Operation:
     databases = only(as_databases(target), active)
     found = await gather(databases, lambda _, conn: _warnings(conn, operation))
     warnings = [*remarks.by_database(found.results), *operation.get("warnings", ())]
-    return remarks.added(operation, warnings)
+    # Programs may show only the first warning, which should be about their request.
+    return remarks.added(operation, sorted(warnings, key=lambda text: text.endswith(NO_LEADER)))
 
 
 def about_leader(operation: Operation) -> list[str]:
