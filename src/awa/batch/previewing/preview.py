@@ -34,7 +34,7 @@ from awa.batch.previewing import (
 )
 from awa.batch.records.parts import refuse_old_ids, total
 from awa.batch.rows import Estimate, FilterCost, Preview
-from awa.batch.selecting import plan, unchecked
+from awa.batch.selecting import missing_step, plan, unchecked
 from awa.batch.selecting.candidates import (
     Candidates,
     Counts,
@@ -70,6 +70,7 @@ from awa.core.settings import PlanLimits
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity, size
 from awa.toolkit.fleet import Target
+from awa.toolkit.hints import for_database
 from awa.toolkit.merge import values
 
 RECENT_OPERATIONS: Final = 200
@@ -158,11 +159,15 @@ async def preview_jobs(
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
+        if not is_subset and any(part.seen["skipped"] for part in parts.results.values()):
+            await missing_step.refuse(databases, operation)
         seen = await whole_preview(
             databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
         )
     warnings = []
-    if seen["ineligible"] and not (seen["total_matched"] or limits.get("rule")):
+    if advice := operation.spec.advice_for(seen["ineligible"] or {}):
+        warnings.append(advice)
+    elif seen["ineligible"] and not (seen["total_matched"] or limits.get("rule")):
         warnings.append(other_states.warning(op_kind, operation.filter, seen["ineligible"]))
     warnings += lists.warnings(operation.filter, seen.get("unmatched"))
     return seen | {"warnings": warnings + seen["warnings"]}
@@ -269,6 +274,8 @@ async def preview_part(
     if among is None:  # the search of a continuation can't be widened
         findings += [] if rule else await _between_states(conn, operation.spec, given)
         findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
+    if is_member(database):  # a suggested command may be wrong for the jobs of the others
+        findings = [for_database(text, database) for text in findings]
     part = replace(part, findings=findings + family)
     if is_member(database) and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)

@@ -31,6 +31,7 @@ from awa.batch.records.parts import (
     whole,
 )
 from awa.batch.rows import Operation
+from awa.batch.selecting import missing_step
 from awa.batch.selecting.plan import ParsedOperation, tokens_in
 from awa.batch.submitting import delays
 from awa.batch.submitting.submission import Options, Submission, existing, submission_of
@@ -70,6 +71,8 @@ async def submit(
     """
     databases = as_databases(target)
     filter, of_list = await lists.to_submit(target, filter, options)
+    if options.get("plan_token") is None:  # otherwise its preview has checked this
+        await missing_step.refuse_request(target, op_kind, filter, spec)
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
     if is_fleet(databases):
         refuse_old_ids(databases, filter)
