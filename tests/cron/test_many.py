@@ -43,7 +43,8 @@ async def test_pause_selects_what_the_list_and_the_preview_show(
     assert {row["name"] for row in plan["sample"]} == names
     assert {row["name"] for row in await client.list_cron_jobs(**selection)} == names
     assert "paused" not in (await column(client, "state")).values()
-    assert await client.pause_cron_jobs(**selection) == plan
+    done = await client.pause_cron_jobs(**selection)
+    assert (done["count"], done["sample"]) == (plan["count"], plan["sample"])
     assert {name for name, at in (await column(client, "paused_at")).items() if at} == names
     assert (await client.pause_cron_jobs(**selection))["unchanged"] == len(names)
 

@@ -3,6 +3,9 @@
 from datetime import timedelta
 from typing import Any
 
+import pytest
+
+from awa import PlanDrifted
 from awa.cron import created, many
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
@@ -52,6 +55,25 @@ async def test_change_of_many_leaves_a_schedule_that_no_longer_matches(stage: St
         await store(application, kind="other")
         await later.enter_async_context(operator.blocked(removing))
     assert await operator.fetch("SELECT count(*) FROM awa.cron_jobs") == (1,)
+
+
+async def test_confirmed_change_compares_its_schedules_again_under_their_locks(
+    stage: Stage,
+) -> None:
+    await stage.lift_lock_timeout("change_schedules")
+    application, operator = await stage.actors(2)
+    await store(application)
+    await store(application, "second")
+    token = (await many.apply(operator.conn, PAUSE, preview=True))["plan_token"]
+
+    async def confirm() -> None:
+        with pytest.raises(PlanDrifted):
+            await many.apply(operator.conn, PAUSE, plan_token=token)
+
+    async with stage.until_end() as later, application.conn.transaction():
+        await store(application, kind="other")
+        await later.enter_async_context(operator.blocked(confirm()))
+    assert await operator.fetch("SELECT count(paused_at) FROM awa.cron_jobs") == (0,)
 
 
 async def test_resume_leaves_a_schedule_whose_times_have_just_changed(stage: Stage) -> None:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from awa.batch.records.short_ids import complete as complete_id
     from awa.batch.rows import Consequence, Move, Times
     from awa.batch.running.trial import FLEET
+    from awa.batch.submitting.drift import PlanDrifted
     from awa.batch.wording import headline, reason_in_words, result
 else:
     __getattr__, __dir__ = lazy.exports(
@@ -46,6 +47,7 @@ else:
             "awa.batch.records.short_ids": ["complete as complete_id"],
             "awa.batch.rows": ["Consequence", "Move", "Times"],
             "awa.batch.running.trial": ["FLEET"],
+            "awa.batch.submitting.drift": ["PlanDrifted"],
             "awa.batch.wording": ["headline", "reason_in_words", "result"],
         },
     )
@@ -58,6 +60,7 @@ __all__ = [
     "Effect",
     "Kind",
     "Move",
+    "PlanDrifted",
     "Result",
     "Times",
     "approval_in_words",

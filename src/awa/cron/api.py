@@ -11,6 +11,7 @@ from awa.cron.backfill import Backfill
 from awa.cron.many import Action, Change, CronChange
 from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
+from awa.cron.times import pause_time
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import actor_of, changing, reading, served, with_etag
 from awa.toolkit.http.fleet import target_of
@@ -127,8 +128,16 @@ class ChangeBody(BaseModel):
     search: StrictStr | None = None
     to_kind: StrictStr | None = Field(None, description="for change; requires the role admin")
     to_queue: StrictStr | None = Field(None, description="for change")
+    paused_since: StrictStr | None = Field(
+        None, description="for resume: only schedules paused since this time, or an age such as 2h"
+    )
     reason: StrictStr | None = None
-    preview: StrictBool = Field(False, description="only return the count and the sample")
+    preview: StrictBool = Field(
+        False, description="only return the count, the sample and a plan_token"
+    )
+    plan_token: StrictStr | None = Field(
+        None, description="of a preview; only the schedules of that preview change"
+    )
 
 
 @router.get(
@@ -154,21 +163,28 @@ async def list_schedules(
     return with_etag(request, {"items": items, "next_cursor": next_cursor})
 
 
-@router.patch("", summary="Change many", **like(_CHANGE))
+@router.patch("", summary="Change many", **like(_CHANGE, 409))
 @needs(Right.CHANGE)
 async def change_schedules(request: Request, body: ChangeBody) -> CronChange:
     """Pause or resume many schedules, or remove or change many created ones."""
-    change = Change(**body.model_dump(exclude={"reason", "preview"}))
+    since = pause_time(body.paused_since)
+    change = Change(body.action, body.kind, body.search, body.to_kind, body.to_queue, since)
     if body.preview:
-        return await many.apply(target_of(request), change, preview=True)
-    return await apply_change(request, change, body.reason)
+        return await many.apply(
+            target_of(request), change, preview=True, plan_token=body.plan_token
+        )
+    return await apply_change(request, change, body.reason, body.plan_token)
 
 
-async def apply_change(request: Request, change: Change, reason: str | None) -> CronChange:
+async def apply_change(
+    request: Request, change: Change, reason: str | None, plan_token: str | None
+) -> CronChange:
     """Change many schedules. Only admins choose a task, which could reveal hidden arguments."""
     if change.to_kind:
         served(request).access.check_right(actor_of(request), Right.ADMIN)
-    return await many.apply(target_of(request, Use.CHANGE), change, reason=reason)
+    return await many.apply(
+        target_of(request, Use.CHANGE), change, reason=reason, plan_token=plan_token
+    )
 
 
 async def remove_one(request: Request, name: str) -> CronJob:

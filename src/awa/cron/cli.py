@@ -9,19 +9,20 @@ import typer
 
 from awa.core.errors import AwaError, ValidationError
 from awa.core.json import with_long_integers
+from awa.core.query.searching.search_words import instant
 from awa.core.units.formatting import quantity
 from awa.cron import backfill as backfills
 from awa.cron import created, history, many, service, wording
 from awa.cron.history import SHOWN_TICKS, CronHistory
-from awa.cron.many import Action, Change
+from awa.cron.many import Action, Change, CronChange
 from awa.cron.schedule import check_schedule_name, make_schedule
 from awa.cron.service import CronJob
-from awa.cron.times import local_time
+from awa.cron.times import local_time, pause_time
 from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes
 from awa.toolkit.cli.output import Column, Output, confirm
 from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
-from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import json_object, wrong
+from awa.toolkit.hints import command
 
 app = typer.Typer(help="List, pause, trigger and backfill schedules.", no_args_is_help=True)
 
@@ -64,7 +65,8 @@ _SAMPLE_COLUMNS: Final = (
 _TIME: Final = "a time, a date, or an age such as 3d. The default zone is the schedule's."
 _OPTIONS = {"since": "--from", "until": "--to", "before": "--before", "ticks": "--ticks"}
 _OPTIONS |= {
-    name: f"--{name}".replace("_", "-") for name in ("kind", "search", "to_kind", "to_queue")
+    name: f"--{name}".replace("_", "-")
+    for name in ("kind", "search", "to_kind", "to_queue", "paused_since")
 }
 
 
@@ -159,12 +161,12 @@ def show(
         with _named_as_options(session):
             parts = await session.parts(history.get, name, ticks=ticks, before=before)
         for out, row in parts:
-            _show(context, out, row)
+            _show(out, row)
 
     run(context, work)
 
 
-def _show(context: typer.Context, out: Output, row: CronHistory) -> None:
+def _show(out: Output, row: CronHistory) -> None:
     if out.as_json:
         out.json(row)
         return
@@ -180,7 +182,7 @@ def _show(context: typer.Context, out: Output, row: CronHistory) -> None:
     out.listing(lines, _TICK_COLUMNS, empty=f"No ticks to show. Its records begin at {since}.")
     if row["has_older_ticks"]:
         out.more("--before", shlex.quote(str(lines[-1]["time"])))
-    _offer_backfill(context, out, row)
+    _offer_backfill(out, row)
 
 
 @app.command("backfill")
@@ -287,20 +289,33 @@ def resume(
     *,
     kind: Kind = None,
     search: Search = None,
+    paused_since: Annotated[
+        str | None,
+        typer.Option(metavar="TIME", help="Only schedules paused since then, such as 09:00 or 2h."),
+    ] = None,
     reason: Reason = None,
     only_preview: OnlyPreview = False,
     yes: Yes = False,
 ) -> None:
     """Resume a schedule, or many after a preview. Backfill the ticks of the pause to run them."""
-    if (one := _one_name(name, kind, search, only_preview)) is None:
+    if name is not None and paused_since is not None:
+        raise wrong("NAME", "NAME can't be combined with --paused-since", "leave out one of them")
+    if paused_since is not None or (one := _one_name(name, kind, search, only_preview)) is None:
         return _change_many(
-            context, "resume", kind, search, reason=reason, only_preview=only_preview, yes=yes
+            context,
+            "resume",
+            kind,
+            search,
+            paused_since=paused_since,
+            reason=reason,
+            only_preview=only_preview,
+            yes=yes,
         )
 
     async def work(session: Session) -> None:
         for out, (row, missed) in await session.parts(history.resume, one, reason=reason):
             out.result(row, f"The schedule {one} is not paused.")
-            _offer_backfill(context, out, missed)
+            _offer_backfill(out, missed)
 
     return run(context, work)
 
@@ -347,8 +362,8 @@ def change_schedules(
         "change",
         kind,
         search,
-        to_kind,
-        to_queue,
+        to_kind=to_kind,
+        to_queue=to_queue,
         reason=reason,
         only_preview=only_preview,
         yes=yes,
@@ -376,7 +391,12 @@ def _one_name(
 def _change_many(
     context: typer.Context,
     action: Action,
-    *values: str | None,
+    kind: str | None,
+    search: str | None,
+    *,
+    to_kind: str | None = None,
+    to_queue: str | None = None,
+    paused_since: str | None = None,
     by: str | None = None,
     reason: str | None,
     only_preview: bool,
@@ -384,7 +404,7 @@ def _change_many(
 ) -> None:
     """Show the count and a sample, ask, and change the schedules of all databases."""
     try:
-        change = Change(action, *values)
+        change = Change(action, kind, search, to_kind, to_queue, pause_time(paused_since, None))
     except ValidationError as error:
         raise _as_option(error) from None
 
@@ -397,25 +417,41 @@ def _change_many(
             out.listing(plan["sample"], [*place, *_SAMPLE_COLUMNS], empty="")
             if more := plan["count"] - len(plan["sample"]):
                 out.say(f"… and {more:,} more.")
-        out.warn(plan.get("warnings", ()))
+        warned = plan.get("warnings", ())
+        out.warn(warned)
         if not only_preview and plan["count"]:
             if not yes:
                 confirm(out, f"{wording.change_words(change, plan['count'])}?")
             session.if_interrupted = "Interrupted. Run the command again to see what is left."
-            plan = await session.call(many.apply, change, by=by, reason=reason)
+            token = None if yes else plan["plan_token"]
+            plan = await session.call(many.apply, change, by=by, reason=reason, plan_token=token)
             out.say(wording.changed_words(change, plan))
+            out.warn([warning for warning in plan.get("warnings", ()) if warning not in warned])
+            _offer_resume(out, change, plan)
         if out.as_json:
             out.json(plan)
 
     run(context, work)
 
 
-def _offer_backfill(context: typer.Context, out: Output, row: CronHistory) -> None:
+def _offer_resume(out: Output, change: Change, done: CronChange) -> None:
+    """Print the command that reverses a pause, and leaves earlier pauses in force."""
+    if "paused_since" not in done:
+        return
+    words = ["cron", "resume"]
+    for option, value in ("--kind", change.kind), ("--search", change.search):
+        if value is not None:
+            words += [option, value]
+    out.say("To resume them:")
+    out.literally(f"  {command(*words, '--paused-since', instant(done['paused_since']))}")
+
+
+def _offer_backfill(out: Output, row: CronHistory) -> None:
     if (first := row["first_missed_at"]) is None or row["state"] == "retired":
         return
     out.say(f"{wording.missed_words(row)} To enqueue what it has missed:", style="yellow")
     since = local_time(first, row["timezone"])
-    out.literally(f"  {command(context, 'cron', 'backfill', row['name'], '--from', since)}")
+    out.literally(f"  {command('cron', 'backfill', row['name'], '--from', since)}")
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
     from awa.core.fleet.placement import Key
-    from awa.cron import backfill, created, history, many, service
+    from awa.cron import backfill, created, history, many, service, times
     from awa.cron.backfill import Backfill
     from awa.cron.history import CronHistory
     from awa.cron.many import CronChange
@@ -33,6 +33,7 @@ else:
     history = lazy.module("awa.cron.history")
     many = lazy.module("awa.cron.many")
     service = lazy.module("awa.cron.service")
+    times = lazy.module("awa.cron.times")
     Backfill = lazy.hint("awa.cron.backfill", "Backfill")
     CronHistory = lazy.hint("awa.cron.history", "CronHistory")
     CronChange = lazy.hint("awa.cron.many", "CronChange")
@@ -263,26 +264,63 @@ class CronMethods(ClientBase):
         search: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange:
         """Pause the schedules with this `kind` of job, and this `search` in their name.
 
-        Returns their `count` and a `sample`. With `preview`, nothing changes. Raises
-        ValidationError if neither `kind` nor `search` is given.
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`. If any were paused, `paused_since` has the time
+            to pass to `resume_cron_jobs`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
         change = many.Change("pause", kind, search)
-        return await many.apply(self._databases, change, reason=reason, preview=preview)
+        return await many.apply(
+            self._databases, change, reason=reason, preview=preview, plan_token=plan_token
+        )
 
     async def resume_cron_jobs(
         self,
         *,
         kind: str | None = None,
         search: str | None = None,
+        paused_since: datetime | timedelta | str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange:
-        """Resume schedules from their next due times. Select them as for `pause_cron_jobs`."""
-        change = many.Change("resume", kind, search)
-        return await many.apply(self._databases, change, reason=reason, preview=preview)
+        """Resume schedules from their next due times.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            paused_since: Select the schedules that were paused at or after this time. A timedelta
+                or a text such as "2h" counts back from now. By default, earlier pauses end too.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`. A preview's `warnings` say who paused them and
+            when.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
+        change = many.Change("resume", kind, search, paused_since=times.pause_time(paused_since))
+        return await many.apply(
+            self._databases, change, reason=reason, preview=preview, plan_token=plan_token
+        )
 
     async def remove_cron_jobs(
         self,
@@ -291,10 +329,28 @@ class CronMethods(ClientBase):
         search: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange:
-        """Delete created schedules with their arguments. Select them as for `pause_cron_jobs`."""
+        """Delete created schedules with their arguments.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
         change = many.Change("remove", kind, search)
-        return await many.apply(self._databases, change, reason=reason, preview=preview)
+        return await many.apply(
+            self._databases, change, reason=reason, preview=preview, plan_token=plan_token
+        )
 
     async def change_cron_jobs(
         self,
@@ -305,10 +361,30 @@ class CronMethods(ClientBase):
         to_queue: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange:
-        """Give created schedules another kind or queue. Select them as for `pause_cron_jobs`."""
+        """Give created schedules another kind or queue.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            to_kind: The new kind of their jobs.
+            to_queue: The new queue of their jobs.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
         change = many.Change("change", kind, search, to_kind, to_queue)
-        return await many.apply(self._databases, change, reason=reason, preview=preview)
+        return await many.apply(
+            self._databases, change, reason=reason, preview=preview, plan_token=plan_token
+        )
 
     def _app_of(self, name: str) -> str | None:
         """Prefer this application's schedule to another one's of the same name.

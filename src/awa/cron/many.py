@@ -2,34 +2,40 @@
 
 Each database does it in one statement, and records one event. The code decides about the job and
 the existence of a declared schedule, so those can only be paused and resumed.
-"""
 
-from __future__ import annotations
+With the token of a preview, a change leaves out the schedules that have arrived since. It is
+refused unless the others are exactly those of the preview.
+"""
 
 import json
 from collections import Counter
 from dataclasses import asdict, dataclass
 from datetime import datetime
 from functools import cache
-from typing import Final, Literal, TypeAlias, TypedDict, cast
+from typing import Any, Final, Literal, NamedTuple, NotRequired, TypeAlias, TypedDict, cast
 
+from awa import batch
 from awa.core.checks import check_actor, check_kind, check_queue, check_reason
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import ValidationError, invalid_field, nearest
-from awa.core.fleet.gather import Gathered
+from awa.core.errors import Conflict, ValidationError, invalid_field, nearest
+from awa.core.fleet.gather import Gathered, Target, as_databases, borrowed, gather, only
 from awa.core.fleet.growth import some
 from awa.core.query.advising import remarks
+from awa.core.query.searching.search_words import instant
 from awa.core.rows import Result
+from awa.core.units.formatting import quantity
+from awa.cron import plan
 from awa.cron.declarations import expression_of
 from awa.cron.history import off_loop
 from awa.cron.schedule import check_schedule_name
 from awa.cron.ticks import Bounds, next_tick
 from awa.toolkit import merge
-from awa.toolkit.fleet import takes_target
+from awa.toolkit.fleet import log_gaps
 
 SAMPLE_MAX_ROWS: Final = 10
 WARNINGS_MAX_COUNT: Final = 5
+SEPARATE_MAX_PAUSES: Final = 5
 
 Action: TypeAlias = Literal["pause", "resume", "remove", "change"]
 
@@ -43,13 +49,18 @@ class Change:
     search: str | None = None
     to_kind: str | None = None
     to_queue: str | None = None
+    paused_since: datetime | None = None
 
     def __post_init__(self) -> None:
         checks = {"kind": check_kind, "search": check_schedule_name}
         for field, check in (checks | {"to_kind": check_kind, "to_queue": check_queue}).items():
             if (value := getattr(self, field)) is not None:
                 check(value, field=field)
-        if self.kind is None and self.search is None:
+        if self.paused_since and self.action != "resume":
+            raise invalid_field(
+                "paused_since", f"belongs to the action resume, not to {self.action}"
+            )
+        if self.kind is None and self.search is None and self.paused_since is None:
             raise invalid_field(
                 "kind", "select the schedules by kind, by a part of the name, or both"
             )
@@ -58,6 +69,11 @@ class Change:
         if self.action != "change" and (self.to_kind or self.to_queue):
             field = "to_kind" if self.to_kind else "to_queue"
             raise invalid_field(field, f"belongs to the action change, not to {self.action}")
+
+    @property
+    def subject(self) -> tuple[str | None, ...]:
+        """What a plan token is bound to. An age in `paused_since` is another time in each call."""
+        return self.action, self.kind, self.search, self.to_kind, self.to_queue
 
 
 class Sampled(TypedDict):
@@ -72,7 +88,8 @@ class CronChange(Result):
     """The `count` of schedules that an `action` has changed, or would change, and a `sample`.
 
     `unchanged` counts the selected ones that already were as wanted, and `declared` those that only
-    their code can change or remove.
+    their code can change or remove. A preview has a `plan_token`. A pause that has changed
+    schedules has the `paused_since` with which to resume them.
     """
 
     action: str
@@ -80,34 +97,72 @@ class CronChange(Result):
     unchanged: int
     declared: int
     sample: list[Sampled]
+    plan_token: NotRequired[str]
+    paused_since: NotRequired[datetime]
 
 
-def _of_fleet(outcome: Gathered[Row]) -> Row:
-    rows = outcome.results
-    counts = {n: sum(row[n] for row in rows.values()) for n in ("count", "unchanged", "declared")}
-    sample = merge.labelled({name: row["sample"] for name, row in rows.items()})
-    warnings = remarks.by_database({name: row.get("warnings", ()) for name, row in rows.items()})
-    return remarks.added(
-        merge.row(outcome) | counts | {"sample": sample[:SAMPLE_MAX_ROWS]}, warnings
-    )
+class _Selection(NamedTuple):
+    """What a change would do in one database, and the parameters of its statements."""
+
+    result: CronChange
+    found: plan.Plan
+    params: Row
 
 
-@takes_target(_of_fleet)
 async def apply(
-    conn: Connection,
+    target: Target,
     change: Change,
     *,
     by: str | None = None,
     reason: str | None = None,
     preview: bool = False,
+    plan_token: str | None = None,
 ) -> CronChange:
-    """Carry out a change, or only describe it. Raises ValidationError."""
-    params = asdict(change) | {"reason": check_reason(reason), "max_rows": SAMPLE_MAX_ROWS}
-    params["actor"] = None if by is None else check_actor(by, field="paused_by")
+    """Carry out a change, or only describe it. Raises ValidationError, PlanDrifted."""
+    actor = None if by is None else check_actor(by, field="paused_by")
+    event = {"actor": actor, "reason": check_reason(reason)}
+    plans = (
+        {} if plan_token is None else plan.read(plan_token, change.subject, as_databases(target))
+    )
+    async with borrowed(target) as databases:
+        # Every database is compared with its plan before any of them changes.
+        selected = await gather(
+            databases, lambda name, conn: _select(conn, change, plans.get(name), preview=preview)
+        )
+        selections = selected.check().results
+        outcome = Gathered({name: one.result for name, one in selections.items()}, selected.errors)
+        if not preview:
+            done = await gather(
+                only(databases, selections),
+                lambda name, conn: _carry_out(conn, selections[name], event),
+            )
+            outcome = Gathered(done.results, selected.errors | done.errors)
+    log_gaps(target, outcome)
+    result = outcome.check().merged(_of_fleet)
+    if preview:
+        found = {name: one.found for name, one in selections.items()}
+        result["plan_token"] = plan.write(change.subject, found)
+    return result
+
+
+async def _select(
+    conn: Connection, change: Change, planned: plan.Plan | None, *, preview: bool
+) -> _Selection:
+    """Count and describe the schedules. Raises PlanDrifted unless they are the planned ones."""
+    params = asdict(change) | {"max_rows": SAMPLE_MAX_ROWS, "max_pauses": SEPARATE_MAX_PAUSES}
+    params |= planned._asdict() if planned else dict.fromkeys(plan.Plan._fields)
     groups = await run.rows(conn, "cron/count_selected", params)
     counts: Counter[str] = Counter()
     for group in groups:
         counts[group["outcome"]] += group["schedules"]
+    changed = [group for group in groups if group["outcome"] == "changed"]
+    found = plan.Plan(
+        max((group["last_at"] for group in changed), default=plan.EMPTY.last_at),
+        sum(int(group["checksum"]) for group in changed),
+    )
+    # A database with nothing left to change accepts the token, so that a call can be repeated.
+    if planned and changed and found.checksum != planned.checksum:
+        raise _drifted()
     result: CronChange = {
         "action": change.action,
         "count": counts["changed"],
@@ -115,15 +170,75 @@ async def apply(
         "declared": counts["declared"],
         "sample": cast("list[Sampled]", await run.rows(conn, "cron/sample_selected", params)),
     }
+    warnings = _about_left_out(change, counts)
+    if changed and change.action == "change":
+        warnings += await _about_targets(conn, change, changed)
+    if changed and change.action == "resume" and preview:
+        warnings += _about_pauses(await run.rows(conn, "cron/selected_pauses", params))
+    return _Selection(remarks.added(result, warnings), found, params)
+
+
+async def _carry_out(conn: Connection, selection: _Selection, event: Row) -> CronChange:
+    """Change the schedules of one database, which checks the plan again once they are locked."""
+    result, params = selection.result, selection.params | event
     if not result["count"]:
         return result
-    changed = [group for group in groups if group["outcome"] == "changed"]
-    warnings = await _about_targets(conn, change, changed) if change.action == "change" else []
-    if not preview:
-        nexts = await _next_ticks(conn, params) if change.action == "resume" else {}
-        params["nexts"] = json.dumps(nexts, default=str)
-        result["count"] = await run.value(conn, "awa.change_schedules", params)
-    return remarks.added(result, warnings)
+    nexts = await _next_ticks(conn, params) if result["action"] == "resume" else {}
+    params["nexts"] = json.dumps(nexts, default=str)
+    ((count, changed_at),) = await run.tuples(conn, "cron/change_selected", params)
+    if count is None:
+        raise _drifted()
+    result["count"] = count
+    if count and result["action"] == "pause":
+        result["paused_since"] = changed_at
+    return result
+
+
+def _drifted() -> Conflict:
+    return batch.PlanDrifted(
+        "the matching schedules differ from the preview, so none of them was changed",
+        hint="preview again and check the schedules",
+    )
+
+
+def _of_fleet(outcome: Gathered[Any]) -> Row:
+    rows = outcome.results
+    totals = {n: sum(row[n] for row in rows.values()) for n in ("count", "unchanged", "declared")}
+    if times := [row["paused_since"] for row in rows.values() if "paused_since" in row]:
+        totals["paused_since"] = min(times)
+    sample = merge.labelled({name: row["sample"] for name, row in rows.items()})
+    warnings = remarks.by_database({name: row.get("warnings", ()) for name, row in rows.items()})
+    return remarks.added(
+        merge.row(outcome) | totals | {"sample": sample[:SAMPLE_MAX_ROWS]}, warnings
+    )
+
+
+def _about_left_out(change: Change, counts: Counter[str]) -> list[str]:
+    warnings = []
+    if later := counts["not_previewed"]:
+        warnings.append(f"Left out: {quantity(later, 'schedule')} that the preview didn't include.")
+    if change.paused_since and (earlier := counts["paused_earlier"]):
+        since = instant(change.paused_since)
+        warnings.append(f"Left out: {quantity(earlier, 'schedule')} paused before {since}.")
+    return warnings
+
+
+def _about_pauses(pauses: list[Row]) -> list[str]:
+    """Describe who paused the schedules and when. The times are exact, for `paused_since`."""
+    warnings = []
+    for pause in pauses:
+        first, last = instant(pause["first_at"]), instant(pause["last_at"])
+        when = f"at {first}" if first == last else f"between {first} and {last}"
+        which = pause["example"]
+        if pause["schedules"] > 1:
+            which = f"{quantity(pause['schedules'], 'schedule')}, such as {which}"
+        warnings.append(f"Paused by {some(pause['actors'])} {when}: {which}.")
+    if len(pauses) > 1:
+        warnings.append(
+            "These schedules were paused separately. "
+            "To keep the earlier pauses, select with --paused-since."
+        )
+    return warnings
 
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:

@@ -1,10 +1,12 @@
 -- name: count_selected
 -- Counts the selected schedules by what the change does to them, and by their kind and queue.
 -- index: seq scan of cron_jobs
--- params: action, kind, search, to_kind, to_queue
+-- params: action, kind, search, to_kind, to_queue, paused_since, last_at
 SELECT c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') AS queue,
-       awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s)
-           AS outcome, count(*) AS schedules
+       awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
+                            %(paused_since)s, %(last_at)s) AS outcome,
+       count(*) AS schedules, max(awa.schedule_arrival(c, %(action)s)) AS last_at,
+       sum(awa.schedule_checksum(c.name)) AS checksum
   FROM awa.cron_jobs c
  WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s)
        IS NOT NULL
@@ -17,8 +19,9 @@ SELECT c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') 
 -- params: those of count_selected, max_rows
 SELECT c.name, c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') AS queue
   FROM awa.cron_jobs c
- WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s)
-       = 'changed' ORDER BY c.name LIMIT %(max_rows)s
+ WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
+                            %(paused_since)s, %(last_at)s) = 'changed'
+ ORDER BY c.name LIMIT %(max_rows)s
 
 
 -- name: selected_times
@@ -27,8 +30,37 @@ SELECT c.name, c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'de
 SELECT DISTINCT awa.times_key(c) AS key, c.cron_expr, c.every_s, c.timezone, c.start_at,
        NULL AS end_at, statement_timestamp() AS now
   FROM awa.cron_jobs c
- WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s)
-       = 'changed'
+ WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
+                            %(paused_since)s, %(last_at)s) = 'changed'
+
+
+-- name: selected_pauses
+-- Groups the schedules that the change affects by who paused them and when, the latest pause first.
+-- The largest pauses have a row each, and one more row sums up the others.
+-- index: seq scan of cron_jobs
+-- params: those of count_selected, max_pauses
+WITH pauses AS (
+    SELECT c.paused_by, c.paused_at, count(*) AS schedules, min(c.name) AS example,
+           row_number() OVER (ORDER BY count(*) DESC, c.paused_at DESC) AS place
+      FROM awa.cron_jobs c
+     WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
+                                %(paused_since)s, %(last_at)s) = 'changed'
+     GROUP BY c.paused_by, c.paused_at
+)
+SELECT array_agg(DISTINCT coalesce(p.paused_by, 'somebody')) AS actors,
+       min(p.paused_at) AS first_at, max(p.paused_at) AS last_at,
+       sum(p.schedules)::bigint AS schedules, min(p.example) AS example
+  FROM pauses p
+ GROUP BY least(p.place, %(max_pauses)s + 1)
+ ORDER BY last_at DESC
+
+
+-- name: change_selected
+-- Carries out the change. Returns the result of awa.change_schedules, and the time of a pause.
+-- params: those of awa.change_schedules
+SELECT awa.change_schedules(%(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s, %(nexts)s,
+                            %(actor)s, %(reason)s, %(paused_since)s, %(last_at)s, %(checksum)s),
+       statement_timestamp()
 
 
 -- name: workers

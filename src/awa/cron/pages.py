@@ -4,10 +4,12 @@ from typing import Any, Final, cast, get_args
 
 from fastapi import APIRouter, Request, Response
 
+from awa import batch
 from awa.core.errors import ValidationError, invalid_field
+from awa.core.query.searching.search_words import instant
 from awa.cron import api, backfill, history, many, service, wording
 from awa.cron.many import Action, Change
-from awa.cron.times import local_time
+from awa.cron.times import local_time, pause_time
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -19,7 +21,7 @@ from awa.toolkit.http.forms import read_form
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
 PAGE_TICKS: Final = 20
-CHANGE_FIELDS: Final = ("action", "kind", "search", "to_kind", "to_queue")
+CHANGE_FIELDS: Final = ("action", "kind", "search", "to_kind", "to_queue", "paused_since")
 
 
 @router.get("/cron")
@@ -60,22 +62,41 @@ async def preview_change(
     search: str = "",
     to_kind: str = "",
     to_queue: str = "",
+    paused_since: str = "",
 ) -> Response:
     """Show the form for many schedules, and the preview once some are selected."""
-    given = dict(zip(CHANGE_FIELDS, (action, kind, search, to_kind, to_queue), strict=True))
+    values = action, kind, search, to_kind, to_queue, paused_since
+    given = dict(zip(CHANGE_FIELDS, values, strict=True))
     seen: dict[str, Any] = {"given": given, "problems": {}, "plan": None}
     # The link of a finding names no target, which is no mistake of the reader.
     is_filled = action != "change" or {"to_kind", "to_queue"} & request.query_params.keys()
     try:
-        change = _read_change(given) if is_filled and (kind or search) else None
+        change = _read_change(given) if is_filled and (kind or search or paused_since) else None
     except ValidationError as error:
         seen["problems"] = {problem.field: problem.message for problem in error.fields}
         return render(request, "cron/change.html", status=422, **seen)
     if change:
-        seen["plan"] = plan = await many.apply(target_of(request), change, preview=True)
-        seen["words"] = wording.selected_words(change, plan)
-        seen["button"] = wording.change_words(change, plan["count"])
+        return await _preview(request, given, change)
     return render(request, "cron/change.html", **seen)
+
+
+async def _preview(
+    request: Request, given: dict[str, str], change: Change, *, has_drifted: bool = False
+) -> Response:
+    plan = await many.apply(target_of(request), change, preview=True)
+    if change.paused_since:  # an age would be a later time at the confirmation
+        given = given | {"paused_since": instant(change.paused_since)}
+    return render(
+        request,
+        "cron/change.html",
+        status=409 if has_drifted else 200,
+        given=given,
+        problems={},
+        plan=plan,
+        has_drifted=has_drifted,
+        words=wording.selected_words(change, plan),
+        button=wording.change_words(change, plan["count"]),
+    )
 
 
 @router.post("/cron/change")
@@ -83,20 +104,31 @@ async def preview_change(
 async def confirm_change(request: Request) -> Response:
     """Change the schedules of the selection that was previewed."""
     form = await read_form(request)
-    change = _read_change({field: form.get(field) for field in CHANGE_FIELDS})
-    done = await api.apply_change(request, change, form.get("reason") or None)
+    given = {field: form.get(field) for field in CHANGE_FIELDS}
+    change, token = _read_change(given), form.get("plan_token") or None
+    try:
+        done = await api.apply_change(request, change, form.get("reason") or None, token)
+    except batch.PlanDrifted:
+        return await _preview(request, given, change, has_drifted=True)
     notice = wording.changed_words(change, done)
     if missing := done.get("unreachable"):
         notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
     kind = change.to_kind or change.kind
-    return go(request, "/cron", notice=notice, search=change.search, kind=kind)
+    path, query = "/cron", {"search": change.search, "kind": kind}
+    if "paused_since" in done:
+        notice += " To resume them later, keep the address of this page."
+        path = "/cron/change"
+        query |= {"action": "resume", "paused_since": instant(done["paused_since"])}
+    return go(request, path, notice="\n".join([notice, *done.get("warnings", ())]), **query)
 
 
 def _read_change(given: dict[str, str]) -> Change:
-    action, *values = (given[field].strip() for field in CHANGE_FIELDS)
+    action, kind, search, to_kind, to_queue, since = (
+        given[field].strip() or None for field in CHANGE_FIELDS
+    )
     if action not in get_args(Action):
         raise invalid_field("action", f"expected one of {', '.join(get_args(Action))}")
-    return Change(cast("Action", action), *(value or None for value in values))
+    return Change(cast("Action", action), kind, search, to_kind, to_queue, pause_time(since))
 
 
 @router.get("/cron/schedule")

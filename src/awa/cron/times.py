@@ -46,6 +46,22 @@ def range_end(value: object, field: str, schedule: Mapping[str, Any]) -> datetim
     return datetime.combine(next_day, time(), zone).astimezone(UTC) - timedelta.resolution
 
 
+def pause_time(value: object, zone: tzinfo | None = UTC) -> datetime | None:
+    """Read `paused_since`, a time or an age. Raises ValidationError.
+
+    Many schedules have no common zone, so a time without an offset is in `zone`. None is the zone
+    of this machine.
+    """
+    if value is None:
+        return None
+    try:
+        return typed_time(value, datetime.now(UTC), zone, past=True).astimezone(UTC)
+    except InvalidTime as error:
+        raise invalid_field("paused_since", error.problem, hint=error.hint) from None
+    except OverflowError:
+        raise invalid_field("paused_since", "must lie within the years 1 to 9999") from None
+
+
 def local_time(moment: datetime, timezone: str) -> str:
     """Format a time so that `past_time` can read it: "2026-03-29 03:00:00+02:00"."""
     return moment.astimezone(_zone(timezone)).isoformat(" ", "seconds").replace("+00:00", " UTC")

@@ -16,6 +16,7 @@ from awa.monitoring.diagnosing.coordinator_findings import (
     about_coordinator,
     about_unlisted_coordinator,
 )
+from awa.monitoring.diagnosing.schedule_findings import about_duplicates
 from awa.monitoring.diagnosing.space_findings import about_space
 from awa.monitoring.findings import Finding
 from awa.monitoring.fleet import citus_findings, control_findings, node_findings
@@ -46,7 +47,9 @@ async def examine(target: Target, *, is_whole: bool = True) -> Examination:
         running += [finding.of(name) for finding in of_system]
     nodes = await gather(only(databases, outcome.results), lambda _, conn: identity(conn))
     installed += node_findings(nodes.results, databases)
-    running += await control_findings(databases) if is_whole else []
+    if is_whole:
+        running += await control_findings(databases)
+        running += await about_duplicates(only(databases, outcome.results))
     if not outcome.errors:
         installed += await citus_findings(databases)
         installed += await about_unlisted_coordinator(databases) if is_whole else []

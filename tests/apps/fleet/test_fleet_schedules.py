@@ -4,6 +4,8 @@ import pytest
 
 import awa
 from awa.core.fleet import leaving
+from awa.cron import many
+from awa.monitoring.doctor import examine
 
 JOB = awa.Draft({}, kind="report")
 
@@ -38,6 +40,51 @@ async def test_many_schedules_change_in_all_databases(fleet):
     assert done["count"] == len(fleet.databases)
     assert {row["database"] for row in done["sample"]} == set(fleet.databases)
     assert {row["state"] for row in await fleet.list_cron_jobs(kind="report")} == {"paused"}
+
+
+async def test_drift_in_one_database_changes_no_database(fleet):
+    await fleet.set_cron_job("older", "@daily", {}, kind="bill", database="us")
+    for name in fleet.databases:
+        await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
+    token = (await fleet.remove_cron_jobs(kind="report", preview=True))["plan_token"]
+    await fleet.set_cron_job("older", "@daily", JOB)
+    with pytest.raises(awa.PlanDrifted):
+        await fleet.remove_cron_jobs(kind="report", plan_token=token)
+    assert await holders(fleet) == list(fleet.databases)
+    with pytest.raises(awa.ValidationError):
+        await fleet["us"].remove_cron_jobs(kind="report", plan_token=token)
+
+
+async def test_confirmation_leaves_out_a_database_that_was_not_previewed(fleet):
+    for name in fleet.databases:
+        await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
+    reached = {"eu": fleet._databases["eu"]}
+    plan = await many.apply(reached, many.Change("remove", "report"), preview=True)
+    done = await fleet.remove_cron_jobs(kind="report", plan_token=plan["plan_token"])
+    assert (done["count"], "us" in await holders(fleet)) == (1, True)
+
+
+async def test_time_of_a_pause_resumes_it_in_all_databases(fleet):
+    for name in fleet.databases:
+        await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
+    await fleet.set_cron_job("unpaid", "@daily", JOB, database="us")
+    await fleet.pause_cron_job("unpaid")
+    paused = await fleet.pause_cron_jobs(kind="report")
+    await fleet.resume_cron_jobs(kind="report", paused_since=paused["paused_since"])
+    assert [row["name"] for row in await fleet.list_cron_jobs() if row["paused_at"]] == ["unpaid"]
+
+
+async def test_doctor_reports_a_schedule_in_two_databases_until_it_is_set_with_its_key(fleet):
+    async def duplicates():
+        findings = (await examine(fleet._databases)).running
+        return [one.command for one in findings if one.code == "schedules_duplicated"]
+
+    for name in fleet.databases:
+        await fleet[name].set_cron_job("twice", "@daily", JOB)
+        await fleet[name].set_cron_job(f"once-{name}", "@daily", JOB)
+    assert await duplicates() == ["awa cron show twice"]
+    await fleet.set_cron_job("twice", "@daily", JOB, key=1)
+    assert await duplicates() == []
 
 
 async def test_draining_warns_that_created_schedules_stay(fleet):

@@ -136,6 +136,7 @@ class Client:
         to_queue: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange: ...
     def change_rule(
         self,
@@ -338,6 +339,7 @@ class Client:
         search: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange: ...
     def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
@@ -412,6 +414,7 @@ class Client:
         search: str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange: ...
     def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]: ...
     def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any: ...
@@ -424,8 +427,10 @@ class Client:
         *,
         kind: str | None = None,
         search: str | None = None,
+        paused_since: datetime | timedelta | str | None = None,
         reason: str | None = None,
         preview: bool = False,
+        plan_token: str | None = None,
     ) -> CronChange: ...
     def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None

@@ -112,10 +112,24 @@ LANGUAGE sql VOLATILE SET lock_timeout = '50ms' AS $$
     SELECT cardinality(awa.enqueue_bounded_ticks(p_names, p_nexts, p_tick_names, p_ticks));
 $$;
 
--- Returns what an action does to a schedule: changed, unchanged, or declared if only its code can do
--- that. Null unless it has this kind and this text in its name (null: any).
+-- Returns the time since which an action can apply to a schedule: its creation, or its pause.
+CREATE OR REPLACE FUNCTION awa.schedule_arrival(c awa.cron_jobs, p_action text) RETURNS timestamptz
+LANGUAGE sql IMMUTABLE
+    RETURN CASE p_action WHEN 'resume' THEN (c).paused_at ELSE (c).created_at END;
+
+-- Returns a number whose sum identifies a set of schedules.
+CREATE OR REPLACE FUNCTION awa.schedule_checksum(p_name text) RETURNS bigint
+LANGUAGE sql IMMUTABLE
+    RETURN hashtextextended(p_name, 0);
+
+DROP FUNCTION IF EXISTS awa.schedule_outcome(awa.cron_jobs, text, text, text, text, text);
+
+-- Returns what an action does to a schedule: changed, unchanged, declared if only its code can do
+-- that, paused_earlier than paused_since, or not_previewed if it has arrived after last_at. Null
+-- unless it has this kind and this text in its name (null: any).
 CREATE OR REPLACE FUNCTION awa.schedule_outcome(
-    c awa.cron_jobs, p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text)
+    c awa.cron_jobs, p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text,
+    p_paused_since timestamptz DEFAULT NULL, p_last_at timestamptz DEFAULT NULL)
 RETURNS text LANGUAGE sql STABLE
     RETURN CASE
         WHEN (c).retired_at IS NOT NULL OR (c).options ->> 'kind' <> p_kind
@@ -125,6 +139,8 @@ RETURNS text LANGUAGE sql STABLE
           OR p_action = 'change' AND ((c).options ->> 'kind' <> p_to_kind OR coalesce(
                  (c).options ->> 'queue', 'default') <> p_to_queue) IS NOT TRUE THEN 'unchanged'
         WHEN p_action IN ('change', 'remove') AND (c).app <> '' THEN 'declared'
+        WHEN (c).paused_at < p_paused_since THEN 'paused_earlier'
+        WHEN awa.schedule_arrival(c, p_action) > p_last_at THEN 'not_previewed'
         ELSE 'changed' END;
 
 -- Returns a text that is the same for schedules with the same ticks, apart from their end.
@@ -133,8 +149,10 @@ LANGUAGE sql STABLE
     RETURN concat_ws('|', (p_schedule).cron_expr, (p_schedule).every_s, (p_schedule).timezone,
                      extract(epoch FROM (p_schedule).start_at));
 
+DROP FUNCTION IF EXISTS awa.change_schedules(text, text, text, text, text, text, text, text);
+
 -- Pauses, resumes, removes or changes the selected schedules, records one event, and returns their
--- number.
+-- number. If they don't have the checksum of their preview, it changes none and returns null.
 -- index: seq scan of cron_jobs
 -- bound: the selected schedules; waits up to 10 s for each one that a transaction is changing
 -- params: those of awa.schedule_outcome; to resume, a JSON object with the next tick of each
@@ -142,7 +160,8 @@ LANGUAGE sql STABLE
 -- The leader skips the locked schedules until the commit, and runs the others meanwhile.
 CREATE OR REPLACE FUNCTION awa.change_schedules(
     p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text, p_nexts text,
-    p_actor text, p_reason text) RETURNS bigint
+    p_actor text, p_reason text, p_paused_since timestamptz DEFAULT NULL,
+    p_last_at timestamptz DEFAULT NULL, p_checksum numeric DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '10s' SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
     nexts constant jsonb := p_nexts;
@@ -151,14 +170,18 @@ DECLARE
         jsonb_build_object('kind', p_to_kind, 'queue', p_to_queue));
     names text[];
     queues text[];
+    checksum numeric;
     changed bigint;
 BEGIN
     PERFORM awa.require_read_committed();
     -- In the order of their names, so that two such changes can't deadlock.
-    SELECT array_agg(l.name), array_agg(DISTINCT l.queue) INTO names, queues
+    SELECT array_agg(l.name), array_agg(DISTINCT l.queue), sum(awa.schedule_checksum(l.name))
+      INTO names, queues, checksum
       FROM (SELECT c.name, coalesce(c.options ->> 'queue', 'default') AS queue FROM awa.cron_jobs c
-             WHERE awa.schedule_outcome(c, p_action, p_kind, p_search, p_to_kind, p_to_queue)
-                   = 'changed' ORDER BY c.name FOR UPDATE) l;
+             WHERE awa.schedule_outcome(c, p_action, p_kind, p_search, p_to_kind, p_to_queue,
+                                        p_paused_since, p_last_at) = 'changed'
+             ORDER BY c.name FOR UPDATE) l;
+    IF checksum <> p_checksum THEN RETURN NULL; END IF;
     PERFORM set_config('awa.many_schedules', 'on', true);
     CASE p_action
     WHEN 'pause' THEN

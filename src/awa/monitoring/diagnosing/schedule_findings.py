@@ -1,23 +1,27 @@
 """Findings about schedules that don't run as they should."""
 
 import json
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from shlex import join
 from typing import Final
 
 from awa.core.checks import QUEUE_DEFAULT
+from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.errors import nearest
+from awa.core.fleet.gather import Databases, gather
 from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import Finding, Severity, some
+from awa.monitoring.findings import Finding, Severity, as_argument, some
 
 # During a deploy, it is normal that workers disagree.
 DISPUTED_S: Final = 15 * 60
 OVERDUE_S: Final = 2 * 60
 LONG_PAUSE_S: Final = 24 * 60 * 60
 SCHEDULES_MAX_ROWS: Final = 1_000
+COMPARED_MAX_SCHEDULES: Final = 1_000_000
 # More schedules with the same trouble become one finding.
 SEPARATE_MAX_SCHEDULES: Final = 3
 
@@ -101,6 +105,36 @@ def _new_queue(row: Row) -> str:
     served: list[str] = row["queues_of_kind"]
     own: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
     return own if own in served else served[0] if len(served) == 1 else "NEW_QUEUE"
+
+
+async def about_duplicates(databases: Databases) -> list[Finding]:
+    """Report dynamic schedules that exist in several databases, once for each set of databases."""
+    params = {"max_rows": COMPARED_MAX_SCHEDULES}
+    stored = await gather(
+        databases, lambda _, conn: run.value(conn, "diagnosing/dynamic_schedules", params)
+    )
+    holders: dict[str, list[str]] = defaultdict(list)
+    for database, names in stored.results.items():
+        for name in names:
+            holders[name].append(database)
+    duplicates: dict[str, list[str]] = defaultdict(list)
+    for name, places in holders.items():
+        if len(places) > 1:
+            duplicates[" and ".join(places)].append(name)
+    return [
+        Finding(
+            "schedules_duplicated",
+            Severity.WARNING,
+            f"The databases {places} have {quantity(len(names), 'dynamic schedule')} in common",
+            f"Each copy enqueues its own jobs, unless it is paused: {some(names)}.",
+            "Compare the copies. To keep only the right one, call set_cron_job with key= and "
+            "without connection=.",
+            f"awa cron show {as_argument(names[0])}",
+            page="cron",
+            subject=places,
+        )
+        for places, names in duplicates.items()
+    ]
 
 
 def about_schedules(troubled: list[Row]) -> Iterator[Finding]:

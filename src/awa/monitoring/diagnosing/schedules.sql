@@ -33,3 +33,12 @@ SELECT u.kind, u.queue, s.*,
               extract(epoch FROM min(a.due_at) - now())::float8 AS due_in_s
          FROM active a WHERE a.kind = u.kind AND a.queue = u.queue) s
  ORDER BY s.due_in_s
+
+
+-- name: dynamic_schedules
+-- Returns the names of the schedules that no code declares, as one array.
+-- index: cron_jobs primary key
+-- bound: max_rows
+-- params: max_rows
+SELECT ARRAY(SELECT c.name FROM awa.cron_jobs c WHERE c.app = '' AND c.retired_at IS NULL
+              ORDER BY c.name LIMIT %(max_rows)s)
