@@ -184,8 +184,11 @@ groups:
         annotations:
           summary: Jobs of queue {{ $labels.queue }} failed for good
           description: >-
-            They wait for a review. See the causes with: awa dlq depth --queue {{ $labels.queue }}.
-            After correcting them, run: awa bulk retry 'queue:{{ $labels.queue }}'
+            They wait for a review. See the causes with:
+            awa{{ with $labels.database }} --database {{ . }}{{ end }} dlq depth
+            --queue {{ $labels.queue }}. After correcting a cause, retry its dead letters with:
+            awa{{ with $labels.database }} --database {{ . }}{{ end }} bulk retry
+            'queue:{{ $labels.queue }} cause:CAUSE'
             --dead-letters only
 
       - alert: AwaWorkersDeclaredDead

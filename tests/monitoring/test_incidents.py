@@ -315,6 +315,8 @@ async def test_failed_attempts_blame_no_kind_after_a_crash_and_defer_to_a_breake
     await world.conn.execute(
         f"{FAILURES}; " + FAILURES.replace("'queue', 'default'", "'kind', 'pay'")
     )
+    await world.enqueue(1, kind="pay")
+    await world.finish(await world.claim(), "retried", error={"kind": "OSError"})
     assert (await finding()).offer.search == "kind:pay"
     async with world.rolled_back():
         await world.conn.execute("UPDATE awa.runtimes SET state = 'dead'")

@@ -1,8 +1,7 @@
 """`awa doctor`: check the installation and the running system."""
 
 import asyncio
-import shlex
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from typing import Annotated, Final
 
 import typer
@@ -22,7 +21,7 @@ from awa.toolkit.cli.errors import describe
 from awa.toolkit.cli.options import find_fleet, options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import connections, database, hiding_secrets, run_client
-from awa.toolkit.cli.suggestions import same_database
+from awa.toolkit.cli.suggestions import in_same_database
 from awa.toolkit.client import ClientBase
 
 
@@ -65,21 +64,10 @@ def doctor(
     installed += about_versions()
     if test_notices:
         installed += asyncio.run(check_receivers(Settings.from_env()))
-    chosen = shlex.join(same_database(context))
-    findings = [_with_options(finding, chosen) for finding in (*installed, *running)]
+    findings = [finding.with_commands(in_same_database) for finding in (*installed, *running)]
     _show(Output(as_json=options.as_json), by_severity(findings))
     if any(finding.severity is Severity.PROBLEM for finding in installed):
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
-
-
-def _with_options(finding: Finding, options: str) -> Finding:
-    """Keep the finding's commands in the database that was examined."""
-    if offer := finding.offer:
-        offer = replace(offer, command=f"{offer.command} {options}".strip())
-    if not options or finding.database or not finding.command.startswith("awa "):
-        return replace(finding, offer=offer)
-    words, dashes, names = finding.command.partition(" -- ")
-    return replace(finding, command=f"{words} {options}{dashes}{names}", offer=offer)
 
 
 def _problem(error: AwaError, name: str = "") -> Finding:

@@ -1,7 +1,7 @@
 """The result of a check, and how a list of them is reported."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
@@ -54,6 +54,7 @@ class Finding:
     offer: Offer | None = None
     workflow_kind: str | None = None  # of the workflows to retry instead of their failed children
     since: str | None = None  # when a rule came into force for the value, in ISO 8601
+    search: str = ""  # the jobs that the next step changes
 
     @property
     def key(self) -> str:
@@ -63,7 +64,15 @@ class Finding:
 
     def of(self, database: str | None) -> "Finding":
         """Return the finding as one about this database of a fleet."""
-        return replace(self, database=database, command=for_database(self.command, database))
+        limited = self.with_commands(lambda text: for_database(text, database))
+        return replace(limited, database=database)
+
+    def with_commands(self, rewrite: Callable[[str], str]) -> "Finding":
+        """Return the finding with each text rewritten that may suggest a command."""
+        offer = self.offer and replace(self.offer, command=rewrite(self.offer.command))
+        return replace(
+            self, next_step=rewrite(self.next_step), command=rewrite(self.command), offer=offer
+        )
 
 
 def by_severity(found: Collection[Finding]) -> list[Finding]:
@@ -97,12 +106,13 @@ def folded(found: list[Finding]) -> list[Finding]:
 
 def _summed_up(rest: list[Finding]) -> Finding:
     first, *others = rest
+    is_same_step = all(one.next_step == first.next_step for one in others)
     return Finding(
         first.code,
         first.severity,
         and_more(first.title, len(others)),
         f"Also: {some([finding.title for finding in others])}.",
-        first.next_step,
+        first.next_step if is_same_step else "",
         page=first.page or "kinds",
         database=first.database,
     )

@@ -1,6 +1,6 @@
 """The overview and the metrics of a fleet, combined from those of its databases."""
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -21,6 +21,8 @@ from awa.toolkit.fleet import Target, takes_target
 
 # These come from the application, which all databases have in common.
 _SHARED_CAUSES: Final = ("jobs_failed", "many_failures", "unserved_queue", "unknown_kind")
+# Their commands and links would also change the healthy jobs of a database without the finding.
+_REPAIRED_BY_CHANGE: Final = ("unserved_queue", "unknown_kind")
 
 _up = Gauge(
     "awa_database_up", "1 while a database of the fleet responds", ["database"], across="database"
@@ -104,34 +106,42 @@ def _totals(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> Row
     }
 
 
-def joined(findings: Iterable[Finding]) -> list[Finding]:
+def joined(findings: Sequence[Finding]) -> list[Finding]:
     """Return findings for people: one for a cause that several databases share.
 
-    Its command covers all databases, and its detail has the figures of each.
+    Its command covers all databases, and its detail has the figures of each. So a finding whose
+    repair changes jobs stays separate, unless every database has it.
     """
     alike: dict[object, list[Finding]] = {}
     for one in findings:
         is_shared = one.database and one.code in _SHARED_CAUSES
-        key = (one.code, one.severity, one.title, _for_all(one)) if is_shared else object()
+        key = (one.code, one.severity, one.title, _for_all(one).command) if is_shared else object()
         alike.setdefault(key, []).append(one)
+    databases = {one.database for one in findings if one.database}
+    groups: list[list[Finding]] = []
+    for group in alike.values():
+        if group[0].code in _REPAIRED_BY_CHANGE and len(group) < len(databases):
+            groups += [[one] for one in group]
+        else:
+            groups.append(group)
     return [
         replace(
-            first,
+            _for_all(first),
             title=f"{', '.join(str(one.database) for one in (first, *others))}: {first.title}",
             detail=" ".join(f"{one.database}: {one.detail}" for one in (first, *others)),
-            command=_for_all(first),
             queues=tuple(dict.fromkeys(name for one in (first, *others) for name in one.queues)),
             database=None,
             job_id=None,
         )
         if others
         else first
-        for first, *others in alike.values()
+        for first, *others in groups
     ]
 
 
-def _for_all(finding: Finding) -> str:
-    return finding.command.replace(f"awa --database {finding.database} ", "awa ")
+def _for_all(finding: Finding) -> Finding:
+    limited = f"awa --database {finding.database} "
+    return finding.with_commands(lambda text: text.replace(limited, "awa "))
 
 
 def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[Finding]:

@@ -10,7 +10,7 @@ from awa.releases import service
 from awa.releases.service import Release
 from awa.toolkit.cli.output import Column, short_time
 from awa.toolkit.cli.session import Session, in_session, run
-from awa.toolkit.cli.suggestions import command
+from awa.toolkit.hints import command
 
 app = typer.Typer(help="List releases, and pause or resume their workers.", no_args_is_help=True)
 
@@ -69,7 +69,7 @@ def pause(
         words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
         session.out.result(row, words)
         if row["deployed_at"] is not None:
-            count = command(context, "job", "count", word("release", release), "--by", "kind")
+            count = command("job", "count", word("release", release), "--by", "kind")
             session.out.literally(f"To see what they have run: {count}", style="dim")
 
     run(context, work)

@@ -25,8 +25,8 @@ from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.search import read_search
 from awa.toolkit.cli.session import Session, in_session, run
-from awa.toolkit.cli.suggestions import command
 from awa.toolkit.cli.values import seconds, wrong
+from awa.toolkit.hints import command
 
 app = typer.Typer(
     help="Hold, limit, protect, move or cancel matching jobs, including those that arrive later.",
@@ -316,14 +316,14 @@ def _create(
         if flags.only_preview or not flags.yes:
             async with activity(session.out, "Counting jobs"):
                 seen = await service.preview(session.databases, action, spec, rule.filter)
-            _show_preview(context, session.out, seen)
+            _show_preview(session.out, seen)
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
         session.if_interrupted = "Interrupted. The rule may be in force: see awa rule list."
         row = await service.create(session.databases, action, spec, rule.filter, **options)
         words = f"In force: {row['description']}, {render.expiry(row)}."
-        ending = command(context, "rule", "end", str(row["id"]))
+        ending = command("rule", "end", str(row["id"]))
         _report(session, row, words, f"To end it: {ending}")
 
     run(context, work)
@@ -345,7 +345,7 @@ def _given(**fields: object) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _show_preview(context: typer.Context, out: Output, seen: service.RulePreview) -> None:
+def _show_preview(out: Output, seen: service.RulePreview) -> None:
     if out.as_json:
         out.json(seen)
         return
@@ -356,7 +356,7 @@ def _show_preview(context: typer.Context, out: Output, seen: service.RulePreview
     if seen["running"]:
         out.say(f"Running jobs continue: {seen['running']:,}. To cancel them afterwards:")
         running = search_text.write(seen["filter"] | {"state": "running"})
-        out.literally(f"  {command(context, 'bulk', 'cancel', running, '--running')}")
+        out.literally(f"  {command('bulk', 'cancel', running, '--running')}")
 
 
 def _report(session: Session, row: StoredRule, words: str, then: str = "") -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from uuid import uuid4
 
+import psycopg
 import pytest
 from fastapi import FastAPI
 
@@ -11,10 +12,12 @@ from awa.toolkit.http import fleet
 from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.sessions import COOKIE
 from tests.fixtures.api import MOVE, NewApi, error_of
+from tests.fixtures.engine import World
 from tests.fixtures.pages import Visit
 from tests.fixtures.plans import unbounded
 from tests.fixtures.two_databases import TwoDatabases
 from tests.fixtures.waiting import eventually
+from tests.monitoring.findings import fail
 
 CHECK = "/operations/new?q=queue:email&check=1&op_kind=move_queue&move_queue.queue=slow"
 
@@ -75,6 +78,31 @@ async def test_callback_url_works_for_any_database(
     assert (await api.post(f"/api/callbacks/{uuid4()}/complete")).status_code == 404
     with two.down("us"):
         assert (await api.post(f"/api/callbacks/{uuid4()}/complete")).status_code == 503
+
+
+async def test_links_of_a_finding_stay_in_its_database(
+    two: TwoDatabases, fleet_app: FastAPI, visit: Visit
+) -> None:
+    async with await psycopg.AsyncConnection.connect(two.urls["us"], autocommit=True) as conn:
+        await fail(await World.on(conn), "charge")
+    user = visit(app=fleet_app)
+    await user.log_in("operator")
+    links = [link for link in (await user.get("/")).links() if "/new?q=kind%3Acharge" in link]
+    assert [link.split("?")[0] for link in links] == ["/db/us/operations/new", "/db/us/rules/new"]
+
+
+async def test_page_after_a_pause_of_schedules_resumes_them_in_all_databases(
+    two: TwoDatabases, fleet_app: FastAPI, visit: Visit
+) -> None:
+    for name, url in two.urls.items():
+        async with awa.AsyncClient(url) as client:
+            await client.set_cron_job(name, "@daily", {}, kind="report")
+    user = visit(app=fleet_app)
+    await user.log_in("operator")
+    page = await user.get("/cron/change?kind=report")
+    for paused in [1, 1], [0, 0]:
+        page = await user.submit(page, "cron/change")
+        assert two.counts("cron_jobs WHERE paused_at IS NOT NULL") == paused
 
 
 async def test_each_tab_acts_on_its_own_database(

@@ -40,7 +40,9 @@ async def test_tenant_that_fails_in_one_release_is_found(conn, client, monkeypat
     assert finding["traits"] == [ACME, {"by": "release", "value": "1.5.0"}]
     assert (finding["failure_share"], finding["success_share"]) == (1, 0)
     assert finding["hold"] == "tag:tenant:acme"
-    assert finding["retry"] == "state:failed,retryable tag:tenant:acme release:1.5.0"
+    retried = parse(finding["retry"], now=datetime.now(UTC)).filter
+    assert (retried.tag, retried.release) == ("tenant:acme", "1.5.0")
+    assert (retried.states, retried.failed_at_gte) == (["failed", "retryable"], found["since"])
 
 
 async def test_bad_release_is_paused_instead_of_holding_its_kinds(conn, client):

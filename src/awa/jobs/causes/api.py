@@ -38,7 +38,7 @@ _FINDING: dict[str, Any] = {
     "release": None,
     "search": "tag:tenant:acme",
     "hold": "tag:tenant:acme",
-    "retry": "state:failed,retryable tag:tenant:acme",
+    "retry": "state:failed,retryable failed:>=2026-06-01T08:30:00Z tag:tenant:acme",
 }
 _EXPLANATION: dict[str, Any] = {
     "since": "2026-06-01T08:30:00Z",

@@ -17,7 +17,7 @@ from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.cli.suggestions import command
+from awa.toolkit.hints import command
 
 SHOWN_GROUPS: Final = 20
 
@@ -124,7 +124,7 @@ def _show_explanation(context: typer.Context, out: Output, explanation: Explanat
     def offer(remedy: Remedy) -> None:
         for title, words in _steps(remedy):
             out.say(f"  {title}")
-            out.literally(f"    {command(context, *words)}", style="cyan")
+            out.literally(f"    {command(*words)}", style="cyan")
 
     out.say(explanation["summary"])
     if explanation["verdict"]:

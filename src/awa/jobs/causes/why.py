@@ -28,6 +28,16 @@ from awa.toolkit.fleet import Target
 RECENT: Final = timedelta(hours=1)
 # With fewer failures or successes, the verdict says that the sample is small.
 SMALL_SAMPLE_ROWS: Final = 20
+# The fields that select by how an attempt ended. A hold is for the jobs that have yet to fail.
+_OUTCOME_FIELDS: Final = frozenset(
+    {"state", "states", "release", "error_contains", "error_fingerprint", "dlq_reason"}
+    | {
+        f"{name}_{end}"
+        for name in ("attempt", "failed_at", "finalized_at", "dlq_at")
+        for end in ("gte", "lt")
+    }
+)
+_FAILING_STATES: Final = ("failed", "retryable")
 
 Since = datetime | timedelta | str | None
 
@@ -125,12 +135,13 @@ async def _recent_failures(
         return (await gather(target, read)).check()
 
     now = max((await gather(target, lambda _, conn: clock(conn))).check().results.values())
-    period = Period(since or now - RECENT)
+    period = Period(since or now.replace(microsecond=0) - RECENT)
     failed = await draw(period)
     if since is None and not any(one.rows for one in failed.results.values()):
         times = [one.newest for one in (await draw(Period())).results.values() if one.newest]
         if times:
-            period = Period(max(times) - RECENT, min(max(times) + RECENT, now))
+            last = max(times).replace(microsecond=0)
+            period = Period(last - RECENT, min(last + RECENT, now))
             failed = await draw(period)
     return period, failed
 
@@ -151,7 +162,8 @@ def _explanation(
     only_kind = [Trait("kind", *kinds)] if len(kinds) == 1 else []
     remedy, verdict = _NO_REMEDY, None
     if failures and not found:
-        remedy, verdict = _remedy(given, only_kind, mask), _verdict(sample, len(failures))
+        remedy = _remedy(given, period.since, only_kind, mask)
+        verdict = _verdict(sample, len(failures))
         verdict += "".join(f" All failures have {_words(trait)}." for trait in only_kind)
     remarks = _remarks(drawn, sample)
     return {
@@ -162,7 +174,7 @@ def _explanation(
         "failed_jobs": jobs,
         "summary": " ".join([_summary(period, len(failures), successes, jobs), *remarks]),
         "verdict": verdict,
-        "findings": [_finding(given, one, mask) for one in found],
+        "findings": [_finding(given, period.since, one, mask) for one in found],
         "hold": remedy["hold"],
         "release": remedy["release"],
         "retry": remedy["retry"],
@@ -207,7 +219,7 @@ def _verdict(sample: Sequence[Attempt], failures: int) -> str:
     )
 
 
-def _finding(given: JobFilter, found: Contrast, mask: Mask) -> Finding:
+def _finding(given: JobFilter, since: datetime, found: Contrast, mask: Mask) -> Finding:
     *first, last = map(_words, found.traits)
     traits = f"{', '.join(first)} and {last}" if first else last
     failures, successes = (
@@ -224,7 +236,7 @@ def _finding(given: JobFilter, found: Contrast, mask: Mask) -> Finding:
         "p_value": found.p_value,
         "caveat": None if found.is_concurrent else caveat,
         "search": _search(given, found.traits, mask),
-        **_remedy(given, found.traits, mask),
+        **_remedy(given, since, found.traits, mask),
     }
 
 
@@ -238,7 +250,7 @@ def _words(trait: Trait) -> str:
 _NO_REMEDY: Final[Remedy] = {"hold": None, "release": None, "retry": None}
 
 
-def _remedy(given: JobFilter, traits: Sequence[Trait], mask: Mask) -> Remedy:
+def _remedy(given: JobFilter, since: datetime, traits: Sequence[Trait], mask: Mask) -> Remedy:
     """Return the next steps. A hold can't select a release, so for a whole kind or queue it would
     also stop the work of healthy releases.
     """
@@ -247,15 +259,27 @@ def _remedy(given: JobFilter, traits: Sequence[Trait], mask: Mask) -> Remedy:
     if release and all(trait.by in PLACES for trait in held):
         held = []
     scope = given.only(attempts.SCOPE_FIELDS)
-    can_hold = held and not scope.stored_lists()
-    failing = given
-    if given.state is None and given.states is None:
-        failing = JobFilter.parse(given.given() | {"states": ["failed", "retryable"]})
+    # Without a field such as the ids, the hold would cover jobs that the search has left out.
+    used = {name for part in (given, *given.exclusions) for name in part.given()}
+    keeps_search = used <= attempts.SCOPE_FIELDS | _OUTCOME_FIELDS | {"exclude"}
+    can_hold = held and keeps_search and not scope.stored_lists()
     return {
         "hold": _search(scope, held, mask) if can_hold else None,
         "release": release,
-        "retry": _search(failing, traits, mask),
+        "retry": _search(_failed_since(given, since), traits, mask),
     }
+
+
+def _failed_since(given: JobFilter, since: datetime) -> JobFilter:
+    """Narrow a filter to the failures that were compared, and later ones."""
+    fields = given.given()
+    states = [given.state] if given.state else given.states
+    if states is None:
+        fields["states"] = list(_FAILING_STATES)
+    # Jobs in other states have no time of failure, so the operator's own choice of states stands.
+    if all(state in _FAILING_STATES for state in states or ()):
+        fields["failed_at_gte"] = max(since, given.failed_at_gte or since)
+    return JobFilter.parse(fields)
 
 
 def _search(given: JobFilter, traits: Sequence[Trait], mask: Mask) -> str | None:

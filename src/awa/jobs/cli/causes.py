@@ -15,7 +15,7 @@ from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.cli.suggestions import command
+from awa.toolkit.hints import command
 
 OnlyKind = Annotated[
     str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
@@ -48,7 +48,7 @@ def list_causes(
             return
         causes = merged(group for _, (groups, _) in parts for group in groups)
         for cause in causes[:limit]:
-            _show(context, out, cause, terms)
+            _show(out, cause, terms)
         if causes[limit:]:
             out.say(f"There are {len(causes):,} causes. To see more, raise --limit.", style="dim")
         elif parts and not causes:
@@ -58,7 +58,7 @@ def list_causes(
     run(context, work)
 
 
-def _show(context: typer.Context, out: Output, cause: Row, terms: dict[str, Any]) -> None:
+def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
     error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
     out.say(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
     states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
@@ -73,10 +73,10 @@ def _show(context: typer.Context, out: Output, cause: Row, terms: dict[str, Any]
         if variant["contains"]:
             narrowed = f"{search} {word('error', variant['contains'])}"
             for words in _retries(cause, narrowed):
-                out.literally(f"    {command(context, 'bulk', *words)}", style="dim")
+                out.literally(f"    {command('bulk', *words)}", style="dim")
     if not cause["variants"]:
         for words in _retries(cause, search):
-            out.literally(f"  {command(context, 'bulk', *words)}", style="dim")
+            out.literally(f"  {command('bulk', *words)}", style="dim")
     out.say("")
 
 

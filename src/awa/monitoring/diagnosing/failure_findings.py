@@ -8,6 +8,7 @@ from awa import rules
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.engine.observing import statistics
+from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring import offers
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
@@ -22,7 +23,6 @@ FAILED_MAX_ROWS: Final = 10_000
 NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "WorkerLostError")
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
-_WHY: Final = " To find what the failures have in common, run awa why."
 _NO_ERRORS: Final = (
     "No job has failed or is in a backoff. If a service has a quota, give the queue a rate limit."
 )
@@ -68,20 +68,29 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         error = f" with {row['error']}" if row["error"] else ""
         halt = " Later jobs with the same key wait for a retry or a cancellation."
         fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
+        why = _why("kind", row["kind"])
+        workflow_kind = row["kind"] if children else row["workflow_kind"]
+        kind_term = word("kind", workflow_kind or row["kind"])
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,
             f"{title} of the kind {row['kind']} fail for good",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
             f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
-            f"Read the errors, and retry {retried} when the cause is fixed.{_WHY}",
+            f"Read the errors, and retry {retried} when the cause is fixed.{why}",
             f"awa job list --state failed --kind={quote(row['kind'])}",
             queues=tuple(row["queues"][:NAMES_MAX]),
             subject=row["kind"],
             kind=row["kind"],
             offer=offers.breaker(active, row["kind"], row["queue"]) if fits_breaker else None,
-            workflow_kind=row["kind"] if children else row["workflow_kind"],
+            workflow_kind=workflow_kind,
+            search=f"{kind_term} state:failed failed:<{FAILED_WINDOW_S // 60}m",
         )
+
+
+def _why(term: str, name: str) -> str:
+    search = f" {quote(word(term, name))}" if name else ""
+    return f" To find what the failures have in common, run: awa why{search}"
 
 
 def _workflows_first(kinds: list[Row]) -> list[Row]:
@@ -115,9 +124,12 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     has_errors = counts["failed"] or any(row["queue"] == queue for row in facts["retried"])
     verb, ended = ("fail", "Failed") if has_errors else ("are repeated", "Not completed")
     detail = f"{ended} in the last {format_span(FAILURE_WINDOW_S)}: {share}."
-    next_step = "Read the errors, and consider pausing the queue until their cause is fixed." + _WHY
+    next_step = "Read the errors, and consider pausing the queue until their cause is fixed."
+    next_step += _why("queue", queue)
     state = "retryable" if counts["retried"] > counts["failed"] else "failed"
     command = f"awa job list --state {state}"
+    if queue:
+        command += f" --queue={quote(queue)}"
     kinds = _failing_kinds(queue, facts)
     if any(crash["age_s"] < FAILURE_WINDOW_S for crash in facts["crashes"]):
         detail += " Some may have been lost in the crash of a worker."
@@ -160,17 +172,14 @@ def _is_open_for(rule: Row, queue: str, kinds: list[str], facts: Mapping[str, An
 def _failing_kinds(queue: str, facts: Mapping[str, Any]) -> list[str]:
     """Return the kinds with many failed attempts in a queue.
 
-    The statistics of a kind have no queue, so its failed and waiting jobs tell. Without any, the
-    kind belongs to a queue only if no other one fails.
+    The statistics of a kind have no queue, so a kind counts only if the queue has a job of that
+    kind that has failed or waits for a retry.
     """
     here = {row["kind"] for row in facts["failed"] if queue in row["queues"]}
     here |= {
         row["kind"] for row in facts["retried"] if row["queue"] == queue and not row["is_pacing"]
     }
-    seen = {row["kind"] for row in (*facts["failed"], *facts["retried"])}
-    is_only_queue = len(_failing(facts["recent"])) == 1
-    kinds = filter(None, _failing(facts["recent_kinds"]))
-    return [kind for kind in kinds if kind in here or (is_only_queue and kind not in seen)]
+    return [kind for kind in _failing(facts["recent_kinds"]) if kind in here]
 
 
 def _failing(recent: Mapping[str, Row]) -> dict[str, str]:

@@ -5,6 +5,7 @@ They name jobs instead of keys, because a key may be made of a secret.
 
 from collections.abc import Iterator
 from functools import partial
+from shlex import join
 from typing import Any, Final
 
 from awa.core.db.reading import Query
@@ -15,6 +16,7 @@ from awa.monitoring.findings import NAMES_MAX, SEPARATE_MAX, Finding, Severity, 
 
 BEHIND_MAX_JOBS: Final = 10_000
 EXAMINED_MAX_KEYS: Final = 2_000
+LISTED_MAX_JOBS: Final = 50
 # One or two failed attempts are normal, unless the key has waited long for the next.
 FAILURES_MIN: Final = 3
 
@@ -25,6 +27,7 @@ def query() -> Query[Any]:
         "max_rows": SEPARATE_MAX - 1,
         "keys_max": EXAMINED_MAX_KEYS,
         "count_max": BEHIND_MAX_JOBS,
+        "ids_max": LISTED_MAX_JOBS,
         "failures_min": FAILURES_MIN,
         "wait_s": LONG_WAIT_S,
     }
@@ -35,7 +38,7 @@ def about_halts(groups: list[Row]) -> Iterator[Finding]:
     """Report the keys of each cause together."""
     more = groups[0]["all_keys"] - sum(group["keys"] for group in groups) if groups else 0
     for group in groups:
-        yield _about_cause(group, is_only_cause=len(groups) == 1)
+        yield _about_cause(group)
     if more:
         yield Finding(
             "key_halted",
@@ -49,7 +52,7 @@ def about_halts(groups: list[Row]) -> Iterator[Finding]:
         )
 
 
-def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
+def _about_cause(group: Row) -> Finding:
     job_id, kinds, is_one = group["job_id"], group["kinds"], group["keys"] == 1
     keys = quantity(group["keys"], "key")
     behind = ("at least " if group["behind"] == BEHIND_MAX_JOBS else "") + quantity(group["behind"])
@@ -68,7 +71,6 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
         kind=kinds[0] if len(kinds) == 1 else None,
         job_id=job_id,
     )
-    cause = f" cause:{group['cause']}" if group["error"] else ""  # RetryAfter stores no error
     if group["reason"] == "handler":
         return finding(
             "key_awaits_handler",
@@ -78,15 +80,17 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
             next_step="Give the handler's network calls a timeout. To free the key now, restart "
             "the worker whose log names the job.",
         )
+    terms, scope = _first_jobs(group)
+    finding = partial(finding, search=" ".join(terms))
+    retry = join(["awa", "bulk", "retry", *terms])
     if group["reason"] == "halted":
-        search = "is:halting" if is_only_cause else f"'is:halting{cause}'"
         return finding(
             "key_halted",
             title=f"Job {job_id} has failed and halted its key, with {behind} behind it"
             if is_one
             else f"Jobs that failed with one cause have halted {keys}, with {behind} behind them",
-            next_step="To go on without a job, cancel it, or remove all with awa bulk discard. "
-            f"Otherwise fix the cause, and run: awa bulk retry {search} --dead-letters include",
+            next_step=f"{scope}To go on without a job, cancel or discard it. "
+            f"Otherwise fix the cause, and run: {retry} --dead-letters include",
         )
     return finding(
         "key_blocked",
@@ -94,6 +98,24 @@ def _about_cause(group: Row, *, is_only_cause: bool) -> Finding:
         f"with {behind} behind it"
         if is_one
         else f"Jobs that keep failing with one cause block {keys}, with {behind} behind them",
-        next_step="More workers won't help. To go on without a job, cancel it. Otherwise fix the "
-        f"cause, and run: awa bulk retry 'is:sequential state:retryable{cause}'",
+        next_step=f"More workers won't help. {scope}To go on without a job, cancel it. "
+        f"Otherwise fix the cause, and run: {retry}",
     )
+
+
+def _first_jobs(group: Row) -> tuple[list[str], str]:
+    """Return the search terms for the jobs that stop the keys, and a sentence if they're inexact.
+
+    No term selects the retried jobs that others wait for, and RetryAfter stores no cause.
+    """
+    is_halted, cause = group["reason"] == "halted", f"cause:{group['cause']}"
+    if is_halted and group["error"]:
+        return ["is:halting", cause], ""
+    terms = ["is:halting"] if is_halted else ["is:sequential", "state:retryable"]
+    ids = "id:" + ",".join(map(str, group["job_ids"]))
+    if group["keys"] <= LISTED_MAX_JOBS:
+        return [*terms, ids], ""
+    if not group["error"]:
+        return [*terms, ids], f"This search selects the {LISTED_MAX_JOBS} oldest of these jobs. "
+    scope = "This search selects all sequential jobs that failed as often with this cause. "
+    return [*terms, cause, f"attempt:>={group['fewest_failures']}"], scope

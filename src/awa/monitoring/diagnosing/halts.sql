@@ -3,7 +3,8 @@
 -- job, with the oldest such job and the number of jobs behind them. Large groups come first.
 -- index: those of awa.key_blockers; deferred_jobs_sequential
 -- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
--- params: max_rows, keys_max, count_max; failures_min and wait_s, after which a retried job counts
+-- params: max_rows, keys_max, count_max, ids_max; failures_min and wait_s, after which a retried job
+--         counts
 WITH blocking AS MATERIALIZED (
     SELECT DISTINCT ON (b.key) b.* FROM awa.key_blockers b
      WHERE b.reason = 'halted'
@@ -15,12 +16,15 @@ WITH blocking AS MATERIALIZED (
     SELECT b.reason, awa.error_fingerprint(b.error) AS cause,
            min(b.error ->> 'kind') AS error, count(*) AS keys, array_agg(b.key) AS names,
            min(b.job_id) AS job_id, max(b.failures) AS failures,
+           min(b.failures) AS fewest_failures,
+           (array_agg(b.job_id ORDER BY b.job_id))[:%(ids_max)s] AS job_ids,
            array_agg(DISTINCT b.kind) AS kinds, array_agg(DISTINCT b.queue) AS queues
       FROM (SELECT k.*, k.errors -> -1 AS error
               FROM (SELECT * FROM blocking ORDER BY job_id LIMIT %(keys_max)s) k OFFSET 0) b
      GROUP BY 1, 2 ORDER BY keys DESC, job_id LIMIT %(max_rows)s
 )
 SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queues,
+       c.fewest_failures, c.job_ids,
        (SELECT count(*) FROM blocking) AS all_keys,
        (SELECT count(*) FROM (
                SELECT FROM unnest(c.names) k(key) CROSS JOIN LATERAL (

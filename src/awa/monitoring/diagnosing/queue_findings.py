@@ -10,7 +10,7 @@ from typing import Any, Final
 from awa import queues
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.searching.search_words import word
+from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import format_span
 from awa.monitoring import offers
 from awa.monitoring.diagnosing import stall_findings
@@ -187,6 +187,7 @@ def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
         if waiting := [row for row in rows if row.get("argument")]:
             yield _unknown_argument(kind, waiting, now)
         elif unknown := [row for row in rows if not row["knowing"]]:
+            search = _waiting_in(kind, unknown)
             yield Finding(
                 "unknown_kind",
                 _after_a_deploy(max((now - row["since"]).total_seconds() for row in unknown)),
@@ -194,7 +195,8 @@ def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
                 f"Waiting jobs: {_returned(unknown, now)}.",
                 "Start a worker of the version that has the task. If the task was renamed, give "
                 "the jobs its new name. The jobs wait and lose no attempts.",
-                f"awa bulk set-kind {quote(word('kind', kind))} --to NEW_KIND",
+                f"awa bulk set-kind {quote(search)} --to NEW_KIND",
+                search=search,
                 page="kinds",
                 subject=kind,
                 kind=kind,
@@ -215,6 +217,7 @@ def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
 
 def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
     argument = rows[0]["argument"]
+    rows = [row for row in rows if row["argument"] == argument]
     return Finding(
         "unknown_kind",
         _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
@@ -222,12 +225,18 @@ def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
         f"Waiting jobs: {_returned(rows, now)}.",
         "Start a worker of the version that has the parameter. If the parameter was removed, "
         "remove the argument from the jobs. They wait and lose no attempts.",
-        f"awa bulk edit-args {quote(word('kind', kind))} --remove={quote(argument)}",
+        f"awa bulk edit-args {quote(_waiting_in(kind, rows))} --remove={quote(argument)}",
         page="kinds",
         subject=kind,
         kind=kind,
         queues=tuple(sorted({row["queue"] for row in rows})[:NAMES_MAX]),
     )
+
+
+def _waiting_in(kind: str, rows: list[Row]) -> str:
+    """Return the search for the waiting jobs of a kind. Workers of other queues may know it."""
+    names = sorted({row["queue"] for row in rows})
+    return write({"kind": kind, "queues": names, "states": ["available", "scheduled", "retryable"]})
 
 
 def _returned(found: list[Row], now: datetime) -> str:

@@ -87,6 +87,14 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             close = nearest(kind, first["known_kinds"])
             step = "If the task was renamed, change their kind. Otherwise remove them, or start "
             step += f"its worker. A similar kind is {close}." if close else "its worker."
+        words = ["change", "--kind", kind, *target]
+        # Schedules can't be selected by their queue, so the change would also move these.
+        elsewhere = sorted(set(first["scheduled_queues"]) - {*queues, _new_queue(first)})
+        if first["queues_of_kind"] and elsewhere:
+            words = ["list", "--kind", kind]
+            step += f" Select them by name, because the kind also has some in {some(elsewhere)}."
+        else:
+            step += " The change includes the paused schedules of this kind."
         due = f"in {format_span(first['due_in_s'])}" if first["due_in_s"] >= 1 else "due"
         yield Finding(
             code,
@@ -94,7 +102,7 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             title,
             f"Their jobs will wait. One of them is {first['example']}. The next tick is {due}.",
             step,
-            join(["awa", "cron", "change", "--kind", kind, *target]),
+            join(["awa", "cron", *words]),
             page="cron",
             subject=kind,
         )

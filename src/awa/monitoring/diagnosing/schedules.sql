@@ -1,8 +1,9 @@
 -- name: unserved_schedules
 -- Returns the kinds and queues of created schedules whose next job no live worker would run, with
 -- what the workers offer instead. Without any worker, it returns nothing.
--- index: cron_jobs_targets; seq scan of runtimes, a small table
--- bound: max_rows pairs of a kind and a queue; counts only the schedules that it reports
+-- index: cron_jobs_targets, cron_jobs_paused; seq scan of runtimes, a small table
+-- bound: max_rows pairs of a kind and a queue; counts only the schedules that it reports, and
+--        then reads the paused ones
 -- params: max_rows
 WITH RECURSIVE active AS NOT MATERIALIZED (
     SELECT c.name, c.due_at, c.options ->> 'kind' AS kind,
@@ -27,6 +28,11 @@ SELECT u.kind, u.queue, s.*,
        ARRAY(SELECT DISTINCT w.queue FROM workers w
               WHERE w.kinds IS NULL OR u.kind = ANY (w.kinds) ORDER BY 1) AS queues_of_kind,
        ARRAY(SELECT DISTINCT unnest(w.kinds) FROM workers w ORDER BY 1) AS known_kinds,
+       ARRAY(SELECT t.queue FROM (SELECT * FROM targets LIMIT %(max_rows)s) t WHERE t.kind = u.kind
+             UNION
+             SELECT coalesce(c.options ->> 'queue', 'default') FROM awa.cron_jobs c
+              WHERE c.app = '' AND c.paused_at IS NOT NULL AND c.options ->> 'kind' = u.kind)
+           AS scheduled_queues,
        (SELECT k.options FROM awa.task_keys k WHERE k.kind = u.kind) AS task_options
   FROM unserved u CROSS JOIN LATERAL (
        SELECT count(*) AS schedules, min(a.name) AS example,

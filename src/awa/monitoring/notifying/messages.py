@@ -9,6 +9,7 @@ from awa.core.units.formatting import format_span
 from awa.core.webhooks import inert
 from awa.monitoring.findings import and_more
 from awa.monitoring.notifying.redaction import without_url_secrets
+from awa.toolkit.hints import for_database
 
 # PagerDuty accepts 1,024 characters in all.
 TITLE_MAX_CHARS: Final = 150
@@ -33,7 +34,8 @@ class Message:
 def compose(notice: Row, console_url: str | None) -> Message:
     """Return the message for a row of awa.notices."""
     finding, database, has_ended = notice["finding"], notice["database"], notice["event"] == "ended"
-    shown, others = _shown(finding), [_shown(other) for other in finding.get("others", ())]
+    shown = _shown(finding, database)
+    others = [_shown(other, database) for other in finding.get("others", ())]
     more = finding.get("more", 0)
     link = console_url and _link(console_url, finding, database)
     if has_ended:
@@ -45,7 +47,8 @@ def compose(notice: Row, console_url: str | None) -> Message:
         label = finding["severity"].capitalize()
         lines = [shown["detail"], shown["next_step"], shown["command"]]
         if offer := finding["offer"]:
-            lines += [_short(offer["purpose"], TITLE_MAX_CHARS), _exact(offer["command"])]
+            command = for_database(offer["command"], database)
+            lines += [_short(offer["purpose"], TITLE_MAX_CHARS), _exact(command)]
         lines += [link, *(f"Also: {other['title']}" for other in others[:LISTED_MAX_OTHERS])]
     where = f" in {inert(database)}" if database else ""
     title = f"{label}{where}: {and_more(shown['title'], more)}"
@@ -67,21 +70,28 @@ def compose(notice: Row, console_url: str | None) -> Message:
     return Message(title, body, document)
 
 
-def _shown(finding: Row) -> Row:
+def _shown(finding: Row, database: str | None) -> Row:
     return {name: finding[name] for name in ("code", "severity", "job_id", "rule_id")} | {
         "subject": without_url_secrets(finding["subject"]),
         "queues": [without_url_secrets(name) for name in finding["queues"]],
         "kind": finding["kind"] and without_url_secrets(finding["kind"]),
         "title": _short(finding["title"], TITLE_MAX_CHARS),
         "detail": _short(finding["detail"], DETAIL_MAX_CHARS),
-        "next_step": _short(finding["next_step"], DETAIL_MAX_CHARS),
-        "command": _exact(finding["command"]),
+        "next_step": _whole_step(for_database(finding["next_step"], database)),
+        "command": _exact(for_database(finding["command"], database)),
     }
 
 
 def _short(text: str, max_chars: int) -> str:
     text = without_url_secrets(text)
     return inert(text if len(text) <= max_chars else f"{text[: max_chars - 1]}…")
+
+
+def _whole_step(next_step: str) -> str:
+    """Refer to the doctor if a command would be cut off, because it would select other jobs."""
+    if len(next_step) > DETAIL_MAX_CHARS and "awa " in next_step:
+        return "For the next step, run awa doctor."
+    return _short(next_step, DETAIL_MAX_CHARS)
 
 
 def _exact(command: str) -> str:

@@ -82,7 +82,7 @@ def jobs_url(request: Request, text: str = "", **words: object) -> str:
     state="failed"`.
     """
     database = words.pop("database", None)
-    return url_for(request, "/jobs", q=text or _text(words), database=database)
+    return url_for(request, "/jobs", q=f"{_text(words)} {text}".strip(), database=database)
 
 
 def operation_url(request: Request, operation_id: object, **query: object) -> str:
@@ -98,13 +98,18 @@ def new_operation_url(
     A retry needs no input, so its link opens the preview.
     """
     check = 1 if op_kind in ("retry", "retry_from_dlq") else None
+    database = words.pop("database", None)
     search = f"{_text(words)} {text}".strip()
-    return url_for(request, "/operations/new", q=search, op_kind=op_kind, check=check)
+    return url_for(
+        request, "/operations/new", q=search, op_kind=op_kind, check=check, database=database
+    )
 
 
 def new_rule_url(request: Request, text: str = "", *, action: str, **words: object) -> str:
     """Return the link to the form for a rule about these jobs."""
-    return url_for(request, "/rules/new", q=f"{_text(words)} {text}".strip(), action=action)
+    database = words.pop("database", None)
+    search = f"{_text(words)} {text}".strip()
+    return url_for(request, "/rules/new", q=search, action=action, database=database)
 
 
 def _text(words: dict[str, object]) -> str:

@@ -1,0 +1,169 @@
+"""The commands and links of findings select only the jobs that the findings describe."""
+
+from dataclasses import asdict, replace
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+
+import awa
+from awa.monitoring import offers
+from awa.monitoring.diagnosing import halt_findings
+from awa.monitoring.diagnosing.queue_findings import about_unknown_kinds
+from awa.monitoring.findings import Finding, Severity
+from awa.monitoring.fleet import joined
+from awa.monitoring.notifying import messages
+from tests.batch.sequential import STRICT
+from tests.monitoring.findings import DOWN, FAILURES, fail, open_findings
+
+pytestmark = pytest.mark.usefixtures("healthy")
+
+ERROR = {"kind": "KeyError", "error": "no currency"}
+REPAIR = replace(
+    DOWN,
+    next_step="Run: awa bulk retry is:halting",
+    command="awa job list",
+    offer=offers.breaker([], "charge"),
+)
+
+
+@pytest.fixture
+async def client(database_url):
+    async with awa.AsyncClient(database_url) as made:
+        yield made
+
+
+async def finding(world, code):
+    """Return the only finding with this code, and free the leader's lease for a runner."""
+    (found,) = [one for one in await open_findings(world) if one.code == code]
+    await world.conn.execute("DELETE FROM awa.leases")
+    return found
+
+
+async def stop_key(world, key, outcome, error=ERROR, times=1):
+    first, _ = await world.enqueue_keyed(2, key, **STRICT)
+    for _ in range(times):
+        await world.retry([first])
+        await world.finish(await world.claim(), outcome, error=error, delay_s=86_400)
+    return first
+
+
+async def test_repair_of_halted_keys_spares_a_later_halt_with_another_cause(world, follow):
+    halting = await stop_key(world, "a", "failed")
+    step = (await finding(world, "key_halted")).next_step
+    await stop_key(world, "b", "failed", {"kind": "Fraud", "error": "refused"})
+    await follow(step, "run:", source="monitoring/diagnosing/halt_findings.py", changes=[halting])
+
+
+@pytest.mark.parametrize("listed", [1, 50])
+async def test_repair_of_blocked_keys_spares_a_first_failure(world, follow, monkeypatch, listed):
+    monkeypatch.setattr(halt_findings, "LISTED_MAX_JOBS", listed, raising=False)
+    await stop_key(world, "once", "retried")
+    blocking = [await stop_key(world, key, "retried", times=3) for key in "ab"]
+    step = (await finding(world, "key_blocked")).next_step
+    await follow(step, "run:", source="monitoring/diagnosing/halt_findings.py", changes=blocking)
+
+
+async def test_new_kind_spares_other_queues_and_ended_jobs(world, follow):
+    await fail(world, "sms")
+    await world.enqueue(1, "phone", kind="sms")
+    waiting = await world.enqueue(1, "email", kind="sms")
+    await world.return_unknown("email")
+    command = (await finding(world, "unknown_kind")).command
+    await follow(command, source="monitoring/diagnosing/queue_findings.py", changes=waiting)
+
+
+async def test_removal_of_an_argument_spares_other_queues(world, client, follow):
+    job, _ = [await client.insert({"cc": 1}, kind="k", queue=name) for name in ("old", "new")]
+    await world.conn.execute("DELETE FROM awa.leases")
+    now = await world.now()
+    row = {"kind": "k", "queue": "old", "argument": "cc", "since": now, "jobs": 1}
+    (found,) = about_unknown_kinds([row | {"knowing": 1, "workers": 1}], now)
+    await follow(found.command, source="monitoring/diagnosing/queue_findings.py", changes=[job.id])
+
+
+async def test_resume_spares_other_paused_queues(world, follow):
+    await world.enqueue(1, "email")
+    for queue in "email", "other":
+        await world.pause(queue)
+    await follow(
+        (await finding(world, "paused_backlog")).command,
+        source="monitoring/diagnosing/queue_findings.py",
+        changes=["email"],
+        add=(),
+        watching="SELECT queue, paused FROM awa.queue_meta",
+    )
+
+
+@pytest.mark.parametrize("code", ["rule_active", "hold_expiring"])
+async def test_command_for_a_rule_spares_other_rules(world, client, follow, code):
+    expiry = await world.now(later_s=120)
+    rule = await client.create_rule("hold", {}, {"kind": "a"}, expires_at=expiry)
+    command = (await finding(world, code)).command
+    await client.create_rule("hold", {}, {"kind": "b"})
+    await follow(
+        command,
+        source="monitoring/diagnosing/operation_findings.py",
+        changes=[rule["id"]],
+        add=(),
+        watching="SELECT id, expires_at, ended_at FROM awa.rules",
+    )
+
+
+async def test_new_queue_is_suggested_only_if_it_spares_served_schedules(world, client, follow):
+    await world.conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 1, "vip": 1}'""")
+    for queue in "gone", "default", "vip":
+        await client.set_cron_job(queue, "@yearly", {}, kind="bill", queue=queue)
+    assert "cron list" in (await finding(world, "schedules_without_worker")).command
+    await client.remove_cron_job("vip")
+    await follow(
+        (await finding(world, "schedules_without_worker")).command,
+        source="monitoring/diagnosing/schedule_findings.py",
+        changes=["gone"],
+        watching="SELECT name, options FROM awa.cron_jobs",
+    )
+
+
+async def test_failing_queue_gets_no_breaker_for_a_kind_that_it_does_not_have(world):
+    for scope in "'queue', 'email'", "'kind', 'elsewhere'":
+        await world.conn.execute(FAILURES.replace("'queue', 'default'", scope))
+    found = await finding(world, "many_failures")
+    assert (found.offer, "elsewhere" in found.detail) == (None, False)
+    assert found.command.endswith("--queue=email")
+    assert found.next_step.endswith("awa why queue:email")
+
+
+async def test_retry_link_spares_older_failures(world, console):
+    await fail(world, "charge", 3)
+    await world.conn.execute("UPDATE awa.finished_jobs SET finalized_at = now() - interval '1 day'")
+    await fail(world, "charge", 2)
+    link = (await console.get("/")).one(class_="retry-failed").attributes["href"]
+    assert "Retry 2 jobs" in (await console.get(link)).one(id="go").text
+
+
+async def test_link_of_a_queue_lists_only_its_own_stopped_keys(world, console):
+    await stop_key(world, "a", "failed")
+    link = (await console.get("/queues/default")).link("is%3Asequential")
+    assert "queue:default" in parse_qs(urlsplit(link).query)["q"][0]
+
+
+def notice_text(found: Finding) -> str:
+    notice = {"finding": asdict(found), "database": "eu", "event": "began"}
+    return messages.compose(notice | {"episode": 1, "began_at": None}, None).body
+
+
+def test_all_commands_of_a_finding_and_its_notice_name_the_database():
+    assert repr(REPAIR.of("eu")).count("awa --database eu ") == 3
+    assert notice_text(REPAIR).count("awa --database eu ") == 3
+
+
+def test_notice_never_cuts_a_command():
+    long = replace(REPAIR, next_step=f"{REPAIR.next_step} id:{'12345,' * 60}6")
+    assert "bulk retry" not in notice_text(long)
+
+
+def test_shared_repair_spares_a_database_without_the_finding():
+    shared = [replace(REPAIR, code="unknown_kind").of(name) for name in ("eu", "us")]
+    (everywhere,) = joined(shared)
+    assert "--database" not in repr(everywhere)
+    healthy = Finding("leader", Severity.OK, "A leader runs").of("ap")
+    assert joined([*shared, healthy]) == [*shared, healthy]
