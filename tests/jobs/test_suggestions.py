@@ -6,6 +6,7 @@ import pytest
 
 from tests.batch.sequential import STRICT
 from tests.jobs.causes.scene import ERROR, acme_fails, attempt, invoice
+from tests.rules.kit import serve
 
 BACKDATE = """UPDATE awa.finished_jobs SET finalized_at = '2020-01-01',
                   errors = jsonb_set(errors, '{0,at}', '"2020-01-01T00:00:00Z"')"""
@@ -62,3 +63,26 @@ async def test_preview_of_a_rule_cancels_only_its_running_jobs(world, awa, follo
     await world.enqueue(1, kind="a")
     ran = await to_thread(awa, "rule", "hold", "kind:a", "--preview")
     await follow(ran.out, "To cancel them", source="rules/cli.py", changes=running)
+
+
+async def test_end_and_undo_of_a_rule_spare_jobs_that_were_already_in_its_queue(world, awa, follow):
+    moved = await world.enqueue(2, kind="a")
+    await world.enqueue(1, "slow", kind="a")
+    created = await to_thread(awa, "rule", "move", "kind:a", "--to", "slow", "--yes")
+    await serve(world)
+    # Ending the rule records its jobs as the items of an operation.
+    ended = await follow(created.out, "To end it", source="rules/cli.py", changes=moved, add=())
+    await follow(ended.out, "To undo that", source="rules/render.py", changes=moved)
+
+
+async def test_pause_and_resume_of_a_release_spare_other_releases(conn, awa, follow):
+    await acme_fails(conn, release="2")
+    await conn.execute("INSERT INTO awa.releases VALUES ('1'), ('2') ON CONFLICT DO NOTHING")
+    await conn.execute("UPDATE awa.releases SET deployed_at = now()")
+    only = {"changes": ["2"], "add": (), "watching": "SELECT release, paused_at FROM awa.releases"}
+    why = await to_thread(awa, "why", "release:2")
+    await follow(why.out, "from claiming", source="jobs/causes/cli.py", **only)
+    doctor = await to_thread(awa, "doctor")
+    await follow(
+        doctor.out, "resume this one", source="monitoring/diagnosing/release_findings.py", **only
+    )

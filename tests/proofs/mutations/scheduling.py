@@ -65,6 +65,11 @@ MUTATIONS = (
         test_created_races.test_change_of_many_leaves_a_schedule_that_no_longer_matches,
     ),
     Mutation(
+        "a confirmed change of many schedules compares the locked ones with its preview",
+        (Rewrite("cron/created", "checksum <> p_checksum", "false"),),
+        test_created_races.test_confirmed_change_compares_its_schedules_again_under_their_locks,
+    ),
+    Mutation(
         "a schedule is resumed only with a tick of its present times",
         (Rewrite("cron/created", "AND nexts ? awa.times_key(c)", ""),),
         test_created_races.test_resume_leaves_a_schedule_whose_times_have_just_changed,
