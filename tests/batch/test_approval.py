@@ -280,3 +280,13 @@ async def test_policy_knows_the_irreversible_kinds_and_is_off_by_default(conn: C
         with pytest.raises(awa.ValidationError):
             await approval.set_policy(conn, **options)
     assert await approval.set_policy(conn) is None
+
+
+async def test_suggested_approval_starts_only_its_request(conn, users, database_url, bare, follow):
+    ada, _ = users
+    await ada.cancel_mail()
+    meant = await add_jobs(conn, 21, queue="news")
+    with pytest.MonkeyPatch.context() as shell:
+        shell.setenv("DATABASE_URL", make_conninfo(database_url, user=ada.name, password="test"))
+        ran = await asyncio.to_thread(bare, "bulk", "cancel", "queue:news", "--yes")
+    await follow(ran.out, "To approve it", source="batch/cli/submit.py", changes=meant)

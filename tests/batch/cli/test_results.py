@@ -78,4 +78,4 @@ def test_preview_names_the_command_for_jobs_in_other_states(awa, rows, command):
     advice = re.search("only jobs in other states: 1 scheduled. For these jobs: awa (.*)", printed)
     assert awa(*shlex.split(advice[1]), "--preview", "--json").document["total_matched"] == 1
     refused = awa("bulk", command, "key:a-1 state:scheduled", "--preview").err
-    assert advice[1].replace("'state:scheduled key:a-1'", "SEARCH") in refused
+    assert advice[1] in refused

@@ -256,3 +256,26 @@ async def test_hint_of_an_http_error_stays_in_the_database(two, conn, runner, fl
     rest = (await user.client.post(path, json={}, headers=ADMIN)).json()
     hint = (await user.client.post(path, json={}, headers=ADMIN)).json()["error"]["hint"]
     assert suggested(hint) == ["--database", "eu", "bulk", "watch", rest["id"]]
+
+
+async def test_refusal_of_a_state_suggests_the_same_search(conn, printed, follow):
+    meant = await add_scheduled(conn, 1)
+    await add_scheduled(conn, 1, kind="search")
+    text = await printed("bulk discard 'kind:work state:scheduled' --yes")
+    await follow(text, "Hint", source="batch/kinds/other_states.py", changes=meant)
+
+
+@pytest.mark.parametrize("verb", ["end", "show"])
+async def test_ended_rule_suggests_undoing_only_its_jobs(
+    *, conn, world, printed, follow, database_url, second_url, monkeypatch, verb
+):
+    await world.cancel(await add_jobs(conn, 1))
+    meant = await add_jobs(conn, 1)
+    await printed("rule cancel kind:work --yes")
+    await world.claim()
+    rule = await value(conn, "SELECT id FROM awa.rules")
+    monkeypatch.setenv("DATABASE_URL", second_url)
+    monkeypatch.setenv("PGPASSWORD", conn.info.password or "")
+    there = f"--database-url {shlex.quote(database_url)}"
+    texts = {name: await printed(f"{there} rule {name} {rule}") for name in ("end", "show")}
+    await follow(texts[verb], "To undo that", source="rules/render.py", changes=meant)

@@ -3,13 +3,12 @@
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.kinds import KINDS, Kind
+from awa.batch.selecting.spelling import search_words
 from awa.core.errors import ValidationError
-from awa.core.query.searching import search, search_text
 
 # The kinds for dead letters are spelled as options of the kinds that skip them.
 _FOR_OTHERS: Final = {kind.for_dead_letters: name for name, kind in KINDS.items()}
@@ -35,17 +34,6 @@ def bulk_words(
     if op_kind in _FOR_OTHERS:
         words += ["--dead-letters", "only"]
     return words + _changing(KINDS[op_kind], spec, reason)
-
-
-def search_words(selection: Mapping[str, Any] | str) -> list[str]:
-    """Return the search for a filter, or `--filter` if no search can express it."""
-    if isinstance(selection, str):
-        return ["--filter", selection]
-    with suppress(ValidationError):
-        text = search_text.write(selection)
-        if search.parse(text, now=datetime.now(UTC)).filter.to_json() == selection:
-            return [text] if text else []
-    return ["--filter", _json(selection)]
 
 
 def _changing(kind: type[Kind], spec: Mapping[str, Any], reason: str | None) -> list[str]:

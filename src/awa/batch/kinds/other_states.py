@@ -79,8 +79,3 @@ def _search(given: JobFilter, states: set[str]) -> str:
     """Return the quoted search for only these states. A command may accept further ones."""
     others = write(given.model_copy(update={"state": None, "states": None}))
     return shlex.quote(f"state:{','.join(sorted(states))} {others}".rstrip())
-
-
-def commands(op_kind: str, states: Iterable[str], search: str) -> str:
-    """Return the commands for jobs in these states."""
-    return ", or ".join(command.format(search) for command in _states_by_command(op_kind, states))

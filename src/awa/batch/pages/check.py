@@ -15,7 +15,7 @@ from fastapi import Request, Response
 
 from awa.batch import fleet, service, wording
 from awa.batch.api.operations import confirmed, options_of
-from awa.batch.cli.spelling import bulk_words, search_words
+from awa.batch.cli.spelling import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
 from awa.batch.pages.form import (
@@ -30,6 +30,7 @@ from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.previewing.preview import MISSES_RUNNING
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
+from awa.batch.selecting.spelling import search_words
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_rest
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Row

@@ -8,15 +8,12 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-import typer
-
 from awa.core.errors import respellers
 from awa.toolkit import hints
 from awa.toolkit.cli.options import (
     ALL_DATABASES,
     URL_VARIABLES,
     Options,
-    options_of,
     without_passwords,
 )
 
@@ -52,13 +49,3 @@ def _choice(options: Options) -> list[str]:
         return ["--database", ALL_DATABASES] if options.database == ALL_DATABASES else []
     hidden = without_passwords(f" {url}")
     return ["--database-url", _PASSWORD.sub("", hidden).strip()]
-
-
-def same_database(context: typer.Context) -> list[str]:
-    """Return the options that chose the database."""
-    return _choice(options_of(context))
-
-
-def command(_: typer.Context, *words: str) -> str:
-    """Return a command line for the shell. `Output` adds the database."""
-    return hints.command(*words)
