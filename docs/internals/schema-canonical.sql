@@ -421,6 +421,30 @@ CREATE TABLE awa.batch_operation_items (
     CONSTRAINT batch_operation_items_state_check CHECK ((state = ANY (ARRAY['pending'::text, 'processed'::text, 'skipped'::text, 'errored'::text])))
 )
 WITH (fillfactor='40');
+CREATE SEQUENCE awa.workflow_step_ids
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+CREATE TABLE awa.workflow_steps (
+    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
+    workflow_id bigint NOT NULL,
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    digest bigint,
+    wake_at timestamp with time zone,
+    signal_id bigint,
+    child_count integer,
+    type text NOT NULL,
+    key text NOT NULL COLLATE pg_catalog."C",
+    value json,
+    children int8multirange,
+    function text,
+    classes text,
+    compensates boolean,
+    notes text,
+    branch text
+);
 CREATE TABLE awa.rules (
     id uuid DEFAULT gen_random_uuid() NOT NULL,
     action text NOT NULL,
@@ -447,29 +471,6 @@ CREATE TABLE awa.rules (
     version text
 )
 WITH (fillfactor='50');
-CREATE SEQUENCE awa.workflow_step_ids
-    START WITH 1
-    INCREMENT BY 1
-    NO MINVALUE
-    NO MAXVALUE
-    CACHE 1;
-CREATE TABLE awa.workflow_steps (
-    id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
-    workflow_id bigint NOT NULL,
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    digest bigint,
-    wake_at timestamp with time zone,
-    signal_id bigint,
-    child_count integer,
-    type text NOT NULL,
-    key text NOT NULL COLLATE pg_catalog."C",
-    value json,
-    children int8multirange,
-    function text,
-    classes text,
-    compensates boolean,
-    notes text
-);
 CREATE TABLE awa.rule_jobs (
     rule_id uuid NOT NULL,
     job_id bigint NOT NULL,
@@ -851,6 +852,11 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
+CREATE TABLE awa.confirmed_jobs (
+    operation_id uuid NOT NULL,
+    block bigint NOT NULL,
+    ids int8multirange NOT NULL
+);
 CREATE TABLE awa.queue_meta (
     queue text NOT NULL,
     paused boolean DEFAULT false NOT NULL,
@@ -1204,11 +1210,6 @@ CREATE SEQUENCE awa.claim_numbers
     NO MINVALUE
     NO MAXVALUE
     CACHE 1;
-CREATE TABLE awa.confirmed_jobs (
-    operation_id uuid NOT NULL,
-    block bigint NOT NULL,
-    ids int8multirange NOT NULL
-);
 CREATE TABLE awa.cron_declarations (
     name text NOT NULL,
     app text NOT NULL,
@@ -1652,6 +1653,28 @@ CREATE TABLE awa.kind_paces (
     run double precision[] NOT NULL
 )
 WITH (fillfactor='50');
+CREATE TABLE awa.purged_operations (
+    id uuid NOT NULL,
+    continues uuid,
+    first_operation uuid,
+    purged_at timestamp with time zone DEFAULT now() NOT NULL
+);
+CREATE VIEW awa.known_operations AS
+ SELECT o.id,
+    o.continues,
+    o.first_operation,
+    (o.purge_began_at IS NOT NULL) AS is_purged
+   FROM awa.batch_operations o
+UNION ALL
+ SELECT p.id,
+    p.continues,
+    p.first_operation,
+    true AS is_purged
+   FROM awa.purged_operations p
+  WHERE (NOT (EXISTS ( SELECT
+           FROM awa.batch_operations o
+          WHERE (o.id = p.id)
+         OFFSET 0)));
 CREATE VIEW awa.lane_waiting AS
  SELECT r.job_id AS id,
     r.kind,
@@ -2467,6 +2490,8 @@ ALTER TABLE ONLY awa.past_runtimes
     ADD CONSTRAINT past_runtimes_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.plan_secret
     ADD CONSTRAINT plan_secret_pkey PRIMARY KEY (single);
+ALTER TABLE ONLY awa.purged_operations
+    ADD CONSTRAINT purged_operations_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.queue_meta
     ADD CONSTRAINT queue_meta_pkey PRIMARY KEY (queue);
 ALTER TABLE ONLY awa.queue_paces
@@ -2613,6 +2638,8 @@ CREATE INDEX past_places_job_id_lane_seq_idx ON awa.past_places USING btree (job
 CREATE INDEX past_places_left_at_idx ON awa.past_places USING brin (left_at) WITH (pages_per_range='16', autosummarize='on');
 CREATE INDEX past_runtimes_ended_at_idx ON awa.past_runtimes USING btree (ended_at);
 CREATE INDEX past_runtimes_release_idx ON awa.past_runtimes USING btree (release) WHERE (release IS NOT NULL);
+CREATE INDEX purged_operations_first_operation_idx ON awa.purged_operations USING btree (first_operation) WHERE (first_operation IS NOT NULL);
+CREATE INDEX purged_operations_purged_at_idx ON awa.purged_operations USING btree (purged_at);
 CREATE INDEX ready_entries_completed ON awa.ready_entries USING btree (closed_at) WHERE (closed_at IS NOT NULL);
 CREATE INDEX ready_entries_job_id_idx ON awa.ready_entries USING btree (job_id);
 CREATE INDEX ready_entries_lane_id_txid_lane_seq_idx ON awa.ready_entries USING btree (lane_id, txid, lane_seq) WHERE (txid IS NOT NULL);
@@ -2640,6 +2667,7 @@ CREATE INDEX workflow_chores_workflow_id_step_id_idx ON awa.workflow_chores USIN
 CREATE INDEX workflow_inbox_added_at_idx ON awa.workflow_inbox USING btree (added_at) WHERE unread;
 CREATE INDEX workflow_inbox_workflow_id_step_id_idx ON awa.workflow_inbox USING btree (workflow_id, step_id);
 CREATE INDEX workflow_signal_gates_workflow_id_idx ON awa.workflow_signal_gates USING btree (workflow_id);
+CREATE INDEX workflow_steps_rejections ON awa.workflow_steps USING btree (id) WHERE (type = 'rejected'::text);
 CREATE INDEX workflow_values_job_id_idx ON awa.workflow_values USING btree (job_id);
 CREATE INDEX workflow_values_step_id_idx ON awa.workflow_values USING btree (step_id) WHERE (error IS NOT NULL);
 ALTER INDEX awa.job_results_pkey ATTACH PARTITION awa.job_results_kept_pkey;
@@ -2663,11 +2691,19 @@ CREATE TRIGGER end_hold AFTER UPDATE OF state ON awa.batch_operations FOR EACH R
 CREATE TRIGGER end_once BEFORE UPDATE OF state, started_at, finalized_at, retention_until, total_matched, processed, skipped, errored ON awa.batch_operations FOR EACH ROW WHEN (((old.finalized_at IS NOT NULL) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules FOR EACH ROW WHEN ((old.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER enforce_approval BEFORE UPDATE ON awa.batch_operations FOR EACH ROW WHEN ((new.approval IS NOT NULL)) EXECUTE FUNCTION awa.enforce_approval();
-CREATE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations FOR EACH ROW WHEN ((((new.trial ->> 'state'::text) <> ALL (ARRAY['passed'::text, 'overridden'::text])) AND (new.processed > ((new.trial ->> 'jobs'::text))::integer))) EXECUTE FUNCTION awa.refuse_skipped_trial();
+CREATE TRIGGER enforce_failed_workflows BEFORE UPDATE OF total_matched, processed ON awa.batch_operations FOR EACH ROW WHEN (((new.op_kind = 'rerun'::text) AND ((new.spec ->> 'from_step'::text) IS NOT NULL) AND ((new.filter -> 'states'::text) ? 'failed'::text) AND awa.is_older_leader(42))) EXECUTE FUNCTION awa.refuse_older_leader('rerun failed workflows');
+CREATE TRIGGER enforce_trial BEFORE UPDATE OF processed ON awa.batch_operations FOR EACH ROW WHEN ((((new.trial ->> 'state'::text) <> ALL (ARRAY['passed'::text, 'overridden'::text])) AND (new.processed > ((new.trial ->> 'jobs'::text))::integer))) EXECUTE FUNCTION awa.refuse_older_leader('run a trial');
+CREATE TRIGGER enforce_undo_count BEFORE UPDATE OF total_matched ON awa.batch_operations FOR EACH ROW WHEN (((new.undo_of IS NOT NULL) AND (new.total_matched > new.confirmed))) EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
+CREATE TRIGGER enforce_undo_search BEFORE UPDATE OF left_before_scan ON awa.batch_operations FOR EACH ROW WHEN (
+        CASE
+            WHEN (new.undo_of IS NOT NULL) THEN awa.has_unconfirmed_items(new.id)
+            ELSE NULL::boolean
+        END) EXECUTE FUNCTION awa.refuse_older_leader('run an undo with a search');
 CREATE TRIGGER erase_findings AFTER UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN (((new.op_kind = 'erase'::text) AND (new.finalized_at IS NOT NULL) AND (new.processed > 0))) EXECUTE FUNCTION awa.erase_findings();
 CREATE TRIGGER erase_list AFTER UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND ((old.filter -> 'args_in'::text) <> (new.filter -> 'args_in'::text)))) EXECUTE FUNCTION awa.release_list();
 CREATE TRIGGER erase_values BEFORE UPDATE OF state, to_erase ON awa.batch_operations FOR EACH ROW WHEN (((new.finalized_at IS NOT NULL) AND (new.to_erase OR (new.op_kind = 'erase'::text)))) EXECUTE FUNCTION awa.erase_own_values();
 CREATE TRIGGER erase_values BEFORE UPDATE OF ended_at, to_erase ON awa.rules FOR EACH ROW WHEN ((new.ended_at IS NOT NULL)) EXECUTE FUNCTION awa.erase_own_values();
+CREATE TRIGGER explain_older_leader BEFORE UPDATE OF state ON awa.batch_operations FOR EACH ROW WHEN (((new.state = 'failed'::text) AND (new.last_error !~~ '%finish the upgrade%'::text) AND (new.runner_instance IS DISTINCT FROM old.runner_instance))) EXECUTE FUNCTION awa.explain_older_leader();
 CREATE TRIGGER forget_hold BEFORE UPDATE OF state, queue, priority, tags, args, run_at ON awa.deferred_jobs FOR EACH ROW WHEN ((old.held_by IS NOT NULL)) EXECUTE FUNCTION awa.forget_hold();
 CREATE TRIGGER forget_version BEFORE UPDATE OF app ON awa.cron_jobs FOR EACH ROW EXECUTE FUNCTION awa.forget_schedule_version();
 CREATE TRIGGER keep BEFORE DELETE ON awa.batch_operation_events FOR EACH ROW WHEN (((old.at >= awa.audit_horizon()) AND (NOT awa.is_owner()))) EXECUTE FUNCTION awa.refuse_change();
@@ -2697,6 +2733,7 @@ CREATE TRIGGER refuse_unapproved BEFORE INSERT OR UPDATE OF spec, expires_at ON 
 CREATE TRIGGER release_erased_list AFTER UPDATE OF filter ON awa.batch_operations FOR EACH ROW WHEN (((old.filter -> 'args_in'::text) IS DISTINCT FROM (new.filter -> 'args_in'::text))) EXECUTE FUNCTION awa.release_list();
 CREATE TRIGGER release_list AFTER DELETE ON awa.batch_operations FOR EACH ROW WHEN ((old.filter ?| '{args_in,ids_in,ids}'::text[])) EXECUTE FUNCTION awa.release_list();
 CREATE TRIGGER release_once BEFORE UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((old.released_at IS NOT NULL)) EXECUTE FUNCTION awa.refuse_change();
+CREATE TRIGGER remember_purged AFTER DELETE ON awa.batch_operations FOR EACH ROW EXECUTE FUNCTION awa.remember_purged();
 CREATE TRIGGER report_failed_children AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.report_failed_children();
 CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
 CREATE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone, start_at, end_at ON awa.cron_jobs FOR EACH ROW WHEN (((((old.cron_expr IS DISTINCT FROM new.cron_expr) OR (old.timezone IS DISTINCT FROM new.timezone)) OR (old.start_at IS DISTINCT FROM new.start_at)) OR ((old.next_fire_at IS NULL) AND (old.end_at < COALESCE(new.end_at, 'infinity'::timestamp with time zone)) AND (old.end_at < clock_timestamp())))) EXECUTE FUNCTION awa.restart_tick_records();
