@@ -32,7 +32,7 @@ def read(text):
     return parse(text, now=NOW).filter
 
 
-async def test_each_term_and_its_negation_divide_the_jobs(world, client):
+async def test_each_term_and_its_negation_divide_the_jobs(world, client, runner):
     args = '{"customer": "acme", "amount": 200, "order_id": 17}'
     await world.enqueue(5, queue="email", kind="send_mail", tags=["customer:acme"], args_json=args)
     await world.enqueue(2, priority=1)
@@ -40,7 +40,9 @@ async def test_each_term_and_its_negation_divide_the_jobs(world, client):
     await world.finish(await world.claim(1, "email"), "failed", error={"error": "timed out"})
     await world.finish(await world.claim(1, "email"), "retried", error={"error": "x"}, delay_s=600)
     await world.claim(1, "email")
-    for term in TERMS:
+    tagged = await operate(world.conn, runner, "add_tags", {"tags": ["t"]}, {"priority": 1})
+    for example in TERMS:
+        term = f"operation:{tagged['id']}" if example.startswith("operation:") else example
         sides = read(term), read(f"-{term}")
         assert read(write(sides[1])) == sides[1]
         found = [job.id for side in sides for job in await client.list_jobs(side)]

@@ -88,7 +88,8 @@ class SecondSteps(Episode):
         if not self.begun:
             return await self.begin()
         steps, spec, existing = self.random.choice(self.begun)
-        if any(not step.changes.keys() <= self.memory.jobs.keys() for step in steps):
+        items = [item for step in steps for item in await rows(self.conn, ITEMS, step.id)]
+        if any(item["job_id"] not in self.memory.jobs for item in items):
             return None  # an erasure may have removed the values of its search
         limit = self.random.choice((1, None))
         self.story.append(f"continue {steps[-1].id} with at most {limit}")

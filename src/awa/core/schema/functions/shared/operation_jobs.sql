@@ -4,7 +4,7 @@
 -- index: purged_operations (purged_at), batch_operations primary key
 -- bound: the rows that are older than a year
 CREATE OR REPLACE FUNCTION awa.remember_purged() RETURNS trigger
-LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     DELETE FROM awa.purged_operations p
      WHERE p.id = old.id OR p.purged_at < now() - interval '1 year' AND NOT EXISTS (
