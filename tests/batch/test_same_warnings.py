@@ -5,12 +5,14 @@ import shlex
 
 import pytest
 
+from awa import Fleet
 from awa.batch.continuing.rest import preview_rest, submit_rest
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.delays import NO_LEADER
 from awa.batch.undoing.undo import preview_undo, undo
 from tests.batch.kit import WORK, a_runtime, add_jobs, add_scheduled, lead, operate, undone
 from tests.batch.sequential import STRICT
+from tests.workflows.shop import open_shop
 
 DEFAULT, SLOW = {"queue": "default"}, {"queue": "slow"}
 
@@ -98,3 +100,20 @@ async def test_submission_in_sql_warns_without_a_leader(conn):
     conn.add_notice_handler(lambda notice: notices.append(notice.message_primary))
     await conn.execute("SELECT awa.submit_batch_operation('cancel', '{}', '{}', true)")
     assert "no maintenance leader" in " ".join(notices)
+
+
+async def test_undo_that_cancels_workflows_again_warns_about_their_children(database_url, conn):
+    async with open_shop(database_url, conn) as shop:
+        job = await shop.started(shop.season, 3)
+        back = await shop.undo(await shop.operate("cancel", {"ids": [job]}))
+        await shop.lead()
+        assert "2 children of the selected" in warnings(await preview_undo(conn, back["id"]))
+
+
+async def test_fleet_counts_each_share_and_names_the_database_without_a_leader(two, conn, bare):
+    async with Fleet(two.urls) as fleet:
+        for name in [*two.urls] * 4:
+            await fleet[name].insert({}, kind="work", concurrency_key=name, sequential=True)
+    await lead(conn)
+    ran = await asyncio.to_thread(bare, "bulk", "cancel", "kind:work", "--max-jobs=2", "--yes")
+    assert ("6 later jobs" in ran.out, "\nus: No maintenance leader" in ran.out) == (True, True)

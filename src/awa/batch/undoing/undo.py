@@ -48,12 +48,13 @@ from awa.batch.submitting.submit import submit_to
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, ValidationError, invalid_field
-from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, only
+from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.toolkit.fleet import Target
+from awa.toolkit.hints import for_database
 
 
 def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
@@ -289,7 +290,7 @@ async def preview_restored(
         parts.refuse_old_ids(databases, search)
         others = await story.of(target, await parts.get(databases, wanted))
         gathered = await gather(
-            databases, lambda _, conn: _preview_part(conn, wanted, search, **limits)
+            databases, lambda name, conn: _preview_part(name, conn, wanted, search, **limits)
         )
     seen = await whole_preview(
         target, parts.undoable(gathered), search, is_subset=is_subset, max_jobs=max_jobs
@@ -301,6 +302,7 @@ async def preview_restored(
 
 
 async def _preview_part(
+    database: str,
     conn: Connection,
     operation_id: UUID,
     filter: JobFilter,
@@ -331,6 +333,8 @@ async def _preview_part(
     if warnings and await rows_if_quick(conn, ordered) != []:
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
     findings = [*part.findings, *family, *await _of_same_effect(conn, spec, jobs, max_ms)]
+    if is_member(database):
+        findings = [for_database(text, database) for text in findings]
     return replace(part, findings=findings).having(undo_of=operation["id"], warnings=warnings)
 
 
