@@ -137,8 +137,8 @@ async def jobs_page(
             settled = await near_matches.settle(target, entered.search.filter)
         except ValidationError as refusal:
             problem = {"message": str(refusal), "suggestion": None}
-            entered = SearchInput(entered.text, None, (problem,))
-            return _page(request, entered, _Results(), cursor, status=422)
+            refused = SearchInput(entered.text, None, (problem,))
+            return _page(request, refused, _Results(), cursor, status=422)
         wanted, page = replace(entered.search, filter=settled.filter), None
         if step := continuing.STEP.decode(part):
             below, shown = step
