@@ -22,6 +22,8 @@ def values(path, *listed):
         ("tag:a,b;c", {"tags_any": ["a", "b;c"]}, "'b;c'"),
         ("kind:send_%", {"kind": "send_%"}, "kind:send_*"),
         ("error:a|b", {"error_contains": "a|b"}, "'a|b'"),
+        ("-error:4111**", {"exclude": [{"error_contains": "4111**"}]}, None),
+        ("-anywhere:4111**", {"exclude": [{"anywhere": "4111**"}]}, None),
         ("error:%s", {"error_contains": "%s"}, "'%s'"),
         ("with tag:a", {"text": "with", "tag": "a"}, "'with'"),
         ("r&d", {"text": "r&d"}, "'r&d'"),

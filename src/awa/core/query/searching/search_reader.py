@@ -171,10 +171,19 @@ def _negated(text: str, start: int) -> SearchTerm:
     # As text, an operator would exclude nothing. So names are checked like excluded tags.
     if term.word.takes == "names":
         _check_values(replace(term.word, name=f"-{term.word.name}"), term.values, term.end)
-    if term.word.takes == "text" and term.word.name != "match" and term.text.endswith("*"):
+    if _has_unsupported_wildcard(term):
         literal = f'to exclude the character itself, write -{name}:"…*"'
         raise Unreadable(term.end, f"-{name}: {NO_WILDCARDS}; {literal}")
     return replace(term, start=start, text=f"-{term.text}", is_negated=True)
+
+
+def _has_unsupported_wildcard(term: SearchTerm) -> bool:
+    if term.word.takes != "text" or term.word.name == "match":
+        return False
+    value = term.text.partition(":")[2]
+    if term.word.name in {"error", "anywhere", "text"}:
+        return value == "*"  # Free text can end in asterisks, as a masked card number does.
+    return value.endswith("*")
 
 
 def _negated_wildcard(name: str, end: int) -> Unreadable:
