@@ -51,7 +51,9 @@ async def test_only_the_kind_changes_and_the_undo_restores_it(conn, runner):
     assert await value(conn, "SELECT kind FROM awa.dlq_entries") == "new"
     assert (await read.items_page(conn, done["id"]))[0][0]["before"] == WORK
     seen = await preview_undo(conn, done["id"])
-    assert (seen["total_matched"], seen["sample"][0]["before"], seen["warnings"]) == (6, WORK, [])
+    assert (seen["total_matched"], seen["sample"][0]["before"]) == (6, WORK)
+    (warning,) = seen["warnings"]
+    assert warning.startswith("The jobs keep their queue")
     back = await undone(conn, runner, done)
     assert await pictures(conn) == before
     assert await value(conn, "SELECT kind FROM awa.dlq_entries") == "work"
