@@ -1,6 +1,7 @@
 """A confirmed change affects the previewed schedules, and a resume can spare earlier pauses."""
 
 import asyncio
+import shlex
 
 import pytest
 
@@ -119,8 +120,11 @@ async def test_preview_of_a_resume_groups_the_pauses(client, schedules, monkeypa
     window, support, billing, _ = plan["warnings"]
     assert ("2 schedules" in window, "support" in support, "billing" in billing) == (True,) * 3
     monkeypatch.setattr(many, "SEPARATE_MAX_PAUSES", 1)
+    await client.set_cron_job("d", "@daily", {}, kind="bill")
+    await client.pause_cron_job("d", "sales")
     plan = await client.resume_cron_jobs(paused_since="1h", preview=True)
-    assert "billing, support between" in plan["warnings"][1]
+    assert "sales, support between" in plan["warnings"][0]
+    assert "later: 4 schedules" in plan["warnings"][-1]
     assert (await client.resume_cron_jobs(kind="report"))["count"] == 3
 
 
@@ -128,3 +132,27 @@ def test_invalid_time_of_a_pause_names_the_option(awa):
     for words in ["--paused-since", "soon"], ["a", "--paused-since", "1h"]:
         ran = awa("cron", "resume", *words)
         assert (ran.code, "--paused-since" in ran.err) == (2, True)
+
+
+async def test_resume_warns_about_the_later_pauses_that_it_ends(awa, client, schedules):
+    ran = await asyncio.to_thread(awa, "cron", "pause", "--kind", "report", "--yes")
+    *_, sentence, command = ran.out.splitlines()
+    await client.set_cron_job("fraud", "@daily", JOB)
+    await client.pause_cron_job("fraud", "billing")
+    resumed = await asyncio.to_thread(awa, *shlex.split(command)[1:], "--yes")
+    assert resumed.out.count("billing paused later: fraud.") == 1
+    assert "--paused-since" not in resumed.out
+    assert "paused later" in sentence
+
+
+async def test_second_pause_names_the_first(awa, api, console, client, schedules):
+    page = await console.get("/cron?search=bill")
+    assert "warnings" not in await client.pause_cron_job("bill", "olga")
+    assert (await console.submit(page, "cron/pause")).says("paused by olga at")
+    for text in (
+        (await asyncio.to_thread(awa, "cron", "pause", "bill")).out,
+        (await api.post("/api/cron/bill/pause")).json()["warnings"][0],
+        (await client.pause_cron_job("bill"))["warnings"][0],
+        (await client.pause_cron_jobs(search="b"))["warnings"][0],
+    ):
+        assert ("paused by olga" in text, "ends with" in text) == (True, True)

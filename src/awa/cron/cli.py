@@ -435,14 +435,14 @@ def _change_many(
 
 
 def _offer_resume(out: Output, change: Change, done: CronChange) -> None:
-    """Print the command that reverses a pause, and leaves earlier pauses in force."""
+    """Print the command that ends this pause and later ones, but no earlier pause."""
     if "paused_since" not in done:
         return
     words = ["cron", "resume"]
     for option, value in ("--kind", change.kind), ("--search", change.search):
         if value is not None:
             words += [option, value]
-    out.say("To resume them:")
+    out.say("To resume them, and any matching schedules that are paused later:")
     out.literally(f"  {command(*words, '--paused-since', instant(done['paused_since']))}")
 
 

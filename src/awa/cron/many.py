@@ -107,6 +107,8 @@ class _Selection(NamedTuple):
     result: CronChange
     found: plan.Plan
     params: Row
+    pauses: list[Row]
+    """The pauses that a resume ends, the latest first."""
 
 
 async def apply(
@@ -139,6 +141,9 @@ async def apply(
             outcome = Gathered(done.results, selected.errors | done.errors)
     log_gaps(target, outcome)
     result = outcome.check().merged(_of_fleet)
+    if change.paused_since:
+        later = _about_later_pauses([selections[name].pauses for name in outcome.results])
+        result = remarks.added(result, [*result.get("warnings", ()), *later])
     if preview:
         found = {name: one.found for name, one in selections.items()}
         result["plan_token"] = plan.write(change.subject, found)
@@ -173,9 +178,14 @@ async def _select(
     warnings = _about_left_out(change, counts)
     if changed and change.action == "change":
         warnings += await _about_targets(conn, change, changed)
-    if changed and change.action == "resume" and preview:
-        warnings += _about_pauses(await run.rows(conn, "cron/selected_pauses", params))
-    return _Selection(remarks.added(result, warnings), found, params)
+    if counts["unchanged"] and change.action == "pause":
+        warnings += await _about_earlier_pauses(conn, params)
+    pauses: list[Row] = []
+    if changed and change.action == "resume":
+        pauses = await run.rows(conn, "cron/selected_pauses", params)
+    if preview:
+        warnings += _about_pauses(change, pauses)
+    return _Selection(remarks.added(result, warnings), found, params, pauses)
 
 
 async def _carry_out(conn: Connection, selection: _Selection, event: Row) -> CronChange:
@@ -223,22 +233,62 @@ def _about_left_out(change: Change, counts: Counter[str]) -> list[str]:
     return warnings
 
 
-def _about_pauses(pauses: list[Row]) -> list[str]:
+def _about_pauses(change: Change, pauses: list[Row]) -> list[str]:
     """Describe who paused the schedules and when. The times are exact, for `paused_since`."""
     warnings = []
     for pause in pauses:
         first, last = instant(pause["first_at"]), instant(pause["last_at"])
         when = f"at {first}" if first == last else f"between {first} and {last}"
-        which = pause["example"]
-        if pause["schedules"] > 1:
-            which = f"{quantity(pause['schedules'], 'schedule')}, such as {which}"
-        warnings.append(f"Paused by {some(pause['actors'])} {when}: {which}.")
-    if len(pauses) > 1:
+        warnings.append(f"Paused by {_actors([pause])} {when}: {_schedules([pause])}.")
+    if len(pauses) > 1 and not change.paused_since:
         warnings.append(
             "These schedules were paused separately. "
             "To keep the earlier pauses, select with --paused-since."
         )
     return warnings
+
+
+async def _about_earlier_pauses(conn: Connection, params: Row) -> list[str]:
+    """Warn about the schedules that a pause leaves out, which a resume would select."""
+    as_resume = params | {"action": "resume", "last_at": None}
+    if not (pauses := await run.rows(conn, "cron/selected_pauses", as_resume)):
+        return []
+    warning = (
+        f"Already paused by {_actors(pauses)}: {_schedules(pauses)}. "
+        "For such a schedule, your pause isn't recorded, and ends with the earlier one."
+    )
+    return [warning]
+
+
+def _about_later_pauses(of_databases: list[list[Row]]) -> list[str]:
+    """Warn if `paused_since` selects more than the first pause since that time.
+
+    One pause of a fleet has another time in each database, so only its actor identifies it there.
+    """
+    firsts = [pauses[-1] for pauses in of_databases if pauses]
+    if not firsts:
+        return []
+    first = min(firsts, key=lambda pause: pause["first_at"])
+    later = [pause for pauses in of_databases for pause in pauses[:-1]]
+    later += [pause for pause in firsts if pause["actors"] != first["actors"]]
+    if not later:
+        return []
+    warning = (
+        f"Besides the pause by {_actors([first])}, this also resumes what {_actors(later)} paused "
+        f"later: {_schedules(later)}. To keep a later pause, narrow the selection, or pause the "
+        "schedule again afterwards."
+    )
+    return [warning]
+
+
+def _actors(pauses: list[Row]) -> str:
+    return some(sorted({actor for pause in pauses for actor in pause["actors"]}))
+
+
+def _schedules(pauses: list[Row]) -> str:
+    count = sum(pause["schedules"] for pause in pauses)
+    examples = some(sorted({pause["example"] for pause in pauses}))
+    return examples if count == 1 else f"{quantity(count, 'schedule')}, such as {examples}"
 
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:

@@ -36,12 +36,15 @@ SELECT DISTINCT awa.times_key(c) AS key, c.cron_expr, c.every_s, c.timezone, c.s
 
 -- name: selected_pauses
 -- Groups the schedules that the change affects by who paused them and when, the latest pause first.
--- The largest pauses have a row each, and one more row sums up the others.
+-- The largest pauses have a row each, and one more row sums up the others. With paused_since,
+-- the first pause always has its own row.
 -- index: seq scan of cron_jobs
 -- params: those of count_selected, max_pauses
 WITH pauses AS (
     SELECT c.paused_by, c.paused_at, count(*) AS schedules, min(c.name) AS example,
-           row_number() OVER (ORDER BY count(*) DESC, c.paused_at DESC) AS place
+           row_number() OVER (ORDER BY count(*) DESC, c.paused_at DESC) AS place,
+           %(paused_since)s::timestamptz IS NOT NULL
+               AND c.paused_at = min(c.paused_at) OVER () AS is_first
       FROM awa.cron_jobs c
      WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
                                 %(paused_since)s, %(last_at)s) = 'changed'
@@ -51,7 +54,7 @@ SELECT array_agg(DISTINCT coalesce(p.paused_by, 'somebody')) AS actors,
        min(p.paused_at) AS first_at, max(p.paused_at) AS last_at,
        sum(p.schedules)::bigint AS schedules, min(p.example) AS example
   FROM pauses p
- GROUP BY least(p.place, %(max_pauses)s + 1)
+ GROUP BY least(p.place, %(max_pauses)s + 1), p.is_first
  ORDER BY last_at DESC
 
 

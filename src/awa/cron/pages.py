@@ -116,7 +116,10 @@ async def confirm_change(request: Request) -> Response:
     kind = change.to_kind or change.kind
     path, query = "/cron", {"search": change.search, "kind": kind}
     if "paused_since" in done:
-        notice += " To resume them later, keep the address of this page."
+        notice += (
+            " To resume them, and any matching schedules that are paused later, keep the address"
+            " of this page."
+        )
         path = "/cron/change"
         query |= {"action": "resume", "paused_since": instant(done["paused_since"])}
     return go(request, path, notice="\n".join([notice, *done.get("warnings", ())]), **query)
@@ -216,8 +219,9 @@ async def pause(request: Request) -> Response:
     """Pause it."""
     name = (await read_form(request)).one("name")
     async with changing(request) as conn:
-        await service.pause(conn, name, actor_of(request).name)
-    return _to_list(request, f"The schedule {name} is paused.")
+        row = await service.pause(conn, name, actor_of(request).name)
+    notice = "\n".join([f"The schedule {name} is paused.", *row.get("warnings", ())])
+    return _to_list(request, notice)
 
 
 @router.post("/cron/remove")

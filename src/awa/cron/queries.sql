@@ -117,13 +117,11 @@ SELECT w.*, c.version AS seen, clock_timestamp() AS now
 
 
 -- name: pause
--- Pauses a schedule. Pausing it again keeps the first actor.
+-- Pauses a schedule. Returns no row if it is paused already.
 -- params: name, paused_by
 UPDATE awa.cron_jobs c
-   SET paused_at = coalesce(c.paused_at, clock_timestamp()),
-       paused_by = CASE WHEN c.paused_at IS NULL THEN coalesce(%(paused_by)s, session_user)
-           ELSE c.paused_by END
- WHERE c.name = %(name)s
+   SET paused_at = clock_timestamp(), paused_by = coalesce(%(paused_by)s, session_user)
+ WHERE c.name = %(name)s AND c.paused_at IS NULL
 RETURNING c.name
 
 

@@ -25,6 +25,7 @@ from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.options import DEFAULTS, EXPIRES_KEY, SEQUENTIAL_KEY, JobOptions
 from awa.core.paging import BY_NAME
+from awa.core.query.searching.search_words import instant
 from awa.core.rows import Result
 from awa.core.telemetry.metrics import Counter
 from awa.cron import declarations
@@ -321,12 +322,20 @@ async def pause(
     reason: str | None = None,
     app: str | None = None,
 ) -> CronJob:
-    """Pause a schedule. Pausing it again keeps the first actor. Raises NotFound."""
+    """Pause a schedule. Pausing it again keeps the first actor, and warns. Raises NotFound."""
     by = None if paused_by is None else check_actor(paused_by, field="paused_by")
     async with because(conn, reason):
         name = await own_name(conn, name, app)
-        await run.rows(conn, "cron/pause", {"name": check_schedule_name(name), "paused_by": by})
-        return await get(conn, name)
+        params = {"name": check_schedule_name(name), "paused_by": by}
+        changed = await run.rows(conn, "cron/pause", params)
+        row = await get(conn, name)
+    if not changed and row["paused_at"]:
+        warning = (
+            f"It was already paused by {row['paused_by'] or 'somebody'} at "
+            f"{instant(row['paused_at'])}. Your pause isn't recorded, and ends with that one."
+        )
+        row["warnings"] = [warning]
+    return row
 
 
 @takes_target(merge.row)

@@ -91,3 +91,14 @@ async def test_draining_warns_that_created_schedules_stay(fleet):
     await fleet.set_cron_job("r", "@daily", JOB, database="us")
     (warning,) = await leaving.drain(fleet._databases, "us", preview=True)
     assert "1 created schedule" in warning
+
+
+@pytest.mark.parametrize("names", [["eu"], ["eu", "us"]])
+async def test_resume_warns_only_about_the_later_pause(fleet, names):
+    for name in names:
+        await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
+    since = (await fleet.pause_cron_jobs(kind="report"))["paused_since"]
+    await fleet.set_cron_job("fraud", "@daily", JOB, database="us")
+    await fleet.pause_cron_job("fraud", "billing")
+    (warning,) = (await fleet.resume_cron_jobs(paused_since=since))["warnings"]
+    assert "billing paused later: fraud." in warning
