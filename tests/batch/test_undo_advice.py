@@ -141,3 +141,10 @@ async def test_advice_about_jobs_between_attempts_selects_no_ended_job(conn, wor
     seen = await preview(conn, "edit_args", {"state": "retryable"}, {"set": {"n": 1}})
     terms = re.search(r"replace it with (.*)\.", "\n".join(seen["warnings"]))[1]
     assert "2 jobs would" in await command(f"bulk edit-args '{terms}' --set n=1 --preview")
+
+
+@pytest.mark.parametrize("call", [preview_undo, undo])
+async def test_limited_undo_suggests_no_undo_of_a_newer_part(conn, chain, call):
+    warnings = "\n".join((await call(conn, chain[1], WORK, max_jobs=1))["warnings"])
+    assert re.findall(r"awa bulk undo (\S+)", warnings) == [str(chain[0])]
+    assert f"Operation {str(chain[2])[:8]} belongs" in warnings

@@ -62,9 +62,9 @@ class Story:
             return f"To undo the change, begin with its oldest part: awa bulk undo {oldest}"
         return f"To undo it: awa bulk undo {short(operation_id)}"
 
-    def before_undo(self, undone: UUID, scope: UndoScope) -> list[str]:
+    def before_undo(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
         """Return the warnings about the other steps for the preview of an undo."""
-        warnings = self.other_undos(undone, scope)
+        warnings = self.other_undos(undone, scope, is_whole=is_whole)
         if earlier := self.to_undo_before(undone, scope):
             order = (
                 f"Undo the older operation {short(earlier[0]['id'])} first. Otherwise, these jobs "
@@ -73,9 +73,17 @@ class Story:
             warnings.insert(0, order)
         return warnings
 
-    def other_undos(self, undone: UUID, scope: UndoScope) -> list[str]:
-        """Name the steps that the undo of one of them leaves, with their commands."""
-        return [_other_undo(step, scope) for step in self.to_undo(scope) if step["id"] != undone]
+    def other_undos(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
+        """Name the steps that the undo of one of them leaves, with their commands.
+
+        Unless that undo `is_whole`, the later steps have to wait for its rest, and get no command.
+        """
+        earlier = self.to_undo_before(undone, scope)
+        return [
+            _other_undo(step, scope, after=None if is_whole or step in earlier else undone)
+            for step in self.to_undo(scope)
+            if step["id"] != undone
+        ]
 
     def _left_by(self, undo: Operation) -> list[str]:
         """Describe what an ended undo hasn't restored: jobs of its step, and other steps."""
@@ -96,7 +104,7 @@ class Story:
                 again = f"{scope.command(undone)} --preview"
                 return [*sentences, f"{text} To see which can be restored: {again}"]
             sentences.append(text)
-        return sentences + self.other_undos(undone, scope)
+        return sentences + self.other_undos(undone, scope, is_whole=True)
 
 
 def _is_left(part: Row, scope: UndoScope) -> bool:
@@ -107,13 +115,18 @@ def _is_left(part: Row, scope: UndoScope) -> bool:
     return part["processed"] > part["restored"] and not is_covered
 
 
-def _other_undo(step: Row, scope: UndoScope) -> str:
+def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> str:
     same = f"Operation {short(step['id'])} belongs to the same change, and"
     if step["state"] in ACTIVE_OPERATION_STATES:
         return f"{same} is {step['state']}. To undo it too, stop it: awa bulk stop {step['id']}"
     jobs = quantity(step["processed"] - step["restored"], "more job")
     if scope.filter:
         jobs += ", some of which may match the search"
+    if after:
+        return (
+            f"{same} has changed {jobs}. Finish undoing {short(after)} first. Otherwise, newer "
+            "jobs can run before the ones that the limit leaves."
+        )
     return f"{same} has changed {jobs}. To undo it too: {scope.command(step['id'])}"
 
 

@@ -212,7 +212,9 @@ async def undo(
         prepare = partial(undo_submission, operation_id=operation_id, options=options, **which)
         warnings += await remarks.about(databases, which["filter"])
         row = await submit_to(target, databases, prepare, options)
-        others = (await story.of(target, row)).other_undos(operation_id, UndoScope.of(row))
+        steps = await story.of(target, row)
+    is_whole = options.get("max_jobs") is None
+    others = steps.other_undos(operation_id, UndoScope.of(row), is_whole=is_whole)
     return remarks.added(row, [*warnings, *row.get("warnings", ()), *others])
 
 
@@ -298,7 +300,8 @@ async def preview_restored(
     scope = UndoScope.of(seen)
     is_whole = max_jobs is None
     left = scope.not_moved_back(seen["spec"], seen["ineligible"], is_whole=is_whole)
-    return seen | {"warnings": others.before_undo(wanted, scope) + seen["warnings"] + left}
+    of_others = others.before_undo(wanted, scope, is_whole=is_whole)
+    return seen | {"warnings": of_others + seen["warnings"] + left}
 
 
 async def _preview_part(
