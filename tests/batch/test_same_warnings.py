@@ -117,3 +117,26 @@ async def test_fleet_counts_each_share_and_names_the_database_without_a_leader(t
     await lead(conn)
     ran = await asyncio.to_thread(bare, "bulk", "cancel", "kind:work", "--max-jobs=2", "--yes")
     assert ("6 later jobs" in ran.out, "\nus: No maintenance leader" in ran.out) == (True, True)
+
+
+async def test_fleet_says_whether_a_number_is_a_total(two):
+    async with Fleet(two.urls) as fleet:
+        await fleet.pause_queue("default")
+        for name in two.urls:
+            await fleet[name].insert({}, kind="work")
+            await fleet[name].set_cron_job(name, "@daily", {}, kind="work")
+        moved = await preview(fleet._databases, "move_queue", WORK, SLOW)
+        await fleet.pause_cron_jobs(kind="work")
+        resumed = await fleet.resume_cron_jobs(paused_since="2999-01-01T00:00Z")
+    assert "eu, us (each): Left out: 1 schedule " in warnings(resumed)
+    assert "eu, us (in total): This takes 2 jobs " in warnings(moved)
+
+
+async def test_fleet_names_the_databases_of_the_merged_errors(two, monkeypatch):
+    async def merged_errors(*_):
+        return ["3 jobs"]
+
+    monkeypatch.setattr("awa.core.query.finding.causes.merged_errors", merged_errors)
+    async with Fleet(two.urls) as fleet:
+        seen = await preview(fleet._databases, "retry", WORK, {})
+    assert "eu, us (each): 3 jobs" in seen["warnings"]

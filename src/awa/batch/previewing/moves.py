@@ -13,6 +13,7 @@ from awa.batch.consequences.change import Change
 from awa.batch.rows import Difference, Move
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
+from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity, rate_words
 
 WARNINGS_MAX_COUNT: Final = 10
@@ -176,7 +177,7 @@ def warnings(moves: Iterable[Move]) -> list[str]:
 
 
 def _lifted(move: Move) -> Iterator[str]:
-    where = f"{', '.join(move['databases'])}: " if "databases" in move else ""
+    where = remarks.database_label(move.get("databases", ()), "in total")
     jobs = quantity(move["jobs"]) if move["jobs"] else "jobs"
     for difference in move["differences"]:
         if difference["is_lifted"]:

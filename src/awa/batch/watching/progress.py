@@ -21,6 +21,7 @@ from awa.batch.operation import (
 from awa.batch.records import read
 from awa.batch.rows import Event, Hold, Operation
 from awa.core.errors import NotFound
+from awa.core.query.advising import remarks
 from awa.core.units.formatting import known_sum
 from awa.core.units.rates import per_second, with_sample
 from awa.toolkit.fleet import Target
@@ -154,15 +155,12 @@ def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> 
     if operation["state"] in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
     active = [part for part in parts.values() if part.active]
-    reasons: dict[str, list[str]] = {}
-    for name, part in parts.items():
-        if part.held:
-            reasons.setdefault(part.held, []).append(name)
+    reasons = remarks.by_database({name: [part.held] for name, part in parts.items() if part.held})
     return OperationStatus(
         True,
         known_sum(part.rate_per_s for part in active),
         max(filter(None, (part.seconds_left for part in active)), default=None),
-        " ".join(f"{', '.join(names)}: {why}" for why, names in reasons.items()) or None,
+        " ".join(reasons) or None,
     )
 
 

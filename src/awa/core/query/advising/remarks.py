@@ -300,12 +300,23 @@ def in_all(rows: Collection[Mapping[str, Any]]) -> list[str]:
 
 
 def by_database(remarks: Mapping[str, Iterable[str]]) -> list[str]:
-    """Return each remark once, after the names of the databases that it applies to."""
+    """Return each remark once, after the names of the databases that it applies to.
+
+    Equal remarks are marked with "each", because their numbers aren't added up.
+    """
     places: dict[str, list[str]] = {}
     for name, texts in remarks.items():
         for text in texts:
             places.setdefault(text, []).append(name)
-    return [f"{', '.join(names)}: {text}" if any(names) else text for text, names in places.items()]
+    return [database_label(names, "each") + text for text, names in places.items()]
+
+
+def database_label(names: Iterable[str], numbers: Literal["each", "in total"]) -> str:
+    """Return the start of a remark about some databases, which says how to read its numbers."""
+    named = [name for name in dict.fromkeys(names) if name]
+    if len(named) > 1:
+        return f"{', '.join(named)} ({numbers}): "
+    return f"{named[0]}: " if named else ""
 
 
 async def _unknown_names(
