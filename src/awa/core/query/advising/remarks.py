@@ -19,7 +19,7 @@ from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.advising import exclusions
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import hidden_from_filters
+from awa.core.query.hiding.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 
 KNOWN_MAX_ROWS: Final = 5_000
@@ -354,7 +354,8 @@ async def known_arguments(conn: Connection) -> set[str]:
     """Return the paths of the arguments of some jobs, except those inside hidden values."""
     texts = await _if_quick(conn, "advising/some_arguments", {}, NAMES_MAX_MS) or []
     mask = hidden_from_filters.get()
-    return {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
+    paths = {name for text in texts for name in _paths(mask.value(json.loads(text))[0])}
+    return {path for path in paths if hidden_in_output.get().text(path) == path}
 
 
 def _paths(args: object, depth: int = 3) -> Iterator[str]:
