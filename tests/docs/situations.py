@@ -88,7 +88,8 @@ async def procrastinate(client: awa.AsyncClient) -> None:
     async with client.transaction() as tx:
         await tx.execute(
             "CREATE TABLE procrastinate_jobs AS SELECT id, 'jobs.send_email' AS task_name, status,"
-            " jsonb_build_object('to', 'ada@example.org') AS args, scheduled_at, lock"
+            " jsonb_build_object('to', 'ada@example.org') AS args, scheduled_at, lock,"
+            " 0 AS priority"
             " FROM (VALUES (1, 'succeeded', NULL::timestamptz, NULL), (2, 'todo', NULL, 'ada'),"
             " (3, 'todo', '2099-01-01Z', NULL)) j(id, status, scheduled_at, lock)"
         )
