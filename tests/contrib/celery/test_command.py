@@ -141,3 +141,14 @@ def test_the_check_lists_what_will_differ_without_a_database(bare, monkeypatch):
         assert words in " ".join(done.out.split())
     assert bare("--json", "celery", "check", f"{shop.__name__}:app").document["obstacles"] == []
     assert bare("celery", "check", "no_such_module").code == 2
+
+
+@pytest.mark.parametrize("pool", ["prefork", "gevent", "eventlet"])
+def test_the_check_names_the_unsupported_pools_and_their_replacement(bare, monkeypatch, pool):
+    monkeypatch.setenv("CELERY_SKIP_CHECKS", "")
+    app = Celery("old", broker="memory://", set_as_current=False)
+    app.conf.worker_pool = pool
+    monkeypatch.setattr(shop, "old", app, raising=False)
+    report = bare("--json", "celery", "check", f"{shop.__name__}:old").document
+    assert all(word in report["general"][0] for word in ("gevent", "eventlet", "--pool threads"))
+    assert ("refuses" in str(report["differences"])) == (pool != "prefork")

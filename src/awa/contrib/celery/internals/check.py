@@ -16,6 +16,7 @@ from awa.contrib.celery.database import is_ours, uses_django
 from awa.contrib.celery.internals.application import checked_application
 from awa.contrib.celery.internals.beat import Beat
 from awa.contrib.celery.internals.differences import differences, obstacles
+from awa.contrib.celery.internals.steps import GREEN_POOLS
 from awa.contrib.celery.internals.transport import joins_transactions
 from awa.core.errors import AwaError, ValidationError
 from awa.monitoring.diagnosing.celery_findings import DIFFERENCES, SMALL_DIFFERENCES
@@ -37,7 +38,8 @@ def examine(name: str) -> dict[str, Any]:
             *_of_the_switch(app),
             *(f"with `awa worker run`, {sentence}" for sentence in hosted),
         ],
-        "general": [DIFFERENCES, SMALL_DIFFERENCES],
+        # The pool is usually a flag of the command, so the settings don't show it.
+        "general": [GREEN_POOLS, DIFFERENCES, SMALL_DIFFERENCES],
     }
 
 

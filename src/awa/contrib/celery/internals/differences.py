@@ -100,7 +100,10 @@ def differences(app: Any, *, is_hosted: bool, pool: str | None = None) -> Iterat
         instead = _QUEUE_ORDER if name == "queue_order_strategy" else _NO_BROKER
         yield f"broker_transport_options[{name!r}] has no effect: {instead}"
     if pool_name(conf.worker_pool) is None:
-        yield f"worker_pool has no effect: Awa has the pools {', '.join(POOLS)}"
+        yield (
+            "worker_pool isn't supported, so `celery worker` refuses it and `awa worker run` uses "
+            f"processes: Awa has the pools {', '.join(POOLS)}"
+        )
     if (pool := pool or pool_name(conf.worker_pool)) in ("solo", "threads"):
         yield (
             f"the pool {pool} shares its process with the heartbeat, so a task that holds the GIL "

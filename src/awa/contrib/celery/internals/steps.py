@@ -18,6 +18,11 @@ from celery.worker.consumer import Consumer as CeleryConsumer
 from kombu import Queue
 
 POOLS: Final = ("prefork", "threads", "solo")
+GREEN_POOLS: Final = (
+    "The pools gevent and eventlet aren't supported, and `celery worker` refuses them. Use "
+    "`--pool threads` with `--concurrency` for tasks that wait for the network, or prefork for "
+    "tasks that need time limits."
+)
 CONSUMER_STEP: Final = components.Consumer
 
 
