@@ -211,7 +211,8 @@ async def with_calls(target: Target, items: Sequence[Item]) -> list[Row]:
 
     async def read_calls(name: str, conn: Connection) -> list[Row]:
         ids = [item["job_id"] for item in items if item.get("database", name) == name]
-        return shown_sample(await run.rows(conn, "records/calls", {"ids": ids}), None)
+        jobs = await run.rows(conn, "records/calls", {"ids": ids})
+        return await shown_sample(conn, jobs, None, id_field="job_id")
 
     databases = as_databases(target)
     names = [item.get("database", next(iter(databases))) for item in items]

@@ -33,6 +33,7 @@ from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query.advising import remarks
 from awa.core.query.finding.variants import Variant, variants
+from awa.core.query.hiding import copies
 from awa.core.rows import Result, StoredJob
 from awa.core.units.formatting import Count
 from awa.toolkit import merge
@@ -239,7 +240,9 @@ async def page(
     at, job_id = BY_TIME_AND_JOB.decode(cursor) or (None, None)
     paging = {"after_at": at, "after_id": job_id, "max_rows": check_page(limit) + 1}
     statement = run.statement("dead_letters/list").format(selected=run.statement(_SELECTED))
-    rows = cast("list[DeadLetter]", await run.rows_of(conn, statement, asdict(chosen) | paging))
+    jobs = await run.rows_of(conn, statement, asdict(chosen) | paging)
+    await copies.hide_omitted(conn, jobs)
+    rows = cast("list[DeadLetter]", jobs)
     return BY_TIME_AND_JOB.page(rows, limit, lambda row: (row["dlq_at"], row["id"]))
 
 

@@ -20,6 +20,7 @@ from awa.core.query.advising.listed_jobs import Found
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import with_ids
 from awa.core.query.finding.walk import NARROW_HINT, Walk
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
 from awa.core.query.hiding.shown import shown
 from awa.core.rows import StoredJob
@@ -113,6 +114,7 @@ async def detail(
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
         concurrency = await concurrency_of(conn, job_id)
         result = await without_hidden_steps(conn, job, mask)
+        await copies.hide_omitted(conn, [job], mask)
     is_strict = concurrency is not None and job["metadata"].get(SEQUENTIAL_KEY) is True
     halts_key = is_strict and job["state"] == "failed"
     repeats_step = result != job["result"]
@@ -208,6 +210,7 @@ async def list_jobs(
     async with bounded(conn, "listing jobs", NARROW_HINT):
         await walk.go()
     more = len(walk.rows) > limit
+    await copies.hide_omitted(conn, walk.rows, mask)
     rows = await mask.rows(walk.rows[:limit])
     below = rows[-1]["id"] if more else walk.below
     return Page(rows, BY_JOB.encode(below) if below > 1 else None, walk.waiting)

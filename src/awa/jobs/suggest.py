@@ -4,6 +4,7 @@ from typing import Final
 
 from awa.core.db.run import Connection
 from awa.core.query.advising.history import wider_search
+from awa.core.query.hiding.masking import MASKED, hidden_in_output
 from awa.core.query.searching.search import Search
 from awa.core.query.searching.search_text import write
 from awa.jobs.read import list_jobs
@@ -18,6 +19,7 @@ async def similar_searches(conn: Connection, wanted: Search) -> list[str]:
         return [wider] if (wider := wider_search(given)) else []
     ending = f":{given.tag.lower()}"
     by_text = given.model_copy(update={"tag": None, "text": f"{given.text or ''} {ending}"})
-    jobs = (await list_jobs(conn, by_text)).rows
+    jobs = (await list_jobs(conn, by_text, mask=hidden_in_output.get())).rows
     tags = sorted({tag for job in jobs for tag in job["tags"] if ending in tag.lower()})
+    tags = [tag for tag in tags if MASKED not in tag]
     return [write(given.given() | {"tag": tag}) for tag in tags[:SUGGESTIONS_MAX_COUNT]]

@@ -10,6 +10,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import Narrowed, narrow
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.sql import Split, compile_filter
 from awa.jobs.read import Page
@@ -75,6 +76,7 @@ async def sorted_page(
         )
         fetched = await run.rows_of(conn, statement, found.predicate.params | params)
     rows, following = BY_JOB.page(fetched, limit, lambda _: skipped + limit)
+    await copies.hide_omitted(conn, rows, mask)
     return Page([mask.row(row)[0] for row in rows], following)
 
 

@@ -5,7 +5,7 @@ from typing import Final
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
-from awa.core.query.hiding.masking import hidden_in_output
+from awa.core.query.hiding import copies
 
 SAMPLE_JOBS: Final = 2_000
 ARRIVALS_WINDOW_S: Final = 300.0
@@ -23,7 +23,11 @@ async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]
         "shown": SHOWN_MAX_NAMES,
     }
     async with bounded(conn, "sampling the jobs of the queue", "try again in a moment"):
-        rows = hidden_in_output.get().urls(await run.rows(conn, "queues/makeup", params))
+        rows = await run.rows(conn, "queues/makeup", params)
+        tags = [row for row in rows if row["by"] == "tag"]
+        secrets = await copies.secrets_of(conn, (row["job_id"] for row in tags))
+    for row in tags:
+        row["name"] = secrets.hide(row["job_id"], row["name"])
     return {
         part: {
             by: [row for row in rows if (row["part"], row["by"]) == (part, by)]
@@ -37,4 +41,7 @@ async def dominating_tag(conn: Connection, queue: str, share: float) -> Row | No
     """Return the `tag` with at least this `share` of the backlog, if other tenants have jobs."""
     params = {"queue": queue, "sample": SAMPLE_JOBS, "share": share}
     row = await run.row(conn, "queues/dominating_tag", params)
-    return row and row | {"tag": hidden_in_output.get().text(row["tag"])}
+    if row is None:
+        return None
+    secrets = await copies.secrets_of(conn, [row["job_id"]])
+    return {"tag": secrets.hide(row["job_id"], row["tag"]), "share": row["share"]}

@@ -7,6 +7,7 @@ from awa.core import lazy
 __all__ = [
     "active_query",
     "breaker_fits",
+    "described_states",
     "holding",
     "in_force",
     "in_words",
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
         troubled_query,
         update_gauges,
     )
-    from awa.rules.reading.values import states_query
+    from awa.rules.reading.values import described_states, states_query
 else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
@@ -42,6 +43,6 @@ else:
                 "troubled_query",
                 "update_gauges",
             ],
-            "awa.rules.reading.values": ["states_query"],
+            "awa.rules.reading.values": ["described_states", "states_query"],
         },
     )

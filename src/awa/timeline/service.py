@@ -17,7 +17,7 @@ from awa.core.errors import invalid_field, suggestion
 from awa.core.fleet.gather import Databases, gather, is_fleet
 from awa.core.formats.tables import Format
 from awa.core.paging import BY_TIME_AND_JOB
-from awa.core.query.rule_values import hide_value
+from awa.core.query.rule_values import hide_values
 from awa.core.units.formatting import with_zone
 from awa.core.units.times import InvalidTime, typed_time
 from awa.timeline.wording import ACTIONS, TYPES, actor_words, describe
@@ -150,8 +150,8 @@ async def _read(
     with_jobs = not for_chart and (wanted.action or "job").startswith("job")
     params |= {"max_rows": max_rows, "with_jobs": with_jobs, "with_any_queue": for_chart}
     rows = await run.rows(conn, "timeline/list", params)
+    await hide_values(conn, ((row["subject"], row["details"]) for row in rows))
     for row in rows:
-        hide_value(row["details"], row["details"].get("spec"))
         row["description"] = describe(row["action"], row["subject"], row["details"])
     return cast("list[Event]", rows)
 

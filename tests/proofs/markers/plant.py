@@ -34,7 +34,7 @@ class Planted:
     rules: list = field(default_factory=list)
     callbacks: list = field(default_factory=list)
     searches: list = field(default_factory=list)
-    names: tuple = ("default", "nightly", "old", "upload", "known", "unknown")
+    names: tuple = ("default", "idle", "nightly", "old", "upload", "known", "unknown")
 
 
 async def plant(url, settings):
@@ -55,6 +55,7 @@ async def plant(url, settings):
             await client.shutdown()
             while database._databases:
                 await database._databases.popitem()[1].connector.close()
+        await _repeat_secrets(native, planted)
         await _leave_active(native, planted)
         planted.rules += breakers
         planted.jobs = list(
@@ -196,6 +197,19 @@ async def _operate(client, planted):
     planted.searches.append(f"list:url={tagged['filter']['args_in']['list']}")
     listed = {"args_in": {"path": "login.password", "values": [secret("old-args"), secret("list")]}}
     await done(client.submit_batch_operation("set_priority", {"priority": 1}, listed))
+
+
+async def _repeat_secrets(client, planted):
+    """Add waiting jobs whose tags and other arguments repeat their secrets."""
+    key, cookie = secret("repeated"), secret("repeated-metadata")
+    await client.insert_many(
+        [{"api_key": key, "other": key}] * 2,
+        kind="deliver",
+        queue="idle",
+        metadata={"cookie": cookie},
+        tags=[f"account:{key}", f"visit:{cookie}", f"https://shop:{secret('tag-url')}@hooks/"],
+    )
+    planted.searches.append("kind:deliver -tag:account:hunter-repeated")
 
 
 async def _leave_active(client, planted):

@@ -10,21 +10,39 @@ import typer
 
 from awa.apps.commands.main import app as program
 from awa.apps.server.app import create_app
+from awa.core.query.advising.search_values import FIELD_MEANINGS
 from tests.fixtures.api import TOKENS
 
 ORIGIN = "http://localhost:8080"
 SWITCHES = {"retired", "ended", "include_ended", "with_jobs"}
-COUNTED_BY = ("cause", "tags", "arg:url", "arg:args.0", "arg:it.0", "arg:it.0.0")
+COUNTED_BY = (
+    "cause",
+    "tags",
+    "tag:https",
+    "arg:other",
+    "arg:url",
+    "arg:args.0",
+    "arg:it.0",
+    "arg:it.0.0",
+)
 # Of the links that differ only in their values, this many are followed.
 LINKS_MAX_ALIKE = 3
+# A preview shows the fields that change, so each of these shows others.
+CHANGES = [
+    ("edit_args", {"set": {"a": 1}}, {"created_at_gte": "2020-01-01T00:00:00Z"}),
+    ("edit_args", {"rename": {"other": "another"}}, {"kind": "deliver"}),
+    ("add_tags", {"tags": ["seen"]}, {"kind": "deliver"}),
+    ("dedupe", {"per": "kind"}, {"kind": "deliver"}),
+]
 PREVIEWS = {
-    "/api/batch-ops/preview": {
-        "op_kind": "edit_args",
-        "spec": {"set": {"a": 1}},
-        "filter": {"created_at_gte": "2020-01-01T00:00:00Z"},
-    },
-    "/api/cron/{name:name}/backfill/preview": {"since": "2024-01-01"},
-    "/api/rules/preview": {"action": "hold", "spec": {}, "filter": {"queue": "idle"}},
+    "/api/batch-ops/preview": [
+        {"op_kind": op_kind, "spec": spec, "filter": where} for op_kind, spec, where in CHANGES
+    ],
+    "/api/cron/{name:name}/backfill/preview": [{"since": "2024-01-01"}],
+    "/api/rules/preview": [
+        {"action": action, "spec": spec, "filter": {"queue": "idle"}}
+        for action, spec in (("hold", {}), ("fair", {"per": "tag:account"}))
+    ],
 }
 # These start processes or servers, or run until they are stopped.
 PROGRAMS = {"bench", "demo", "dev", "maintenance", "migrate", "serve", "worker run", "worker check"}
@@ -54,7 +72,8 @@ async def read_routes(url, planted):
         for route in routes:
             for method, path, options in _requests(route, planted):
                 response = await http.request(method, path, **options)
-                texts[f"{method} {response.url}"] = response.text + str(response.headers)
+                request = f"{method} {response.url} {options.get('json', '')}".rstrip()
+                texts[request] = response.text + str(response.headers)
                 assert response.status_code != 500, response.url
                 statuses[route.path].add(response.status_code)
                 pages.append(response)
@@ -89,7 +108,8 @@ def _requests(route, planted):
             yield "GET", route.path, {"params": {"q": search, "op_kind": "cancel", "check": "1"}}
             yield "GET", route.path, {"params": {"q": search}}
     if route.path in PREVIEWS:
-        yield "POST", re.sub("{.*}", "nightly", route.path), {"json": PREVIEWS[route.path]}
+        path = re.sub("{.*}", "nightly", route.path)
+        yield from (("POST", path, {"json": body}) for body in PREVIEWS[route.path])
     elif route.path == "/operations/new":
         yield "GET", route.path, {"params": {"q": "queue:idle", "op_kind": "cancel"}}
     elif "{" in route.path:
@@ -98,8 +118,9 @@ def _requests(route, planted):
             if "limit" in names:  # a row must not rely on another for being hidden
                 yield "GET", re.sub(r"{.*}", str(value), route.path), {"params": {"limit": 1}}
     elif "by" in names:
-        for by in COUNTED_BY:
-            yield "GET", route.path, {"params": {"by": by}}
+        yield from (("GET", route.path, {"params": {"by": by}}) for by in COUNTED_BY)
+    elif "field" in names:  # only a script requests these, so no link leads to them
+        yield from (("GET", route.path, {"params": {"field": name}}) for name in FIELD_MEANINGS)
     elif "name" in names:
         yield from (("GET", route.path, {"params": {"name": name}}) for name in planted.names)
     else:
@@ -129,6 +150,8 @@ def run_commands(awa, planted):
                 subjects = [[one] for one in planted.operations[: 1 if "watch" in name else None]]
         elif name.startswith("job") and not needed:
             subjects += [[search] for search in planted.searches]
+            if any(one.name == "by" for one in command.params):
+                subjects += [["--by", by] for by in COUNTED_BY]
         elif name == "batch-ops watch":
             subjects = subjects[:1]  # one that has ended
         for words in ([*name.split(), *subject] for subject in subjects):

@@ -263,7 +263,7 @@ def _visible(path: Path) -> Path:
 
 
 def _shown(path: Path) -> str:
-    name = ".".join(path)[:NAME_MAX_CHARS] or "its arguments"
+    name = hidden_in_output.get().text(".".join(path))[:NAME_MAX_CHARS] or "its arguments"
     return name if name.isprintable() else ascii(name)
 
 

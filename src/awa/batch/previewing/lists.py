@@ -17,6 +17,7 @@ from awa.core.formats.tables import CSV
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.hiding.masking import MASKED, hidden_from_filters
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
@@ -191,13 +192,18 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
         )
     if row["path"] is not None:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
+        if hidden_from_filters.get().may_hide(row["path"]):  # as in the operation's filter
+            row |= {reason: [MASKED] * len(row[reason]) for reason in REASONS if reason in row}
     return remarks.added(_shown(row | {"unchecked": []}), [ERASED] if is_erased else [])
 
 
 def _shown(report: Row) -> Unmatched:
     shown: Row = {reason: list(map(shown_value, report[reason])) for reason in REASONS}
     if "similar" in report:
-        shown["similar"] = {shown_value(value): keys for value, keys in report["similar"].items()}
+        shown["similar"] = {
+            shown_value(value): list(map(shown_value, keys))
+            for value, keys in report["similar"].items()
+        }
     return cast("Unmatched", report | shown)
 
 

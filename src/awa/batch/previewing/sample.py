@@ -24,12 +24,12 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, has_skips:
     if jobs.before_comparison is not None:
         await _add_kept(conn, sample)
     await _add_new_values(conn, change, jobs, sample)
-    return shown_sample(sample, jobs.renames)
+    return await shown_sample(conn, sample, jobs.renames, spec=change.spec.to_json())
 
 
 async def _add_kept(conn: Connection, sample: list[Row]) -> None:
     rows = await run.rows(conn, "kinds/kept_jobs", {"ids": list({j["kept_id"] for j in sample})})
-    kept = {job["id"]: job for job in shown_sample(rows, None)}
+    kept = {job["id"]: job for job in await shown_sample(conn, rows, None)}
     for job in sample:
         job["kept"] = kept.get(job.pop("kept_id"))
 

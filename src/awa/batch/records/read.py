@@ -181,7 +181,7 @@ async def items(
     statement = (
         run.statement("records/item_page_with_jobs").format(page=page) if with_jobs else page
     )
-    rows = shown_items(await run.rows_of(conn, statement, params))
+    rows = await shown_items(conn, await run.rows_of(conn, statement, params))
     if not rows:
         await get(conn, operation_id)
     return cast("list[Item]", rows)

@@ -7,11 +7,11 @@ SELECT ARRAY(SELECT v.value FROM awa.list_values v WHERE v.list = %(name)s
 
 
 -- name: listed_keys
--- Returns the keys of the matching jobs.
+-- Returns the keys of the matching jobs, each with one of its jobs.
 -- index: that of awa.job_places
 -- bound: the ids of the filter
 -- params: those of the filter. {key} is the text that the list is compared with.
-SELECT DISTINCT {key} AS value FROM awa.job_places j WHERE {filter}
+SELECT {key} AS value, max(j.id) AS job_id FROM awa.job_places j WHERE {filter} GROUP BY 1
 
 
 -- name: may_be_similar

@@ -1,11 +1,16 @@
 """The values by which a rule splits its jobs: how `per` is written, and how a value is shown."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
+from uuid import UUID
 
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
 from awa.core.query.hiding.url_secrets import without_open_password
 from awa.core.units.formatting import quantity
@@ -14,6 +19,7 @@ PER_MAX_CHARS: Final = 200
 SHOWN_MAX_CHARS: Final = 80
 # As in awa.open_value.
 STORED_MAX_CHARS: Final = 200
+RECENT_MAX_JOBS: Final = 1_000
 PER_EXAMPLES: Final = "kind, tag:tenant or arg:customer.id"
 # As `awa.is_spec_value`.
 _PER: Final = re.compile(r"kind|tag:[^*]*[^*:\s]|arg:(?!\$\.)[^].=[*]+(\.[^].=[*]+)*")
@@ -54,19 +60,55 @@ def may_be_hidden(per: object, mask: Mask) -> bool:
     return isinstance(per, str) and per.startswith("arg:") and mask.may_hide(per[len("arg:") :])
 
 
-def hide_value(row: dict[str, Any], spec: object) -> None:
-    """Replace the `value` of a row if it is hidden here. The rule's creator may hide less."""
-    per = spec.get("per") if isinstance(spec, Mapping) else None
-    if (value := row.get("value")) is not None:
-        mask = hidden_in_output.get()
-        row["value"] = MASKED if may_be_hidden(per, mask) else _without_secrets(value, mask)
+def is_job_data(per: str) -> bool:
+    """Return whether the values of `per` are tags or arguments, which can repeat a secret."""
+    return per.startswith(("tag", "arg:"))
 
 
-def _without_secrets(value: str, mask: Mask) -> str:
-    """Hide the secrets in a value's URLs, also if it was cut off inside of a password."""
+def hide_with_prefix(per: str, value: str, hide: Callable[[str], str]) -> str:
+    """Apply `hide` to a value, or to its whole tag, because `tag:https` cuts a URL in two."""
+    prefix = f"{per.removeprefix('tag:')}:" if per.startswith("tag:") else ""
+    shown = hide(prefix + value)
+    return shown.removeprefix(prefix) if shown.startswith(prefix) else MASKED
+
+
+async def hide_values(conn: Connection, rows: Iterable[tuple[UUID | str, Row]]) -> None:
+    """Hide the secrets in the `value` of rows that have a `spec`, each after the id of its rule.
+
+    The rule's creator may hide less than the reader does.
+    """
+    mask = hidden_in_output.get()
+    valued = [
+        (rule_id, per, row)
+        for rule_id, row in rows
+        if row.get("value") is not None and is_job_data(per := row.get("spec", {}).get("per", ""))
+    ]
+    if not (valued and mask.names):
+        return
+    params = {
+        "rules": [str(rule_id) for rule_id, _, _ in valued],
+        "pers": [per for _, per, _ in valued],
+        "values": [row["value"] for _, _, row in valued],
+        "keys": [row.get("value_key") for _, _, row in valued],
+        "max_rows": RECENT_MAX_JOBS,
+        "max_chars": STORED_MAX_CHARS,
+    }
+    job_ids = [job["job_id"] for job in await run.rows(conn, "hiding/jobs_of_rule_values", params)]
+    secrets = await copies.secrets_of(conn, filter(None, job_ids))
+    for (_, per, row), job_id in zip(valued, job_ids, strict=True):
+        hide = partial(_without_secrets, mask=mask, spellings=secrets.by_job.get(job_id, ()))
+        is_secret = may_be_hidden(per, mask)
+        row["value"] = MASKED if is_secret else hide_with_prefix(per, row["value"], hide)
+
+
+def _without_secrets(value: str, mask: Mask, spellings: Sequence[str] = ()) -> str:
+    """Hide these texts and the secrets in a value's URLs, also if it was cut off inside of one."""
     is_cut = mask.names and len(value) >= STORED_MAX_CHARS
     start = without_open_password(value) if is_cut else value
-    return mask.text(start) + ("" if start == value else MASKED)
+    shown = mask.message(start, spellings)
+    if is_cut:
+        shown = copies.without_beginning(shown, spellings)
+    return shown + ("" if start == value else MASKED)
 
 
 def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | None) -> str:
@@ -76,7 +118,8 @@ def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | 
     """
     if (per := spec.get("per")) is not None:
         name = per.partition(":")[2]
-        shown = "(none)" if value is None else one_line(_without_secrets(value, DEFAULT_MASK))
+        hide = partial(_without_secrets, mask=DEFAULT_MASK)
+        shown = "(none)" if value is None else one_line(hide_with_prefix(per, value, hide))
         return f"{name}={shown}" if name else shown
     if kinds := [filter["kind"]] if filter.get("kind") else filter.get("kinds"):
         return ", ".join(kinds)

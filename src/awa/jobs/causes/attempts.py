@@ -17,6 +17,7 @@ from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import COMPLETED_SAMPLE_JOBS
+from awa.core.query.hiding.copies import Secrets
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.listed import PATH_MAX_CHARS, VALUE_MAX_CHARS, key_of
 from awa.core.units.formatting import Count
@@ -144,27 +145,44 @@ def _params(period: Period, rows: int, share: int) -> Row:
 
 
 def attempts_of(
-    database: str, failed: list[Row], alike: list[Row], others: list[Row], mask: Mask
+    database: str,
+    failed: list[Row],
+    alike: list[Row],
+    others: list[Row],
+    mask: Mask,
+    *,
+    secrets: Secrets,
 ) -> Iterator[Attempt]:
-    """Yield the attempts that were drawn from a database, without their hidden values."""
+    """Yield the attempts that were drawn from a database, without their hidden values.
+
+    Findings name only the traits of failures, so `secrets` are those of the failed jobs.
+    """
     mask = _CachingMask(mask.names, mask.renamed, shows_positional=mask.shows_positional)
 
-    def attempt(row: Row, **flags: Any) -> Attempt:
+    def attempt(row: Row, traits: list[Trait], **flags: Any) -> Attempt:
         return Attempt(
             at_s=row["at"].timestamp(),
             kind=row["kind"],
             queue=row["queue"],
-            traits=_traits(row, mask),
+            traits=traits,
             database=database,
             has_args=isinstance(row["args"], dict),
             **flags,
         )
 
-    yield from (attempt(row, has_failed=True) for row in failed)
+    of_failures = [(row, _traits(row, mask)) for row in failed]
+    visible = {
+        trait
+        for row, traits in of_failures
+        for trait in traits
+        if trait.by == "release" or secrets.hide(row["id"], str(trait.value)) == str(trait.value)
+    }
+    for row, traits in of_failures:
+        yield attempt(row, [trait for trait in traits if trait in visible], has_failed=True)
     alike_ids, other_ids = ({row["id"] for row in rows} for rows in (alike, others))
     for job_id, row in {row["id"]: row for row in (*others, *alike)}.items():
         is_alike, is_any = job_id in alike_ids, job_id in other_ids
-        yield attempt(row, has_failed=False, is_alike=is_alike, is_any=is_any)
+        yield attempt(row, _traits(row, mask), has_failed=False, is_alike=is_alike, is_any=is_any)
 
 
 def _traits(row: Row, mask: Mask) -> list[Trait]:
@@ -196,6 +214,7 @@ def _arguments(args: dict[str, Any], mask: Mask) -> tuple[list[Trait], bool]:
             by = f"{prefix}{key}"
             is_hidden = not is_list and mask.hides_field(key, part)
             is_hidden |= isinstance(value, str) and mask.text(value) is not value
+            is_hidden |= mask.text(key) is not key
             if is_hidden or not _is_plain(key) or len(by) > PATH_MAX_CHARS:
                 has_more = True
             elif isinstance(value, dict | list):

@@ -1,6 +1,8 @@
 """Count the jobs of a search by a value: their kind, a tag, an argument, their release or cause."""
 
 from collections import Counter
+from collections.abc import Mapping
+from functools import partial
 from typing import Annotated, Any, Final, NotRequired
 
 from psycopg import sql
@@ -9,19 +11,22 @@ from typing_extensions import TypedDict
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, ValidationError, invalid_field
-from awa.core.fleet.gather import gather
+from awa.core.fleet.gather import as_databases, gather
 from awa.core.query import operations
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import SAMPLE_JOBS
 from awa.core.query.finding.walk import NARROW_HINT
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import MASKED, Mask
 from awa.core.query.hiding.url_secrets import without_open_password
 from awa.core.query.rule_values import (
     SHOWN_MAX_CHARS,
     check_per,
+    hide_with_prefix,
     is_hidden,
+    is_job_data,
     may_be_hidden,
     one_line,
 )
@@ -105,8 +110,8 @@ async def count_by(
         return rows, is_exact
 
     outcome = (await gather(target, read)).check()
-    parts = list(outcome.results.values())
-    found = _merged(parts, by, limit, mask, is_whole=not outcome.unreachable)
+    found, job_ids = _merged(outcome.results, by, limit, is_whole=not outcome.unreachable)
+    await _hide_secrets(target, found, job_ids, mask)
     if outcome.is_fleet:
         found["unreachable"] = outcome.unreachable
     return found
@@ -118,6 +123,7 @@ def _matches(given: JobFilter, by: str) -> Matches:
     column = sql.Identifier("j", "tags" if sort == "tag" else sort)
     key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(column=column)
     values = sort if sort in ("tag", "tags", "release", "cause") else "column"
+    job_id = sql.SQL("j.id" if is_job_data(by) else "NULL::bigint")
     bounds = {
         "groups_max": GROUPS_MAX_COUNT,
         "short_chars": SHOWN_MAX_CHARS,
@@ -127,7 +133,7 @@ def _matches(given: JobFilter, by: str) -> Matches:
     return Matches(
         "causes/groups",
         given,
-        key,
+        sql.SQL("{}, {} AS job_id").format(key, job_id),
         {"name": name, "large": given.large_args is not None, **bounds},
         parts={"values": run.statement(f"causes/values_of_{values}")},
         sample_jobs=SAMPLE_JOBS if is_cheap else COSTLY_SAMPLE_JOBS,
@@ -137,15 +143,16 @@ def _matches(given: JobFilter, by: str) -> Matches:
 
 
 def _merged(
-    parts: list[tuple[list[Row], bool]], by: str, limit: int | None, mask: Mask, *, is_whole: bool
-) -> Groups:
-    is_sample = not all(exact for _, exact in parts)
+    parts: Mapping[str, tuple[list[Row], bool]], by: str, limit: int | None, *, is_whole: bool
+) -> tuple[Groups, list[tuple[str, int]]]:
+    """Return the groups of all databases, and the database and id of one job of each group."""
+    is_sample = not all(exact for _, exact in parts.values())
     is_exact = is_whole and not is_sample
-    is_positional = may_be_hidden(by, mask)
+    job_ids: dict[Any, tuple[str, int]] = {}
     jobs: Counter[Any] = Counter()
     examples: dict[Any, str | None] = {}
     starts: dict[Any, tuple[str, bool]] = {}  # of long values, and whether they are cut off
-    for row in (row for rows, _ in parts for row in rows):
+    for database, row in ((name, row) for name, (rows, _) in parts.items() for row in rows):
         key: Any = row["value"]
         if isinstance(key, list):
             digest, start, is_cut = key
@@ -153,25 +160,21 @@ def _merged(
             starts[key] = max((start, is_cut), starts.get(key, ("", True)))
         jobs[key] += row["jobs"]
         examples[key] = row["example"] or None
+        job_ids[key] = database, row["job_id"]
 
     def group(key: Any) -> Group:
         value, is_cut = starts.get(key, (key, False))
         item = Group(value=value, jobs=jobs[key], exact=is_exact)
-        if value is not None and is_positional:
-            item["value"], item["is_partial"] = MASKED, True
-        elif isinstance(value, str):
-            shown = mask.text(without_open_password(value)) + "…" if is_cut else mask.text(value)
-            if shown != value:
-                item["value"], item["is_partial"] = shown, True
+        if is_cut:
+            item["value"], item["is_partial"] = f"{without_open_password(value)}…", True
         if by == "cause":
-            example = examples[key]
-            item["error"] = example and mask.text(example)
+            item["error"] = examples[key]
         return item
 
     values = sorted(jobs, key=lambda key: (-jobs[key], key is None, str(starts.get(key, [key])[0])))
     items = [group(key) for key in values[:limit]]
-    totals = [rows[0] for rows, _ in parts if rows]
-    return {
+    totals = [rows[0] for rows, _ in parts.values() if rows]
+    groups: Groups = {
         "by": by,
         "items": items,
         "values": len(values),
@@ -181,6 +184,36 @@ def _merged(
         "is_sample": is_sample,
         "sampled": sum(row["sampled"] for row in totals),
     }
+    return groups, [job_ids[key] for key in values[:limit]]
+
+
+async def _hide_secrets(
+    target: Target, groups: Groups, job_ids: list[tuple[str, int]], mask: Mask
+) -> None:
+    """Hide the secrets of URLs. Unless the reader sees all, also hide what the jobs hide."""
+
+    async def read(name: str, conn: Connection) -> copies.Secrets:
+        ids = (job_id for database, job_id in job_ids if database == name)
+        return await copies.secrets_of(conn, ids, mask)
+
+    by = groups["by"]
+    is_positional = may_be_hidden(by, mask)
+    secrets: dict[str, copies.Secrets] = {}
+    if job_ids and is_job_data(by) and not (mask.shows_positional or is_positional):
+        databases = {name: as_databases(target)[name] for name in dict(job_ids)}
+        secrets = dict.fromkeys(databases, copies.Secrets(mask))  # for one that has just gone down
+        secrets |= (await gather(databases, read)).check().results
+    for item, (database, job_id) in zip(groups["items"], job_ids, strict=True):
+        shown = value = item["value"]
+        if value is not None and is_positional:
+            shown = MASKED
+        elif isinstance(value, str):
+            hide = partial(secrets[database].hide, job_id) if secrets else mask.text
+            shown = hide_with_prefix(by, value, hide)
+        if shown != value:
+            item["value"], item["is_partial"] = shown, True
+        if error := item.get("error"):
+            item["error"] = mask.text(error)
 
 
 def count_of(found: Groups, group: Group | None = None) -> Count:

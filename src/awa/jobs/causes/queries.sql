@@ -4,12 +4,15 @@
 --        once those of larger groups have max_bytes in all
 -- params: groups_max, short_chars, max_bytes, and those of {matches}
 -- Jobs are first grouped by a cheap `key`, so that {values} is evaluated once for each key. A long
--- value is an array of its digest, its start, and whether that is cut off.
+-- value is an array of its digest, its start, and whether that is cut off. `job_id` is one of the
+-- jobs with a tag or an argument.
 WITH keys AS MATERIALIZED (
-    SELECT m.key, min(m.example) AS example, sum(m.weight) AS jobs, count(*) AS hits
+    SELECT m.key, min(m.example) AS example, sum(m.weight) AS jobs, count(*) AS hits,
+           max(m.job_id) AS job_id
       FROM ({matches}) m GROUP BY m.key
 ), groups AS (
-    SELECT to_jsonb(v.value) AS value, min(k.example) AS example, sum(k.jobs)::bigint AS jobs
+    SELECT to_jsonb(v.value) AS value, min(k.example) AS example, sum(k.jobs)::bigint AS jobs,
+           max(k.job_id) AS job_id
       FROM keys k LEFT JOIN LATERAL ({values}) v(value) ON true
      GROUP BY v.value LIMIT %(groups_max)s + 1
 ), sized AS (
@@ -24,7 +27,7 @@ SELECT CASE WHEN s.fits OR jsonb_typeof(s.value) <> 'array' THEN s.value
             THEN jsonb_build_array(s.value -> 0, left(s.value ->> 1, %(short_chars)s), true)
             END AS value,
        CASE WHEN s.fits THEN s.example ELSE left(s.example, %(short_chars)s) END AS example, s.jobs,
-       (SELECT sum(jobs)::bigint FROM keys) AS population,
+       s.job_id, (SELECT sum(jobs)::bigint FROM keys) AS population,
        (SELECT sum(hits)::bigint FROM keys) AS sampled
   FROM sized s
 

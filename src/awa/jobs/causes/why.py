@@ -13,7 +13,8 @@ from awa.core.errors import invalid_field
 from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
 from awa.core.query import operations
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.hiding import copies
+from awa.core.query.hiding.masking import NO_MASK, Mask
 from awa.core.query.hiding.stored_filters import masked_filter
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search_text import write
@@ -100,8 +101,11 @@ async def explain(
     period, failed = await _recent_failures(target, given, since)
     drawn = failed.results
 
-    async def read(name: str, conn: Connection) -> tuple[list[Row], list[Row]]:
-        return await attempts.successes(conn, given, period, drawn[name].rows, share=len(failing))
+    async def read(name: str, conn: Connection) -> tuple[list[Row], list[Row], copies.Secrets]:
+        rows = drawn[name].rows
+        alike, others = await attempts.successes(conn, given, period, rows, share=len(failing))
+        hidden = NO_MASK if mask.shows_positional else mask
+        return alike, others, await copies.secrets_of(conn, (row["id"] for row in rows), hidden)
 
     failing = {name: one for name, one in as_databases(target).items() if _has_rows(drawn, name)}
     succeeded = (await gather(failing, read)).check() if failing else Gathered({}, {})
@@ -109,8 +113,10 @@ async def explain(
     def compare() -> tuple[list[Attempt], list[Contrast]]:
         sample = [
             attempt
-            for name, (alike, others) in succeeded.results.items()
-            for attempt in attempts.attempts_of(name, drawn[name].rows, alike, others, mask)
+            for name, (alike, others, secrets) in succeeded.results.items()
+            for attempt in attempts.attempts_of(
+                name, drawn[name].rows, alike, others, mask, secrets=secrets
+            )
         ]
         return sample, contrasts(sample)
 

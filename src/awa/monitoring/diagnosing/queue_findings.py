@@ -15,6 +15,7 @@ from awa.core.units.formatting import format_span
 from awa.monitoring import offers
 from awa.monitoring.diagnosing import stall_findings
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
+from awa.rules import described_states
 
 # Workers often need some minutes for a burst of jobs.
 LONG_WAIT_S: Final = 10 * 60
@@ -107,8 +108,9 @@ def _after_a_deploy(waited_s: float) -> Severity:
 
 
 async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs) -> Row:
-    """Return the facts that need a look at the waiting jobs of delayed queues."""
+    """Return the facts that need a look at the jobs of delayed queues and of rules."""
     return {
+        "rule_values": await described_states(conn, facts["rule_values"]),
         "tags": await _dominating_tags(conn, facts, backlogs),
         "returned": await _returned_in_backlogs(conn, facts["now"], backlogs),
     }

@@ -13,7 +13,8 @@ from urllib.parse import quote, quote_plus
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.hiding.masking import MASKED, QUOTED_MIN_CHARS, Mask
+from awa.core.query.hiding.copies import without_copies
+from awa.core.query.hiding.masking import MASKED, Mask
 from awa.core.query.hiding.url_secrets import secret_spans
 from awa.monitoring.findings import Finding
 
@@ -30,7 +31,6 @@ _URL_PARTS: Final = (
     # The query of a URL without a scheme, and the rest of one that contains a space.
     re.compile(rf"(\S[?&])[\w.%\[\]-]+={_REST}"),
 )
-_CUT: Final = "…"
 
 
 def without_url_secrets(text: str) -> str:
@@ -81,18 +81,3 @@ def _spellings(rows: list[Row], mask: Mask) -> list[str]:
         for form in (quote(raw), quote(raw, safe=""), quote_plus(raw))
     ]
     return sorted({*plain, *encoded}, key=len, reverse=True)
-
-
-def without_copies(text: str, spellings: Sequence[str]) -> str:
-    """Replace these texts, and their beginnings where a long value was cut off."""
-    for spelling in spellings:
-        text = text.replace(spelling, MASKED)
-    *pieces, last = text.split(_CUT)
-    return _CUT.join([*(_without_beginning(piece, spellings) for piece in pieces), last])
-
-
-def _without_beginning(text: str, spellings: Sequence[str]) -> str:
-    for start in range(len(text) - QUOTED_MIN_CHARS + 1):
-        if any(spelling.startswith(text[start:]) for spelling in spellings):
-            return f"{text[:start]}{MASKED}"
-    return text

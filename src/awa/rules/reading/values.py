@@ -8,7 +8,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import is_fleet
-from awa.core.query.rule_values import effect_words, hide_value, subject_of, value_event_words
+from awa.core.query.rule_values import effect_words, hide_values, subject_of, value_event_words
 from awa.core.units.formatting import with_zone
 from awa.toolkit import merge
 
@@ -31,15 +31,23 @@ _EVENTS: Final = {
 def states_query(rule_id: UUID | None = None, key: int | None = None) -> Query[list[Row]]:
     """Return the query for the values that active rules are in force for, oldest first.
 
-    Each has the `subject` by which its jobs are known, and `words`, a sentence about its state.
+    Pass its rows to `described_states` before showing them.
     """
     params = {"id": rule_id, "key": key, "limit": SHOWN_MAX_VALUES, "counted_max": COUNTED_MAX_JOBS}
-    return Query("rules/states", params, lambda rows: [_described(row) for row in rows])
+    return Query("rules/states", params, list)
+
+
+async def described_states(conn: Connection, rows: list[Row]) -> list[Row]:
+    """Return the rows of `states_query` without secrets.
+
+    Each has the `subject` by which its jobs are known, and `words`, a sentence about its state.
+    """
+    await hide_values(conn, ((row["rule_id"], row) for row in rows))
+    return [_described(row) for row in rows]
 
 
 def _described(row: Row) -> Row:
     spec, filter = row.pop("spec"), row.pop("filter")
-    hide_value(row, spec)
     subject = subject_of(spec, filter, row["value"])
     words = effect_words(_EVENTS[row["state"]], spec, subject)
     error = row["error_kind"] and f" Last error: {row['error_kind']} in job {row['failed_job_id']}."
@@ -49,11 +57,11 @@ def _described(row: Row) -> Row:
 async def of_rule(conn: Connection, rule_id: UUID) -> Row:
     """Return the `values` of a rule, and its `events` with the latest ones of its values."""
     events = await run.rows(conn, "rules/events", {"id": rule_id, "limit": SHOWN_MAX_EVENTS})
+    await hide_values(conn, ((rule_id, event["details"]) for event in events if event["details"]))
     for event in events:
         if details := event.pop("details"):
-            hide_value(details, details["spec"])
             event["words"] = value_event_words(f"rule.{event['event']}", details)
-    states = await run_query(conn, states_query(rule_id))
+    states = await described_states(conn, await run_query(conn, states_query(rule_id)))
     # JSON can't carry a key exactly, and it means nothing outside of the database.
     shown = [{name: one for name, one in row.items() if name != "value_key"} for row in states]
     return {"values": shown, "events": events}
@@ -75,7 +83,7 @@ async def why(conn: Connection, rule: Row) -> str | None:
     key = rule.pop("value_key")
     if key is None or not rule["is_active"]:
         return None
-    for state in await run_query(conn, states_query(rule["id"], key)):
+    for state in await described_states(conn, await run_query(conn, states_query(rule["id"], key))):
         probe = state["state"] == "open" and f" The next probe is due at {_time(state)}."
         return f"{state['words']}{probe or ''}"
     if rule["action"] == "limit" and rule["is_held"]:

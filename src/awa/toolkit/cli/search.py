@@ -22,7 +22,7 @@ from awa.core.query.searching import search
 from awa.core.query.searching.search_words import quoted
 from awa.toolkit.cli.options import find_fleet, find_url, options_of, take_options
 from awa.toolkit.cli.output import about_input
-from awa.toolkit.cli.session import connections
+from awa.toolkit.cli.session import connections, hiding_secrets
 from awa.toolkit.cli.values import wrong
 
 COMPLETION_MAX_S: Final = 2.0
@@ -83,7 +83,8 @@ def _known(noun: str) -> list[str]:
     async def read() -> list[str]:
         urls = find_fleet(options) or {"": find_url(options.database_url)}
         async with asyncio.timeout(COMPLETION_MAX_S):
-            return await stored_values(connections(urls), noun)
+            with hiding_secrets():
+                return await stored_values(connections(urls), noun)
 
     try:
         names = [] if options.embedded else asyncio.run(read())

@@ -15,6 +15,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, nearest, shortened
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import relation_for
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import hidden_in_output
 from awa.core.query.hiding.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
@@ -72,11 +73,11 @@ async def find(conn: Connection, given: JobFilter) -> Idle:
     try:
         async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
             tags = await ask("advising/unused_tags") if given.tags_none else []
-            known = await ask("advising/some_tags") if tags else []
+            used = await ask("advising/some_tags") if tags else []
             terms = [term for term, fields in others.items() if not await excludes_a_job(fields)]
     except TooSlow:
         return Idle(given.tags_none or (), list(others), is_sure=False)
-    return Idle([row["tag"] for row in tags], terms, [row["tag"] for row in known])
+    return Idle([row["tag"] for row in tags], terms, await copies.suggestible(conn, used))
 
 
 def _shown(fields: dict[str, Any]) -> str:

@@ -8,7 +8,7 @@ import math
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from time import monotonic
 from typing import Final
@@ -26,6 +26,7 @@ from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import progress, suspects
 from awa.core.query.finding.walk import NARROW_HINT, next_range
+from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import hidden_from_filters
 from awa.core.query.listed import VALUE_MAX_CHARS, ArgsIn
 from awa.core.query.prefilter import compile_prefilter
@@ -135,14 +136,17 @@ async def compare(
 
 
 async def _similar_by_value(
-    conn: Connection, given: JobFilter, missing: Sequence[str], keys: Collection[str]
+    conn: Connection, given: JobFilter, missing: Sequence[str], keys: Mapping[str, int]
 ) -> dict[str, list[str]]:
     """Return for each missing value the keys that resemble it, and that the list doesn't have."""
     listed, mask = set(await values_of(conn, given)), hidden_from_filters.get()
     by_form = defaultdict[str, list[str]](list)
-    for key in sorted(keys):
+    named = replace(mask, is_by_name_only=False, shows_positional=True)
+    secrets = await copies.secrets_of(conn, keys.values(), named)
+    for key, job_id in sorted(keys.items()):
+        is_copy = secrets.hide_in(job_id, key) != named.text(key)
         # The letters and digits of a hidden value must not confirm a guess.
-        if not mask.value({"value": key})[1]:
+        if not (is_copy or mask.value({"value": key})[1]):
             by_form[letters_and_digits(key)].append(key)
     by_form.pop("", None)
     similar = {}
@@ -180,7 +184,7 @@ class _Search:
     """Reads jobs, newest first, until no value is `missing`. `keys` are the similar values."""
 
     def __init__(self, conn: Connection, given: JobFilter, values: Sequence[str]) -> None:
-        self.keys = set[str]()
+        self.keys: dict[str, int] = {}  # each with the id of a job
         self.missing = list(values)
         self._conn = conn
         self._given = given
@@ -261,6 +265,6 @@ class _Search:
             key=key_of(self._given), filter=predicate.sql
         )
         rows = await run.rows_of(self._conn, statement, predicate.params | self._path)
-        keys = {row["value"] for row in rows if row["value"] is not None}
-        self.keys.update(key for key in keys if letters_and_digits(key) in self._wanted)
+        keys = {row["value"]: row["job_id"] for row in rows if row["value"] is not None}
+        self.keys |= {key: keys[key] for key in keys if letters_and_digits(key) in self._wanted}
         self.missing = [value for value in self.missing if value not in keys]

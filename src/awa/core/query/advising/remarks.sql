@@ -52,13 +52,15 @@ UNION SELECT k.kind
 
 
 -- name: known_tags
--- Returns the most frequent tags of recent jobs.
+-- Returns the most frequent tags of recent jobs, each with one of its jobs.
 -- bound: the newest max_rows of each table
 -- params: max_rows
-SELECT t.name
-  FROM ((SELECT e.tags FROM awa.ready_entries e ORDER BY e.job_id DESC LIMIT %(max_rows)s)
-        UNION ALL (SELECT d.tags FROM awa.deferred_jobs d ORDER BY d.job_id DESC LIMIT %(max_rows)s)
-        UNION ALL (SELECT f.tags FROM awa.finished_jobs f ORDER BY f.job_id DESC LIMIT %(max_rows)s)
+SELECT t.name, max(j.job_id) AS job_id
+  FROM ((SELECT e.job_id, e.tags FROM awa.ready_entries e ORDER BY e.job_id DESC LIMIT %(max_rows)s)
+        UNION ALL
+        (SELECT d.job_id, d.tags FROM awa.deferred_jobs d ORDER BY d.job_id DESC LIMIT %(max_rows)s)
+        UNION ALL
+        (SELECT f.job_id, f.tags FROM awa.finished_jobs f ORDER BY f.job_id DESC LIMIT %(max_rows)s)
        ) j, unnest(j.tags) t(name)
  GROUP BY t.name ORDER BY count(*) DESC LIMIT %(max_rows)s
 
@@ -129,13 +131,13 @@ SELECT t.tag FROM unnest(%(tags)s::text[]) t(tag)
 
 
 -- name: some_tags
--- Returns the tags of a few matching jobs.
+-- Returns the tags of a few matching jobs, each with one of its jobs.
 -- bound: the whole store; the caller sets a time limit
 -- params: sample
-SELECT DISTINCT unnest(s.tags) AS tag
-  FROM (SELECT j.tags FROM {jobs} j
-         WHERE cardinality(j.tags) > 0 AND {filter} LIMIT %(sample)s) s
- LIMIT %(sample)s
+SELECT t.name, max(s.id) AS job_id
+  FROM (SELECT j.id, j.tags FROM {jobs} j
+         WHERE cardinality(j.tags) > 0 AND {filter} LIMIT %(sample)s) s, unnest(s.tags) t(name)
+ GROUP BY t.name LIMIT %(sample)s
 
 
 -- name: any_job

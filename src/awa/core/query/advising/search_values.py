@@ -7,6 +7,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising.remarks import KNOWN_MAX_ROWS, known_arguments
+from awa.core.query.hiding import copies
 from awa.core.query.searching.search_words import ALIASES, WORDS
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
@@ -33,8 +34,15 @@ STORED_FIELDS: Final = ("queue", "kind", "tag", "release")
 async def stored_values(target: Connection | Databases, field: str) -> list[str]:
     """Return values of one of the `STORED_FIELDS` that jobs or workers have."""
     statement, params = f"advising/known_{field}s", {"max_rows": KNOWN_MAX_ROWS, "name": None}
-    parts = await gather(as_databases(target), lambda _, conn: run.rows(conn, statement, params))
-    return sorted({row["name"] for rows in parts.results.values() for row in rows})
+
+    async def read(_: str, conn: Connection) -> list[str]:
+        rows = await run.rows(conn, statement, params)
+        if field == "tag":
+            return await copies.suggestible(conn, rows)
+        return [row["name"] for row in rows]
+
+    parts = await gather(as_databases(target), read)
+    return sorted({name for names in parts.results.values() for name in names})
 
 
 async def argument_paths(target: Connection | Databases) -> list[str]:

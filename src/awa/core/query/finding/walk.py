@@ -28,6 +28,7 @@ from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import progress, suspects
 from awa.core.query.finding.suspects import EVERYWHERE, PLACES
+from awa.core.query.hiding import copies
 from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, Split, compile_filter
 from awa.core.states import JobState
@@ -278,4 +279,6 @@ async def list_jobs(
     conn: Connection, given: JobFilter, *, limit: int, before_id: int | None = None
 ) -> list[Job[Any]]:
     """As `read_jobs`, with a `Job` for each row."""
-    return [job_from_row(row) for row in await read_jobs(conn, given, limit, before_id)]
+    rows = await read_jobs(conn, given, limit, before_id)
+    await copies.hide_omitted(conn, rows)
+    return [job_from_row(row) for row in rows]

@@ -202,7 +202,7 @@ class Mask:
 
     def urls(self, part: Any) -> Any:
         """As `text`, for all texts of a JSON value."""
-        return _with_texts(part, self.text)
+        return with_texts(part, self.text)
 
     def value(self, given: Any) -> tuple[Any, bool]:
         """Return a JSON value with hidden secrets, and whether there were any."""
@@ -247,7 +247,7 @@ class Mask:
             if name in ("result", "progress"):
                 fields[name] = mask.without_copies([value], source)[0]
             else:  # only a whole placeholder is refused when somebody sends it back
-                fields[name] = _with_texts(value, hide if name in texts else partial(_whole, hide))
+                fields[name] = with_texts(value, hide if name in texts else partial(_whole, hide))
         if isinstance(record.get("errors"), list):
             fields["errors"] = [hide_in_error(error, hide) for error in self.urls(record["errors"])]
         return fields, hidden
@@ -340,20 +340,20 @@ class Mask:
 def hide_in_error(error: Any, hide: Callable[[str], str]) -> Any:
     """Return a job's error with its message and its traceback passed through `hide`."""
     if not isinstance(error, dict):
-        return _with_texts(error, hide)
+        return with_texts(error, hide)
     return error | {
         name: hide(str(error[name])) for name in ("error", "traceback") if error.get(name)
     }
 
 
-def _with_texts(part: Any, change: Callable[[str], str], levels: int = DEPTH_MAX) -> Any:
+def with_texts(part: Any, change: Callable[[str], str], levels: int = DEPTH_MAX) -> Any:
     """Return a JSON value with its texts changed, or the value itself if none changes."""
     if isinstance(part, str):
         return change(part)
     if not (levels and isinstance(part, dict | list | tuple)):
         return part
     old = list(part.values()) if isinstance(part, dict) else part
-    new = [_with_texts(item, change, levels - 1) for item in old]
+    new = [with_texts(item, change, levels - 1) for item in old]
     if all(map(is_, new, old)):
         return part
     if not isinstance(part, dict):

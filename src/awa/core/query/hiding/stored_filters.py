@@ -46,10 +46,12 @@ def masked_filter(given: Any, mask: Mask) -> Any:
 
 
 def masked_spec(spec: Any, mask: Mask | None = None) -> Any:
-    """Return a spec with hidden secrets in the arguments that it sets, or in its signal."""
+    """Return a spec with hidden secrets in its tags, its signal, or the arguments that it sets."""
     mask = mask or hidden_in_output.get()
     if not isinstance(spec, dict):  # submitted with SQL, and too deep to parse
         return mask.value(spec)[0]
+    if "tags" in spec:
+        spec = spec | {"tags": mask.urls(spec["tags"])}
     if "payload" in spec:  # the name of a signal counts as that of a field
         is_hidden = mask.hides(str(spec.get("name")))
         spec = spec | {"payload": MASKED if is_hidden else mask.value(spec["payload"])[0]}
