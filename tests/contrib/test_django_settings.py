@@ -93,6 +93,37 @@ def test_every_process_of_the_worker_has_the_settings_of_its_command(manage, dat
     assert "run: manage.py awa job retry 1" in log
 
 
+LIMITED = """
+import pathlib, sys
+runs = pathlib.Path("runs")
+runs.write_text(runs.read_text() + "x" if runs.exists() else "x")
+if len(runs.read_text()) > %d:
+    %s
+"""
+
+
+@pytest.mark.parametrize(
+    ("runs", "failure"),
+    [
+        pytest.param(1, "raise OSError('the port is taken')", id="worker"),
+        pytest.param(1, "sys.exit('the port is taken')", id="exit", marks=pytest.mark.long),
+        pytest.param(2, "sys.exit('the port is taken')", id="pool", marks=pytest.mark.long),
+    ],
+)
+def test_process_starts_without_a_script_that_cannot_run_again(
+    manage, tmp_path, database_url, runs, failure
+):
+    (tmp_path / "manage.py").write_text(LIMITED % (runs, failure) + MANAGE)
+    settings = tmp_path / "site_settings.py"
+    settings.write_text(settings.read_text().replace("sys.prepared_for", "'any'"))
+    with awa.Client(database_url) as client:
+        job = client.insert({}, kind="in_process", max_attempts=1)
+        log = manage("awa_worker", "--burst", "--roles=worker", "--skip-checks")
+        assert client.result(job, 0) == "any"
+    assert log.count("the port is taken") == 1
+    assert "Traceback" not in log
+
+
 @pytest.mark.long
 def test_jobs_are_removed_between_tests(manage):
     assert "Ran 2 tests" in manage("test", "tests", "--noinput")

@@ -5,6 +5,7 @@ from functools import partial
 import typer
 
 from awa.apps.client.client import AsyncClient
+from awa.apps.commands.script import warn_if_script_failed
 from awa.apps.commands.supervise import report_errors, supervise
 from awa.apps.commands.worker import HealthHost, HealthPort, work
 from awa.apps.commands.worker_databases import exported_url
@@ -35,6 +36,7 @@ def run(
     """
     options = options_of(context)
     configure_logging(log_format, debug=options.debug)
+    warn_if_script_failed()
     if health_port is None:
         _maintain(context, None)
     elif link := SupervisorLink.from_environment():

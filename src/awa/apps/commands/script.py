@@ -5,12 +5,22 @@ That script, and its command line, can decide which settings the application loa
 
 from __future__ import annotations
 
+import json
+import os
 import runpy
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
+
+from awa.apps.commands import script_launcher
+from awa.apps.commands.script_launcher import FAILURE_VARIABLE, describe_failure
+from awa.apps.supervisor.link import PLACE_VARIABLE
+from awa.core.logs import Log
+
+log = Log("awa.worker")
 
 
 class _Prepared(BaseException):
@@ -39,11 +49,10 @@ class Script:
             path = getattr(main, "__file__", path)
         return cls(None, (path, *words)) if Path(path).exists() else None
 
-    @property
-    def command(self) -> tuple[str, ...]:
-        """The command line of a worker process."""
-        program = self.argv[:1] if self.module is None else ("-m", self.module)
-        return sys.executable, *program, *self.argv[1:]
+    def command(self, fallback: Sequence[str]) -> tuple[str, ...]:
+        """Return the command line of a worker process. It runs `fallback` if the script fails."""
+        plan = json.dumps([self.module, fallback, PLACE_VARIABLE])
+        return sys.executable, "-P", script_launcher.__file__, plan, *self.argv
 
     def prepare(self) -> None:
         """Run the script up to its command, in a process that a worker has started for handlers."""
@@ -56,5 +65,13 @@ class Script:
                     runpy.run_path(self.argv[0], run_name="__main__")
                 else:
                     runpy.run_module(self.module, run_name="__main__")
+        except (Exception, SystemExit) as problem:
+            os.environ[FAILURE_VARIABLE] = describe_failure(self.module or self.argv[0], problem)
         finally:
             Script._is_preparing = False
+
+
+def warn_if_script_failed() -> None:
+    """Log why this process runs without its script. Call it once the log is set up."""
+    if warning := os.environ.pop(FAILURE_VARIABLE, None):
+        log.warning("%s", warning)

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 
 import typer
 
-from awa.apps.commands.script import Script
+from awa.apps.commands.script import Script, warn_if_script_failed
 from awa.apps.commands.worker_burst import run_burst
 from awa.apps.supervisor.forks import fork_ahead
 from awa.apps.supervisor.health import serve_health
@@ -96,6 +96,7 @@ def report_errors(link: SupervisorLink, *, debug: bool) -> Iterator[None]:
     except BrokenPipeError:
         raise
     except Exception as error:
+        warn_if_script_failed()  # it may be the cause
         if debug:
             traceback.print_exception(error, file=sys.stderr)
         report = describe(error)
@@ -105,15 +106,14 @@ def report_errors(link: SupervisorLink, *, debug: bool) -> Iterator[None]:
 
 def _command(options: Options) -> Sequence[str]:
     """Return the command line of a worker process. The database is in the environment."""
-    if Script.current is not None:
-        return Script.current.command
     flags = {"--json": options.as_json, "--debug": options.debug}
     given = [flag for flag, is_given in flags.items() if is_given]
     if options.database_url or options.embedded:
         given.append("--database-url=inherited")  # the URL would show its password in `ps`
     if options.database is not None:
         given.append(f"--database={options.database}")
-    return *_PROGRAM, *given, *options.arguments
+    plain = *_PROGRAM, *given, *options.arguments
+    return plain if Script.current is None else Script.current.command(fallback=plain)
 
 
 def _reloading(supervisor: Supervisor, out: Output, options: Options) -> Start:

@@ -16,7 +16,7 @@ import typer
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
-from awa.apps.commands.script import Script
+from awa.apps.commands.script import Script, warn_if_script_failed
 from awa.apps.commands.supervise import (
     STOPPING,
     fork_processes,
@@ -332,10 +332,12 @@ def _load_application(
     except Exception as error:
         raise _broken("the tasks", error) from error
     set_up_log()
+    warn_if_script_failed()
     import_module = partial(importlib.import_module, spec.partition(":")[0])
     if script is not None:
         client.tasks.process_setup.insert(0, script.prepare)
     client.tasks.process_setup += [before_import, release_client_pools, import_module, set_up_log]
+    client.tasks.process_setup.append(warn_if_script_failed)
     return client
 
 
