@@ -18,8 +18,9 @@ from awa.apps.commands.script import Script
 from awa.apps.commands.table import PANELS
 from awa.apps.supervisor.link import PLACE_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
+from awa.contrib.django.test_runs import is_test_run
 from awa.core.errors import respellers
-from awa.toolkit.cli.options import take_options
+from awa.toolkit.cli.options import URL_VARIABLES, take_options
 
 DEBUG_VERBOSITY: Final = 3
 _COMMANDS: Final = {"--help", "batch-ops", *(name for rows in PANELS.values() for name in rows)}
@@ -88,18 +89,50 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
         url = connection_string(alias)
     except ImproperlyConfigured as problem:
         raise CommandError(problem) from problem
+    if is_test_run():
+        _check_in_test(command, alias)
     # After `call_command`, worker processes don't run manage.py, but must find the same modules.
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
     is_debug = options["traceback"] or options["verbosity"] >= DEBUG_VERBOSITY
     if take_options(command)[0].database_url is None:  # otherwise it isn't the project's database
         option = "" if alias == main_database() else f" --database {alias}"
         respellers.append(partial(_respell, option))
+    url_variable = URL_VARIABLES[0]
+    own_url = os.environ.get(url_variable)
     try:
         status = main(["--database-url", url, *["--debug"] * is_debug, *command])
     finally:
         respellers.clear()
+        # Some commands export their URL, which would redirect the caller's other clients.
+        os.environ.pop(url_variable, None)
+        if own_url is not None:
+            os.environ[url_variable] = own_url
     if status:
         sys.exit(status)
+
+
+def refuse_worker_in_tests() -> None:
+    """Raise CommandError in a test, whose databases, outbox and mocks no new process has."""
+    if is_test_run():
+        raise CommandError(
+            "A worker can't start in a test, because its processes would load the settings again "
+            "and use the real database. Run the jobs with awa.testing.drain_sync(client) in a "
+            "TransactionTestCase, or with pytest.mark.django_db(transaction=True)."
+        )
+
+
+def _check_in_test(command: list[str], alias: str) -> None:
+    """Raise an error if a test's command could reach a real database."""
+    given, words = take_options(command)
+    words = [word for word in words if word != "--"]
+    if words[:1] == ["celery"] or {"--help", "-h", "--version"}.intersection(words[-1:]):
+        return  # these use no database
+    if words[:2] == ["worker", "run"]:
+        refuse_worker_in_tests()
+    if given.database_url is None:
+        # An alias that the test doesn't declare may have no test database. Both Django and
+        # pytest-django then raise an error here, which says how to declare it.
+        connections[alias].cursor().close()
 
 
 def _respell(option: str, text: str) -> str:

@@ -10,7 +10,12 @@ from django.db import connections
 
 from awa.apps.commands import worker
 from awa.contrib.django.databases import main_database
-from awa.contrib.django.management.commands.awa import ScriptCommand, add_database_option, run_awa
+from awa.contrib.django.management.commands.awa import (
+    ScriptCommand,
+    add_database_option,
+    refuse_worker_in_tests,
+    run_awa,
+)
 
 
 class Command(ScriptCommand):
@@ -41,6 +46,7 @@ class Command(ScriptCommand):
                 continue
             values = options[option.name] if option.multiple else [options[option.name]]
             command += [f"{option.opts[0]}={one}" for one in values or () if one is not None]
+        refuse_worker_in_tests()  # before a TestCase loses its connection
         connections.close_all()
         run_awa(command, options)
 
