@@ -163,3 +163,38 @@ def test_invalid_options_are_refused(wrong):
 def test_plain_function_is_refused():
     with pytest.raises(awa.ValidationError, match="async def"):
         awa.batched(size=2, seconds=1)(lambda values: values)
+
+
+class Index:
+    async def method(self, values): ...
+    async def with_default(self, values=()): ...
+    async def __call__(self, values): ...
+
+    @classmethod
+    async def of_class(cls, values): ...
+
+    @staticmethod
+    async def static(values, limit=1): ...
+
+    @staticmethod
+    async def needs_more(values, limit): ...
+
+
+@pytest.mark.parametrize("function", [Index().method, Index(), Index.of_class, Index.static])
+async def test_function_that_returns_none_completes_every_caller(function):
+    send = awa.batched(size=2, seconds=NEVER_S)(function)
+    assert await asyncio.gather(send(1), send(2)) == [None, None]
+
+
+@pytest.mark.parametrize(
+    ("function", "reason"),
+    [
+        (Index.method, "unbound method"),
+        (Index.with_default, "unbound method"),
+        (Index.of_class.__func__, "unbound method"),
+        (Index.needs_more, "limit"),
+    ],
+)
+def test_function_that_needs_more_than_the_values_is_refused(function, reason):
+    with pytest.raises(awa.ValidationError, match=reason):
+        awa.batched(size=2, seconds=1)(function)

@@ -6,15 +6,17 @@ The worker knows nothing of it. Each job keeps its slot while it waits, and ends
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextvars import Context, ContextVar
 from datetime import timedelta
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, Protocol, TypeVar, overload
 
 from awa.core.checks import check_whole_number
 from awa.core.errors import invalid_field
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.logs import Log
+from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import is_async
 
 T = TypeVar("T")
@@ -31,16 +33,25 @@ RUNS_ALONE: Final = ContextVar("awa_runs_alone", default=False)
 log = Log("awa.worker")
 
 
-def batched(
-    *, size: int, seconds: float | timedelta
-) -> Callable[
-    [Callable[[list[T]], Awaitable[Sequence[R | Exception]]]], Callable[[T], Coroutine[Any, Any, R]]
-]:
+class _Decorator(Protocol):
+    @overload
+    def __call__(
+        self, function: Callable[[list[T]], Awaitable[None]], /
+    ) -> Callable[[T], Coroutine[Any, Any, None]]: ...
+
+    @overload
+    def __call__(
+        self, function: Callable[[list[T]], Awaitable[Sequence[R | Exception]]], /
+    ) -> Callable[[T], Coroutine[Any, Any, R]]: ...
+
+
+def batched(*, size: int, seconds: float | timedelta) -> _Decorator:
     """Turn an async function for a list of values into one that handlers await with one value.
 
     The function is called when `size` values wait, or `seconds` after the first one. It returns a
-    list with a result or an exception for each value, in order. An error that it raises is raised
-    in all of these handlers. Raises ValidationError.
+    list with a result or an exception for each value, in order, or None if it has no results. An
+    error that it raises is raised in all of these handlers. Raises ValidationError, also for a
+    method that isn't bound to an object.
     """
     check_whole_number(size, "size", 1, SIZE_MAX_VALUES)
     wait_s: Any = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
@@ -48,10 +59,11 @@ def batched(
     if not (is_number and 0 <= wait_s <= WAIT_MAX_S):
         raise invalid_field("seconds", f"expected 0 to {WAIT_MAX_S} seconds, got {seconds!r}")
 
-    def decorate(function: Any) -> Callable[[T], Coroutine[Any, Any, R]]:
+    def decorate(function: Any) -> Callable[[Any], Coroutine[Any, Any, Any]]:
         if not is_async(function):
             hint = "call blocking code with `await asyncio.to_thread(…)`"
             raise invalid_field("function", f"expected `async def`, got {function!r}", hint=hint)
+        _check_parameters(function)
         batcher = _Batcher(function, size, wait_s)
 
         async def call(value: Any) -> Any:
@@ -63,6 +75,25 @@ def batched(
         return call
 
     return decorate
+
+
+def _check_parameters(function: Callable[..., Any]) -> None:
+    """Raise ValidationError unless the function can be called with only the list of values."""
+    name = getattr(function, "__qualname__", type(function).__name__)
+    match list(inspect.signature(function).parameters):
+        case ["self" | "cls", _, *_]:
+            raise invalid_field(
+                "function",
+                f"{name} is an unbound method, but a batch belongs to no object",
+                hint="use a function, or bind it in __init__: "
+                "self.send = awa.batched(…)(self.send_all)",
+            )
+    try:
+        # A decorator may supply further arguments of the function that it wraps.
+        inspect.signature(function, follow_wrapped=False).bind([])
+    except TypeError as problem:
+        message = f"{name} can't be called with only the list of values: {problem}"
+        raise invalid_field("function", message) from None
 
 
 class _Entry(NamedTuple):
@@ -139,7 +170,10 @@ class _Batcher:
         if not (entries := batch.waiting()):
             return
         try:
-            results = await self._function([entry.value for entry in entries.values()])
+            with application_code():
+                results = await self._function([entry.value for entry in entries.values()])
+            if results is None:
+                results = [None] * len(entries)
             self._check(results, len(entries))
         except BaseException as problem:  # also SystemExit, which would end the event loop
             results = [problem] * len(entries)
