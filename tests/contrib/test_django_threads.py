@@ -45,9 +45,8 @@ async def test_jobs_share_the_default_thread_on_an_unknown_asgiref(
 ) -> None:
     assert threads._IS_KNOWN
     monkeypatch.setattr(threads, "_IS_KNOWN", False)
-    default, called = await sync_to_async(threading.current_thread)(), []
+    default = await sync_to_async(threading.current_thread)()
     with threads.orm_thread(ThreadSensitiveContext()):
         assert await sync_to_async(threading.current_thread)() is default
-    threads.call_in_default_thread(lambda: called.append(threading.current_thread()))
-    assert called == [default]
+    assert not await sync_to_async(threads.is_default_thread)()
     assert threads.has_orm_thread()  # so that an enqueue joins Django's transaction

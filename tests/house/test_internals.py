@@ -15,6 +15,10 @@ CHECKED = {
         "uvicorn.protocols.http.flow_control uvicorn.protocols.http.h11_impl uvicorn.server "
         "write_paused"
     ),
+    "contrib/django/connection_users.py": (
+        "BaseDatabaseWrapper.close_if_health_check_failed= BaseDatabaseWrapper.connect= "
+        "django.db.backends.base.base"
+    ),
     "contrib/django/library.py": "_return_value",
     "contrib/django/threads.py": "single_thread_executor thread_sensitive_context",
     "contrib/sentry.py": "sentry_sdk.serializer sentry_sdk.utils",

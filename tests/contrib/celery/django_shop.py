@@ -1,5 +1,6 @@
 """A Celery application that is its own Django settings, and accepts pickle."""
 
+import asyncio
 import os
 import sys
 
@@ -22,6 +23,18 @@ app = Celery("django_shop", broker="awa://", backend="awa://")
 app.conf.update(
     accept_content=["json", "pickle"], worker_max_tasks_per_child=2, worker_concurrency=1
 )
+
+
+@app.task(name="query_on_own_loop")
+def query_on_own_loop(statement):
+    from asgiref.sync import sync_to_async
+    from django.db import Error, connection
+
+    try:
+        asyncio.run(sync_to_async(lambda: connection.cursor().execute(statement))())
+    except Error:
+        return "lost"
+    return "done"
 
 
 @app.task(name="inspect")

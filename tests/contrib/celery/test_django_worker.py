@@ -31,6 +31,22 @@ def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle):
 
 
 @pytest.mark.long
+def test_task_with_its_own_event_loop_recovers_from_a_lost_connection(idle):
+    statements = "SELECT pg_terminate_backend(pg_backend_pid())", "SELECT 1"
+    environment = {
+        "SHOP_DATABASE_URL": idle.url,
+        "DJANGO_SETTINGS_MODULE": "tests.contrib.celery.django_shop",
+        "AWA_PROCESS_POOL_SIZE": "1",
+    }
+    with idle.worker(["mail"], "django_shop", **environment):
+        results = [
+            app.send_task("query_on_own_loop", [statement], queue="mail").get(timeout=WAIT_S)
+            for statement in statements
+        ]
+    assert results == ["lost", "done"]
+
+
+@pytest.mark.long
 def test_the_worker_names_djangos_migrate_which_creates_the_schema(empty_database_url):
     module = "tests.contrib.celery.django_shop"
     settings = {"SHOP_DATABASE_URL": empty_database_url, "DJANGO_SETTINGS_MODULE": module}

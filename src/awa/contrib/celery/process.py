@@ -19,6 +19,7 @@ from awa.contrib.celery.internals import control, interrupts
 from awa.contrib.celery.internals.reports import Call
 from awa.core.errors import AwaError
 from awa.core.job import Job
+from awa.core.tasks.scopes import application_code
 
 if TYPE_CHECKING:
     from awa.contrib.celery.internals.application import Application
@@ -52,7 +53,8 @@ def run(job: Job[Any]) -> Verbatim:
     """Run the task of a job whose arguments are a `Call`. None means that it was ended early."""
     _Process.job = job
     try:
-        report = _Process.application.run(Call(*job.args))
+        with application_code():
+            report = _Process.application.run(Call(*job.args))
     except interrupts.Ended:
         return Verbatim(None, is_last=True)
     finally:

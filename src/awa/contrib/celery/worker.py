@@ -18,7 +18,7 @@ from awa.apps.worker.attempts.attempt import StopReason
 from awa.apps.worker.runtime import Worker
 from awa.apps.worker.support.options import MAX_WORKERS_MAX, QueueOptions, queue_options
 from awa.contrib.celery import process
-from awa.contrib.celery.database import database_url
+from awa.contrib.celery.database import database_url, uses_django
 from awa.contrib.celery.forks import Template
 from awa.contrib.celery.handlers import Handlers
 from awa.contrib.celery.internals.application import Application
@@ -64,6 +64,8 @@ class CeleryClient(AsyncClient):
             self.settings = replace(self.settings, shutdown_timeout_s=SHUTDOWN_MAX_S)
         if callable(self._connector.database):  # that of Django
             self._migrate_command = 'manage.py migrate, with "awa.contrib.django" in INSTALLED_APPS'
+        if uses_django():
+            self._clean_up_for_django()
         if native is not None:
             self.tasks, self.hooks = native.tasks, native.hooks
             self.schedules.update(native.schedules)
@@ -79,6 +81,14 @@ class CeleryClient(AsyncClient):
     @property
     def _controller(self) -> Any:
         return self._celery.worker
+
+    def _clean_up_for_django(self) -> None:
+        """Celery itself only closes the connections of a task's own thread."""
+        from awa.contrib.django import connection_users
+
+        connection_users.track_connection_users()
+        if self._celery.app.conf.get("CELERY_DB_REUSE_MAX"):
+            connection_users.keep_expired_connections()
 
     def _attach(self) -> None:
         self._controller.pool.on_start = self._fork_template

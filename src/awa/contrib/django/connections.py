@@ -1,4 +1,7 @@
-"""Close old connections and empty the query log around each job, as Django does for requests."""
+"""Close old connections and empty the query log around each job, as Django does for requests.
+
+This covers the thread that a job has for itself. `connection_users` covers all other threads.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +14,11 @@ from typing import Any, Final
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections, reset_queries
 
-from awa.contrib.django.threads import call_in_default_thread, orm_thread
+from awa.contrib.django.test_runs import use_inherited_addresses
+from awa.contrib.django.threads import orm_thread
 from awa.core.job import Job
 from awa.core.logs import Log
+from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import Task
 
 # Each running async job has a thread for the ORM. By default, all would share one, and wait for
@@ -56,16 +61,13 @@ def with_orm_thread(task: Task[Any]) -> Task[Any]:
 @contextmanager
 def closing_in_process(job: Job[Any]) -> Iterator[None]:
     """Close old connections around a handler in the process pool."""
-
-    def close() -> None:
-        _close_old()
-        call_in_default_thread(_close_old)
-
-    close()
+    use_inherited_addresses()  # if the task's module has configured Django
+    _close_old()
     try:
-        yield
+        with application_code():
+            yield
     finally:
-        close()
+        _close_old()
 
 
 def _close_old() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import django
@@ -12,12 +13,14 @@ from django.conf import ENVIRONMENT_VARIABLE
 from django.db import connections
 from django.utils.module_loading import import_string
 
+from awa.contrib.django.connection_users import track_connection_users
 from awa.contrib.django.connections import (
     closing_in_process,
     closing_middleware,
     with_orm_thread,
 )
 from awa.contrib.django.registry import named_queues, tasks_framework
+from awa.contrib.django.test_runs import Addresses, addresses_under_test, inherit_addresses
 from awa.core import lazy
 from awa.core.outcome import TerminalError
 from awa.core.tasks.task import Task, Tasks
@@ -44,9 +47,10 @@ class DjangoTasks(Tasks):
         if backends:
             self.defaults = {"max_attempts": backends[0].max_attempts}
             self.backoff = backends[0].backoff
+        track_connection_users()
         self.add_middleware(closing_middleware)
         # A module of tasks may import models before it imports the client.
-        self.process_setup.append(_set_up_django)
+        self.process_setup.append(_ProcessSetup())
         self._found: dict[str, Task[Any]] = {}
         self.process_contexts.append(closing_in_process)
 
@@ -93,6 +97,19 @@ class DjangoTasks(Tasks):
         return super().queues().union(*named)
 
 
-def _set_up_django() -> None:
+class _ProcessSetup:
+    """Sets up Django in a process of the pool, with the databases of a running test."""
+
+    def __call__(self) -> None:
+        _set_up_django(addresses_under_test())
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Read the addresses when a process starts, because a client is older than the tests."""
+        return partial, (_set_up_django, addresses_under_test())
+
+
+def _set_up_django(addresses: Addresses) -> None:
+    track_connection_users()
+    inherit_addresses(addresses)
     if ENVIRONMENT_VARIABLE in os.environ:  # otherwise the task's module configures Django
         django.setup()

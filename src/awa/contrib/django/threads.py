@@ -2,22 +2,21 @@
 
 Its public `ThreadSensitiveContext` can't keep a thread for the next job without also refusing the
 calls of tasks that outlive a job. So this module uses asgiref's variables. If a version lacks them,
-all jobs share asgiref's default thread.
+all jobs share asgiref's default thread, whose connections are only cleaned up when they are used.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext, sync_to_async
+from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext
 
 _IS_KNOWN: Final = (
     isinstance(getattr(SyncToAsync, "thread_sensitive_context", None), ContextVar)
+    and isinstance(getattr(SyncToAsync, "deadlock_context", None), ContextVar)
     and hasattr(SyncToAsync, "single_thread_executor")
     and hasattr(AsyncToSync, "executors")
 )
@@ -45,10 +44,12 @@ def has_orm_thread() -> bool:
     )
 
 
-def call_in_default_thread(function: Callable[[], None]) -> None:
-    """Call a function in the thread that async code uses outside of requests, tests and jobs."""
+def is_default_thread() -> bool:
+    """Return whether this is the thread of async code that has no thread of its own for the ORM."""
+    return _IS_KNOWN and bool(SyncToAsync.deadlock_context.get(False))
+
+
+def start_in_default_thread(function: Callable[[], None]) -> None:
+    """Queue a call in that thread. The caller doesn't wait, because another call may hang there."""
     if _IS_KNOWN:
-        SyncToAsync.single_thread_executor.submit(function).result()
-        return
-    with ThreadPoolExecutor(1) as helper:  # the caller's thread may have an event loop
-        helper.submit(asyncio.run, sync_to_async(function)()).result()
+        SyncToAsync.single_thread_executor.submit(function)

@@ -23,6 +23,7 @@ from awa.apps.worker.attempts.stacks import (
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.support.threads import Threads
 from awa.core.job import Job
+from awa.core.tasks.scopes import application_code, framework_scopes
 from awa.core.tasks.task import Handler, Middleware, Task
 
 
@@ -38,9 +39,18 @@ def call_handler(
     else:
         executor = on_loop if task.is_async else InThread(threads)
     attempt.run_in(executor)
+    if framework_scopes:
+        return _call_in_scopes(attempt, task, executor, job)
     if attempt.tasks.middleware or attempt.why is not None:
         return _call_next(attempt, task, executor, attempt.tasks.middleware, job)
     return executor.run(attempt, task, job)
+
+
+async def _call_in_scopes(
+    attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any]
+) -> object:
+    with application_code():
+        return await _call_next(attempt, task, executor, attempt.tasks.middleware, job)
 
 
 def _call_next(

@@ -17,6 +17,7 @@ from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core.engine.observing import metrics
 from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
+from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import Event, Hook, JobEvent
 
 if TYPE_CHECKING:
@@ -160,7 +161,7 @@ def _args_of(attempt: Attempt) -> Any:
 async def _call(hook: Hook, event: JobEvent) -> None:
     """Call a hook. Its errors are logged and counted."""
     try:
-        with only_exceptions():
+        with only_exceptions(), application_code():
             if inspect.iscoroutinefunction(hook):
                 await hook(event)
                 return
@@ -175,6 +176,7 @@ async def _call(hook: Hook, event: JobEvent) -> None:
 def _called(hook: Hook, event: JobEvent) -> Any:
     """Call a plain hook in its thread, whose future doesn't accept all exceptions."""
     try:
-        return hook(event)
+        with application_code():
+            return hook(event)
     except (StopIteration, asyncio.CancelledError) as problem:
         raise RuntimeError(f"the hook raised {type(problem).__name__}") from problem

@@ -1,0 +1,178 @@
+"""Clean up Django's connections in whichever thread the application's code uses them.
+
+A job, hook or batched call can reach threads that Awa doesn't control, and share them with others.
+So each connection knows its *users*. It expires only while it has none, because closing it would
+end their cursors and locks. A lost connection is replaced before a query outside of a transaction.
+
+Django has no signal before a query gets its cursor, so this module wraps the method that checks a
+connection at that moment. If a version lacks it, only the threads of handlers are cleaned up.
+"""
+
+from __future__ import annotations
+
+import threading
+from contextvars import ContextVar
+from functools import cache, wraps
+from typing import Any, ClassVar, Final
+from weakref import WeakSet
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from awa.contrib.django.threads import is_default_thread, start_in_default_thread
+from awa.core.logs import Log
+from awa.core.support.waiting import running_loop
+from awa.core.tasks.scopes import framework_scopes
+
+log = Log("awa.worker")
+
+
+class _User:
+    """A piece of the application's code, and the sessions that it has used."""
+
+    latest: ClassVar[_User | None] = None  # None in a process that runs no jobs
+
+    def __init__(self) -> None:
+        self.has_ended = False
+        self.sessions: WeakSet[_Session] = WeakSet()
+        self.lock = threading.Lock()
+
+    def __enter__(self) -> None:
+        _User.latest = self
+        self._token = _current_user.set(self)
+        self._outer = _this_thread.user
+        if running_loop() is None:
+            _this_thread.user = self
+
+    def __exit__(self, *_: object) -> None:
+        _current_user.reset(self._token)
+        if _this_thread.user is self:
+            _this_thread.user = self._outer
+        with self.lock:
+            self.has_ended = True
+        for session in self.sessions:
+            if session.thread is threading.current_thread():
+                session.release()
+            elif session.is_in_default_thread or not session.thread.is_alive():
+                start_in_default_thread(session.release)
+
+
+class _ThisThread(threading.local):
+    user: _User | None = None
+
+
+_this_thread: Final = _ThisThread()
+_current_user: Final[ContextVar[_User | None]] = ContextVar("awa_django_user", default=None)
+
+
+def _caller() -> _User | None:
+    """Return who runs this code. A call of `asyncio.to_thread` has the context of its job."""
+    return _this_thread.user or _current_user.get()
+
+
+class _Session:
+    """One of Django's connections, from when it connects until it closes."""
+
+    expires: ClassVar[bool] = True
+
+    def __init__(self, connection: Any) -> None:
+        self.thread, self.is_in_default_thread = threading.current_thread(), is_default_thread()
+        self._connection = connection
+        self._users: set[_User] = set()
+        # Such as a lifespan, or a thread without the job's context. Nobody reports their end.
+        self._has_unknown_user = False
+        self._checked_for = _User.latest
+        self._add_caller()
+
+    def prepare(self) -> None:
+        """Close the connection if the query that follows needs a new one."""
+        connection = self._connection
+        needs_check = connection.errors_occurred
+        user = _caller()
+        if user is None or user.has_ended:
+            needs_check |= connection.health_check_enabled and self._checked_for is not _User.latest
+        elif user not in self._users:
+            if self._may_expire():
+                self._close_if_old()
+                needs_check = False
+            else:
+                needs_check = True
+        self._add_caller()
+        if needs_check and connection.autocommit and not connection.in_atomic_block:
+            self._close_if_lost()
+
+    def release(self) -> None:
+        """Clean up after a user. Only the connection's own thread may do so while it lives."""
+        connection = self._connection
+        if _session_of(connection) is not self:
+            return
+        try:
+            if not self.thread.is_alive():
+                connection.inc_thread_sharing()
+                connection.close()
+            elif self.thread is threading.current_thread() and self._may_expire():
+                self._close_if_old()
+        except Exception:  # the user's own result must not depend on it
+            log.exception("closing Django's connection %r failed", connection.alias)
+
+    def _add_caller(self) -> None:
+        if (user := _caller()) is not None:
+            with user.lock:
+                if not user.has_ended:
+                    self._users.add(user)
+                    user.sessions.add(self)
+                    return
+        self._has_unknown_user = True
+
+    def _may_expire(self) -> bool:
+        self._users = {user for user in self._users if not user.has_ended}
+        is_in_use = self._users or self._has_unknown_user or self._connection.in_atomic_block
+        return self.expires and not is_in_use
+
+    def _close_if_old(self) -> None:
+        if not self._connection.force_debug_cursor:  # assertNumQueries
+            self._connection.queries_log.clear()
+        self._connection.close_if_unusable_or_obsolete()
+
+    def _close_if_lost(self) -> None:
+        connection, self._checked_for = self._connection, _User.latest
+        if connection.is_usable():
+            connection.errors_occurred, connection.health_check_done = False, True
+        else:
+            connection.close()
+
+
+@cache
+def track_connection_users() -> None:
+    """Clean up the connections that this process opens from now on."""
+    connect = BaseDatabaseWrapper.connect
+    check = getattr(BaseDatabaseWrapper, "close_if_health_check_failed", None)
+    if check is None:
+        return
+
+    @wraps(connect)
+    def connect_and_track(connection: Any) -> None:
+        connection.awa_session = None  # connecting also calls the check
+        connect(connection)
+        connection.awa_session = _Session(connection)
+
+    @wraps(check)
+    def prepare_and_check(connection: Any) -> None:
+        if _User.latest is not None and (session := _session_of(connection)) is not None:
+            session.prepare()
+        check(connection)
+
+    BaseDatabaseWrapper.connect = connect_and_track
+    BaseDatabaseWrapper.close_if_health_check_failed = prepare_and_check
+    framework_scopes.append(_User)
+
+
+def keep_expired_connections() -> None:
+    """Replace only lost connections, for a framework that decides itself when to close others."""
+    _Session.expires = False
+
+
+def _session_of(connection: Any) -> _Session | None:
+    """Return the session of an open connection, unless the application shares it among threads."""
+    if connection.connection is None or connection.allow_thread_sharing:
+        return None
+    return getattr(connection, "awa_session", None)

@@ -1,0 +1,153 @@
+"""Django's connections are cleaned up in every thread that the application's code reaches."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from asgiref.sync import sync_to_async
+from django.db import Error, connection, connections, transaction
+from django.db.backends.signals import connection_created
+
+import awa
+from awa.apps.worker.running.event_loop import watch_threads
+from awa.contrib.django.tasks import DjangoTasks
+from tests.fixtures.waiting import eventually
+
+DISCONNECT = "SELECT pg_terminate_backend(pg_backend_pid())"
+
+
+def query(statement="SELECT pg_backend_pid()"):
+    """Return the statement's value, or None if the connection is lost."""
+    try:
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+            return cursor.fetchone()[0]
+    except Error:
+        return None
+
+
+@pytest.fixture
+async def opened(django_db, client):
+    """The connections that Django opens in any thread for the tasks of `client`."""
+    client.tasks, opened = DjangoTasks(), []
+
+    def note(connection, **_):
+        opened.append(connection)
+
+    await sync_to_async(connections.close_all)()
+    connection_created.connect(note)
+    yield opened
+    await client.shutdown()
+    connection_created.disconnect(note)
+
+    def close():
+        for each in opened:
+            each.inc_thread_sharing()
+            each.close()
+            each.dec_thread_sharing()
+
+    await sync_to_async(close)()
+
+
+async def start(client, place):
+    """Start a worker whose jobs query in this place. Returns a function that runs one job."""
+    sessions, own_pool = [], ThreadPoolExecutor(1)
+
+    def plain(*_):
+        sessions.append(query())
+
+    async def on_loop(*_):
+        await sync_to_async(plain)()
+
+    async def middleware(job, call_next):
+        await on_loop()
+        return await call_next(job)
+
+    @awa.batched(size=1, seconds=0)
+    async def batched(values):
+        return [await on_loop()]
+
+    async_calls = {
+        "batched": lambda: batched(1),
+        "to_thread": lambda: asyncio.to_thread(plain),
+        "step": lambda: awa.step(plain_task),
+    }
+    plain_calls = {
+        "asyncio.run": lambda: asyncio.run(on_loop()),
+        "step": lambda: asyncio.run(on_loop()),
+        "ended thread": lambda: asyncio.run(asyncio.to_thread(plain)),
+        "own pool": lambda: own_pool.submit(plain).result(),
+    }
+
+    async def async_task() -> None:
+        await async_calls[place]()
+
+    def plain_task() -> None:
+        if place in plain_calls:
+            plain_calls[place]()
+
+    if place == "middleware":
+        client.middleware(middleware)
+    elif place.endswith("hook"):
+        client.on("completed")(plain if place == "plain hook" else on_loop)
+    register = client.workflow if place == "step" else client.task
+    task = register(async_task if place in async_calls else plain_task)
+    await client.start([("default", 1)], roles=["worker"])
+
+    async def run():
+        await client.result(await task.enqueue(), 60)
+        await eventually(lambda: sessions)
+        return sessions.pop()
+
+    return run
+
+
+PLACES = ["batched", "asyncio.run", "to_thread", "middleware", "plain hook", "async hook", "step"]
+
+
+@pytest.mark.parametrize("place", [*PLACES, "own pool"])
+async def test_persistent_connection_is_kept_until_it_is_lost(
+    client, opened, conn, monkeypatch, place
+):
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
+    monkeypatch.setitem(connection.settings_dict, "CONN_HEALTH_CHECKS", True)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    run = await start(client, place)
+    first = await run()
+    assert await run() == first
+    await conn.execute("SELECT pg_terminate_backend(%s, 60000)", [first])
+    assert await run() not in (None, first)
+
+
+@pytest.mark.parametrize("place", [*PLACES, "ended thread"])
+async def test_expired_connection_is_closed_after_its_use(client, opened, place):
+    watch_threads(asyncio.get_running_loop())
+    run = await start(client, place)
+    assert await run()
+    await eventually(lambda: all(each.connection is None for each in opened))
+
+
+async def test_shared_connection_stays_open_for_a_call_that_still_uses_it(opened):
+    @awa.batched(size=1, seconds=0)
+    async def inner(values):
+        return [await sync_to_async(query)()]
+
+    @awa.batched(size=1, seconds=0)
+    async def outer(values):
+        return [{await sync_to_async(query)(), await inner(1), await sync_to_async(query)()}]
+
+    assert len(await outer(1)) == len(opened) == 1
+
+
+async def test_lost_connection_is_replaced_only_outside_of_a_transaction(opened):
+    def lose_twice():
+        with transaction.atomic():
+            inside = [query(DISCONNECT), query("SELECT 1")]
+            transaction.set_rollback(True)
+        return [inside, [query(DISCONNECT), query("SELECT 1")]]
+
+    @awa.batched(size=1, seconds=0)
+    async def call(values):
+        return [await sync_to_async(lose_twice)()]
+
+    assert await call(1) == [[None, None], [None, 1]]

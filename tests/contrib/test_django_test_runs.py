@@ -1,0 +1,103 @@
+"""A project's tests don't reach its real databases through Awa's commands and processes."""
+
+import os
+import sys
+
+import pytest
+from django.core import mail
+from django.core.management import CommandError, call_command
+from django.db import transaction
+from django.test import SimpleTestCase
+from django.test.utils import setup_test_environment, teardown_test_environment
+from psycopg.conninfo import conninfo_to_dict
+
+import awa
+from awa.testing import assert_enqueued_sync
+from tests.contrib.django_commands import manage
+
+
+@pytest.fixture
+def under_test(django_db):
+    """What Django's runner and pytest-django call before the first test."""
+    setup_test_environment()
+    yield
+    teardown_test_environment()
+
+
+@pytest.mark.parametrize(
+    "command", ["awa_worker --burst", "awa worker --json run shop.tasks:client --burst"]
+)
+def test_worker_is_refused_and_the_transaction_survives(under_test, django_db, command):
+    with transaction.atomic():
+        with pytest.raises(CommandError, match="drain_sync"):
+            call_command(*command.split())
+        assert django_db.is_usable()
+
+
+def test_command_needs_access_to_its_alias(under_test):
+    class WithoutDatabase(SimpleTestCase): ...
+
+    WithoutDatabase.setUpClass()
+    try:
+        call_command("awa", "queue", "--help")
+        with pytest.raises(AssertionError, match="not allowed"):
+            call_command("awa", "queue", "pause", "default")
+    finally:
+        WithoutDatabase.doClassCleanups()
+
+
+def test_command_ignores_and_keeps_the_url_of_the_environment(
+    under_test, empty_database_url, monkeypatch
+):
+    monkeypatch.setenv("AWA_DATABASE_URL", empty_database_url)
+    call_command("awa", "job", "list")
+    with pytest.raises(SystemExit):
+        call_command("awa", "workflow", "check", "missing:client")
+    assert os.environ["AWA_DATABASE_URL"] == empty_database_url
+
+
+def test_flush_keeps_the_jobs_of_a_project_that_only_has_an_outbox(jobs, django_db, monkeypatch):
+    monkeypatch.setattr(mail, "outbox", [], raising=False)
+    monkeypatch.delitem(sys.modules, "django.test")
+    jobs.add.enqueue(1)
+    call_command("flush", interactive=False)
+    assert_enqueued_sync(django_db, count=1)
+
+
+SETTINGS = """
+INSTALLED_APPS = ["awa.contrib.django"]
+real = {
+    "ENGINE": "django.db.backends.postgresql",
+    "NAME": %(dbname)r, "USER": %(user)r, "HOST": %(host)r, "PORT": %(port)r,
+}
+DATABASES = {"default": real, "replica": real | {"TEST": {"MIRROR": "default"}}}
+"""
+
+TESTS = """
+from django.db import connections
+from django.test import TransactionTestCase
+from awa.contrib.django.worker import client
+
+@client.task(executor="process", max_attempts=1)
+def names() -> list[str]:
+    return [each.cursor().connection.info.dbname for each in connections.all()]
+
+class Pool(TransactionTestCase):
+    async def test_names(self):
+        async with client:
+            await client.start(["default"], roles=["worker"])
+            print("names:", *await client.result(await names.enqueue(), 120))
+"""
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_process_pool_uses_the_test_database_of_every_alias(tmp_path, database_url):
+    given = {"port": "", **conninfo_to_dict(database_url)}
+    (tmp_path / "site_settings.py").write_text(SETTINGS % given)
+    (tmp_path / "site_tests.py").write_text(TESTS)
+    with awa.Client(database_url) as real:
+        job = real.insert({}, kind="names")
+        printed = manage(tmp_path, "test", "site_tests", "--noinput")
+        assert real.get_job(job.id).state == "available"
+    assert "names: test_{dbname} test_{dbname}".format(**given) in printed
