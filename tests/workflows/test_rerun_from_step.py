@@ -35,8 +35,8 @@ async def test_copy_keeps_results_and_signals_and_outlives_its_original(shop):
 
     original = await complete(shop, body, ["approved", "unasked"])
     assert (await preview(shop.conn, "rerun", FLOW, {"from_step": "invoice"}))["warnings"] == [
-        "Steps that are kept: pay, reserve, receive:approved.",
-        "Steps that run again, with all their effects: invoice, pay.",
+        "Steps that are kept: pay#1, reserve, receive:approved.",
+        "Steps that run again, with all their effects: invoice, pay#3.",
     ]
     _, copy = await rerun(shop)
     await delete_ended(shop.conn, [original])
@@ -135,6 +135,36 @@ async def test_numbered_step_is_found_in_a_branch(shop, step):
 
     await complete(shop, lambda: awa.gather(billing()))
     assert await repeated(shop, step) == ["invoice"]
+
+
+@pytest.mark.parametrize(
+    ("calls", "again"), [(2, "invoice#2"), (25, "invoice#2 and 23 more calls of invoice")]
+)
+async def test_step_on_both_sides_of_the_cut_is_listed_by_its_calls(shop, calls, again):
+    async def body():
+        await shop.inline("reserve")
+        for _ in range(calls):
+            await shop.inline("invoice")
+        await shop.inline("book")
+
+    await complete(shop, body)
+    text = await shop.warnings("rerun", FLOW, from_step="invoice#2")
+    assert "kept: reserve, invoice#1." in text
+    assert f"effects: {again}, book." in text
+
+
+async def test_calls_with_the_same_number_are_listed_with_their_branches(shop):
+    async def billing():
+        await shop.inline("invoice")
+
+    async def body():
+        for _ in range(2):
+            await awa.gather(billing())
+
+    await complete(shop, body)
+    text = await shop.warnings("rerun", FLOW, from_step="billing#2/invoice#1")
+    assert "kept: billing#1/invoice#1." in text
+    assert "effects: billing#2/invoice#1." in text
 
 
 async def beside(shop, verb="ran"):

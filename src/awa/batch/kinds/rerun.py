@@ -24,10 +24,11 @@ from awa.batch.kinds.sources import COMPLETED, EVERYTHING, UNDONE_COPIES, JobSou
 from awa.core.checks import check_kind
 from awa.core.db import run
 from awa.core.db.run import Row
+from awa.core.errors import invalid_field
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
-from awa.core.states import JobState
+from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import quantity
 from awa.toolkit import hints
 
@@ -103,6 +104,15 @@ class Rerun(Kind):
     _filter: JobFilter = PrivateAttr(default_factory=JobFilter)
 
     def for_filter(self, given: JobFilter) -> Self:
+        """Refuse an open state with `from_step`, for which no other command can be suggested."""
+        state = given.implied_state
+        if self.from_step and state and state not in TERMINAL_STATES:
+            raise invalid_field(
+                "state",
+                f"a rerun from a step copies workflows that are completed or failed, not {state}",
+                hint="a workflow can be rerun only after it has ended; to find the open workflows "
+                "that have reached the step, preview the rerun without this state",
+            )
         spec = self.model_copy()
         spec._filter = given
         return spec
@@ -173,10 +183,11 @@ def _about_steps(steps: list[Row]) -> list[str]:
     kept, again, signals = (
         [step for step in steps if step["fate"] == fate] for fate in ("kept", "again", "signal")
     )
-    repeated = {step["name"]: step for step in steps if step in again or step in signals}
+    by_name = {step["name"]: step for step in steps if step in again or step in signals}
+    repeated = list(by_name.values())
     sentences = [
-        f"Steps that are kept: {_names(kept) or 'none'}.",
-        f"Steps that run again, with all their effects: {_names(list(repeated.values()))}.",
+        f"Steps that are kept: {_names(_distinguished(kept, repeated)) or 'none'}.",
+        f"Steps that run again, with all their effects: {_names(_distinguished(repeated, kept))}.",
     ]
     sentences += _about_concurrent(again, "It runs again, too.")
     sentences += _about_concurrent(kept, "It ended earlier there, so it doesn't run again.")
@@ -184,6 +195,24 @@ def _about_steps(steps: list[Row]) -> list[str]:
     if steps[0]["examined"] == EXAMINED_MAX_WORKFLOWS:
         sentences.append(f"These are the steps of the first {EXAMINED_MAX_WORKFLOWS:,} workflows.")
     return sentences
+
+
+def _distinguished(steps: list[Row], others: list[Row]) -> list[Row]:
+    """Return the steps, named by their calls if `others` has different calls of the same step."""
+    other_calls = {step["name"]: _calls(step) for step in others}
+    return [
+        step
+        if other_calls.get(step["name"]) in (None, _calls(step))
+        else step | {"name": _calls(step)}
+        for step in steps
+    ]
+
+
+def _calls(step: Row) -> str:
+    """Name only the first call, so that a loop doesn't push other steps out of the list."""
+    if more := step["calls"] - 1:
+        return f"{step['first_call']} and {quantity(more, 'more call')} of {step['name']}"
+    return str(step["first_call"])
 
 
 def _about_concurrent(steps: list[Row], fate: str) -> list[str]:
@@ -208,8 +237,8 @@ def _about_signal(step: Row) -> str:
     )
     if step["workflows"] < step["copies"] or step["examined"] == EXAMINED_MAX_WORKFLOWS:
         return (
-            f"{waiting} Other copies may wait for it although their originals never got it, so "
-            "choose its receivers by their IDs."
+            f"{waiting} Other copies may wait for it although their originals never got it. "
+            "Preview the signal before you send it again: its preview identifies those copies."
         )
     command = hints.command("bulk", "signal", f"operation:ID {word('awaits', name)}", name)
     return f"{waiting} To send it again, use the ID of this rerun, and add any payload: {command}"

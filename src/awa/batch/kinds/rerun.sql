@@ -30,7 +30,8 @@ SELECT r.*
 -- Returns the names of the steps of the first matching workflows in their order, with what a rerun
 -- from a step does with them: kept, again, or signal if it waits again. Null if it skips them.
 -- `beside` counts the workflows in which the step ran concurrently with the cut, or may have.
--- index: that of {jobs}; those of awa.cut_journal
+-- `calls` counts the different calls of the step with that fate, such as invoice#2 and invoice#3.
+-- index: that of {jobs}; those of awa.cut_journal; workflow_steps primary key
 -- bound: the journals of max_jobs jobs
 -- params: from_step, max_jobs, and those of the filter
 WITH cuts AS MATERIALIZED (
@@ -39,7 +40,7 @@ WITH cuts AS MATERIALIZED (
              LIMIT %(max_jobs)s) k,
            awa.cut_journal(k.id, %(from_step)s::text) c
 ), steps AS (
-    SELECT c.id AS workflow_id, s.key, s.no,
+    SELECT c.id AS workflow_id, s.id, s.key, s.no,
            CASE WHEN c.refusal IS NOT NULL THEN NULL
                 WHEN s.id = ANY (c.kept) AND NOT s.has_failed_workflow THEN 'kept'
                 WHEN s.type = 'signal' THEN 'signal' ELSE 'again' END AS fate,
@@ -58,7 +59,8 @@ WITH cuts AS MATERIALIZED (
 SELECT awa.step_name(s.key) AS name, count(DISTINCT s.workflow_id) AS workflows, s.fate,
        count(DISTINCT s.workflow_id) FILTER (WHERE s.is_certain IS NOT NULL) AS beside,
        min(s.workflow_id) FILTER (WHERE s.is_certain IS NOT NULL) AS example,
-       bool_and(s.is_certain) AS is_certain,
+       bool_and(s.is_certain) AS is_certain, count(DISTINCT awa.call_of(s.key)) AS calls,
+       (SELECT awa.call_of(e.key) FROM awa.workflow_steps e WHERE e.id = min(s.id)) AS first_call,
        (SELECT count(*) FROM cuts WHERE refusal IS NULL) AS copies,
        (SELECT count(*) FROM cuts) AS examined
   FROM steps s GROUP BY 1, 3 ORDER BY min(s.no), 1, 3
@@ -90,6 +92,22 @@ SELECT EXISTS (SELECT FROM found) AS is_found, EXISTS (SELECT FROM workflows) AS
               WHERE NOT EXISTS (SELECT FROM found)
               GROUP BY s.name, s.number ORDER BY s.number <> '#1', min(s.id)
               LIMIT %(max_names)s) AS steps
+
+
+-- name: with_step
+-- Returns the first matching workflows that have a step, each with the number of all of them.
+-- index: that of {jobs}; workflow_steps (workflow_id, key)
+-- bound: the matching jobs and their journals
+-- params: from_step, max_ids, and those of the filter
+WITH workflows AS MATERIALIZED (
+    SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
+)
+SELECT w.id, count(*) OVER () AS total
+  FROM workflows w
+ WHERE EXISTS (SELECT FROM awa.workflow_steps s
+                WHERE s.workflow_id = w.id AND awa.names_step(%(from_step)s::text, s.key)
+                  AND awa.is_step(s.type, s.function) OFFSET 0)
+ ORDER BY w.id LIMIT %(max_ids)s
 
 
 -- name: ended_items

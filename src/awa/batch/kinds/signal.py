@@ -8,6 +8,7 @@ import orjson
 from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo
 
+from awa.batch.kinds import named_jobs
 from awa.batch.kinds.base import Kind, Read, register
 from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import Effect
@@ -76,7 +77,7 @@ class Signal(Kind):
 
     async def findings(self, read: Read) -> list[str]:
         (row,) = await read("kinds/signal_receivers")
-        sentences = []
+        sentences = await self._about_copies(read)
         if row["not_waiting"]:
             sentences.append(
                 f"This includes {quantity(row['not_waiting'], 'workflow')} not waiting for the "
@@ -89,6 +90,20 @@ class Signal(Kind):
                 f"signal {self.signal}. Each gets another."
             )
         return sentences
+
+    async def _about_copies(self, read: Read) -> list[str]:
+        """Warn about the copies for which the signal is a new decision, and not a repetition."""
+        rows = await read("kinds/copies_ahead_of_originals", max_ids=named_jobs.NAMED_MAX_JOBS)
+        if not rows:
+            return []
+        total = rows[0]["total"]
+        text = (
+            f"This includes {quantity(total, 'copied workflow')} whose original has no record of "
+            f"receiving the signal {self.signal} at this point. If you only mean to repeat the "
+            "signal, exclude such copies with -id: and preview again. "
+            + named_jobs.how_to_list([row["id"] for row in rows], total)
+        )
+        return [text]
 
 
 async def other_signals(read: Read, name: str) -> str:

@@ -38,6 +38,29 @@ SELECT count(*) FILTER (WHERE (j.metadata -> '_awa_awaits' -> 'signals' ? %(sign
   FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
 
 
+-- name: copies_ahead_of_originals
+-- Returns the first matching copies that would get a signal more often than the journal of their
+-- original has it, each with the number of all of them. A copy may have inherited earlier signals.
+-- index: that of {jobs}; workflow_steps (workflow_id, key), workflow_signals primary key
+-- bound: the matching jobs, and the journals of the copies and their originals
+-- params: signal, max_ids, and those of the filter
+WITH copies AS MATERIALIZED (
+    SELECT j.id, awa.original_of(j.metadata) AS original_id FROM {jobs} j
+     WHERE j.metadata ? '_awa_workflow' AND j.metadata ? '_awa_rerun_of' AND {filter}
+)
+SELECT c.id, count(*) OVER () AS total
+  FROM copies c CROSS JOIN LATERAL (
+       SELECT count(*) FILTER (WHERE s.workflow_id = c.id) AS by_copy,
+              count(*) FILTER (WHERE s.workflow_id = c.original_id) AS by_original
+         FROM awa.workflow_steps s
+        WHERE s.workflow_id = ANY (ARRAY[c.id, c.original_id]) AND s.type = 'signal'
+          AND EXISTS (SELECT FROM awa.workflow_signals g
+                       WHERE g.workflow_id = s.workflow_id AND g.id = s.signal_id
+                         AND g.name = %(signal)s::text OFFSET 0)) received
+ WHERE received.by_copy >= received.by_original
+ ORDER BY c.id LIMIT %(max_ids)s
+
+
 -- name: awaited_signals
 -- Returns the signals for which most of the matching workflows wait.
 -- index: that of {jobs}

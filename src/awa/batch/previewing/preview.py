@@ -30,6 +30,7 @@ from awa.batch.previewing import (
     not_waiting,
     relatives,
     sample,
+    still_open,
     times,
 )
 from awa.batch.records.parts import refuse_old_ids, total
@@ -165,9 +166,10 @@ async def preview_jobs(
             databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
         )
     warnings = []
+    from_step = getattr(operation.spec, "from_step", None)  # no other command repeats a step
     if advice := operation.spec.advice_for(seen["ineligible"] or {}):
         warnings.append(advice)
-    elif seen["ineligible"] and not (seen["total_matched"] or limits.get("rule")):
+    elif seen["ineligible"] and not (seen["total_matched"] or limits.get("rule") or from_step):
         warnings.append(other_states.warning(op_kind, operation.filter, seen["ineligible"]))
     warnings += lists.warnings(operation.filter, seen.get("unmatched"))
     return seen | {"warnings": warnings + seen["warnings"]}
@@ -274,6 +276,7 @@ async def preview_part(
     if among is None:  # the search of a continuation can't be widened
         findings += [] if rule else await _between_states(conn, operation.spec, given)
         findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
+        findings += await still_open.warnings(conn, operation.spec, given, max_ms)
     if is_member(database):  # a suggested command may be wrong for the jobs of the others
         findings = [for_database(text, database) for text in findings]
     part = replace(part, findings=findings + family)

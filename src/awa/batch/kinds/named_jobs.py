@@ -1,0 +1,14 @@
+"""Identify the jobs of a warning by their IDs, if no other search selects only them."""
+
+from typing import Final
+
+from awa.core.query.searching import search_text
+from awa.toolkit import hints
+
+NAMED_MAX_JOBS: Final = 50
+
+
+def how_to_list(first_ids: list[int], total: int) -> str:
+    """Return a sentence that ends with the command that lists these jobs."""
+    which = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
+    return f"To list {which}: {hints.command('job', 'list', search_text.write({'ids': first_ids}))}"
