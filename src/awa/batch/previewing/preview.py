@@ -28,6 +28,7 @@ from awa.batch.previewing import (
     lists,
     moves,
     not_waiting,
+    older_leader,
     relatives,
     sample,
     still_open,
@@ -235,7 +236,8 @@ async def preview_part(
 ) -> Part:
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     predicate = compile_filter(operation.filter)
-    warnings = await causes.merged_errors(conn, operation.filter)
+    warnings: list[str] = []
+    of_cause = await causes.merged_errors(conn, operation.filter)
     given, report = operation.filter, None
     jobs = matching(operation.spec, given).only(among)
     if jobs.search:
@@ -272,7 +274,7 @@ async def preview_part(
     ]
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "previewing/relatives"))
     family = await relatives.warnings(conn, operation.spec.relatives, count)
-    findings = [text for text in part.findings if text not in warnings]
+    findings = of_cause + [text for text in part.findings if text not in of_cause]
     if among is None:  # the search of a continuation can't be widened
         findings += [] if rule else await _between_states(conn, operation.spec, given)
         findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
@@ -444,6 +446,7 @@ async def preview_candidates(
         takes = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         warnings += await _several_ticks(conn, change, jobs)
+        warnings += await older_leader.warnings(conn, change, jobs)
         reasons = await ineligible(grouped.ineligible)
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in moved)]
     of_queues = await about_queues(conn, new_queues)
