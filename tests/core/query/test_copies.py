@@ -151,3 +151,12 @@ async def test_values_of_rules_hide_copies(jobs, read, client, conn):
         assert "•••" in await read(f"/api/rules/{rule['id']}")
     for path in ("/api/events", "/"):
         assert "account=•••" in await read(path)
+
+
+async def test_count_in_a_fleet_reads_each_job_in_its_own_database(two):
+    for name, url in two.urls.items():
+        async with awa.AsyncClient(url) as client:
+            await client.insert({"pin": KEY + name}, **WHERE, tags=[f"{name}:{KEY}{name}"])
+    async with caller(two.urls, "viewer") as (http, _):
+        groups = (await http.get("/api/jobs/groups?by=tags")).json()
+    assert {item["value"] for item in groups["items"]} == {"eu:•••", "us:•••", None}
