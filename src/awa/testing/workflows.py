@@ -20,7 +20,7 @@ from awa.workflows.journal import ON_CANCEL, OUTCOME, Entry, Journal, Signal, re
 from awa.workflows.running.continuation import ResultClasses
 from awa.workflows.running.store import Owner
 from awa.workflows.values.exact import has_classes
-from awa.workflows.values.storing import payload_classes
+from awa.workflows.values.payloads import payload_classes
 
 CONTINUED_MAX_TIMES: Final = 1_000
 
@@ -41,7 +41,7 @@ class MemoryStore:
         self._journal = Journal()
         for name, payload in signals.items() if isinstance(signals, Mapping) else signals:
             text = encode_result(payload)
-            classes = payload_classes(payload)
+            classes = payload_classes(payload, text)
             self._journal.signals.append(Signal(next(self._ids), name, text, 0, classes))
         self._continued = 0
 

@@ -20,9 +20,9 @@ from awa.core.json import plain_value
 from awa.core.outcome import TerminalError
 
 if TYPE_CHECKING:
-    from awa.workflows.values import storing
+    from awa.workflows.values import payloads
 else:
-    storing = lazy.module("awa.workflows.values.storing")
+    payloads = lazy.module("awa.workflows.values.payloads")
 
 ADVANCE_MAX_ROWS: Final = 1_000
 KEY_MAX_CHARS: Final = 200
@@ -57,10 +57,10 @@ async def send_signal(
     except TerminalError as problem:
         reason = str(problem).removeprefix("the result ").partition("; ")[0]
         raise invalid_field("payload", reason) from None
-    classes = storing.payload_classes(payload)
-    if classes is not None and (changed := storing.changed_in_json(payload)):
+    classes = payloads.payload_classes(payload, text)
+    if classes is not None and (change := payloads.change_in_json(payload)):
         hint = "send plain values, or a class without secret, excluded or converted fields"
-        raise invalid_field("payload", f"its {changed} would change in JSON", hint=hint)
+        raise invalid_field("payload", change, hint=hint)
     params = {
         "job_id": job_id,
         "name": check_kind(name, field="name"),

@@ -9,6 +9,8 @@ import pytest
 from pydantic import BaseModel, Field, create_model, field_validator, model_validator
 
 import awa
+from awa.core.arguments.payload import decoder, encode
+from awa.core.arguments.signature import SHAPE_KEY, read_stored
 from awa.testing import drain, run_job
 
 pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
@@ -146,3 +148,13 @@ async def test_workflow_passes_a_partial_model_to_its_child(client):
     job = await flow.enqueue(Event(name="Ada"))
     await drain(client, reraise=True)
     assert await client.result(job, 0) == ["name"]
+
+
+def test_job_that_omits_a_computed_default_survives_a_failing_factory():
+    """Release 0.8.0 has listed the fields with a factory among the omitted keys."""
+
+    class Report(BaseModel):
+        region: str = Field(default_factory=lambda: {}["region"])
+
+    metadata = {SHAPE_KEY: {"omitted": {"region": True}}}
+    assert read_stored(decoder(Report), encode, '{"region": "eu"}', metadata).region == "eu"

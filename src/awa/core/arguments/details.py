@@ -2,6 +2,7 @@
 
 Details are a tree like the value. A node may have the `unset` fields of a model, the `zone` of a
 time, the `class` of a value whose annotation is `Any`, `keys` that were numbers, and its `parts`.
+A node that is read as a whole may have the keys that are `omitted` from its JSON; see unset.py.
 """
 
 from __future__ import annotations
@@ -20,10 +21,14 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 import orjson
 
 from awa.core.arguments.arrival import Change, are_equal, follows_rules, is_plain, per_class, report
+from awa.core.arguments.factories import is_computed
 
 Details: TypeAlias = dict[str, Any]
-# Returns a JSON value as the class with this name. Raises ValueError.
-Build: TypeAlias = Callable[[str, Any], Any]
+# Returns a JSON value as the class with this name, without the omitted keys. Raises ValueError.
+Build: TypeAlias = Callable[[str, Any, Any], Any]
+# Takes a value and its JSON value. Returns what a `Build` makes of the JSON value, and the details
+# that it needs. Raises ValueError.
+Rebuild: TypeAlias = Callable[[Any, Any], tuple[Any, Details]]
 
 SHAPE_MAX_BYTES: Final = 262_144  # leaves room for the application's metadata
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
@@ -56,7 +61,8 @@ def class_name(value: object) -> str:
     return f"{type(value).__module__}:{type(value).__qualname__}"
 
 
-def _parts(value: Any) -> dict[Any, Any]:
+def parts_of(value: Any) -> dict[Any, Any]:
+    """Return the items or fields of a value by their position, key or name."""
     if type(value) is dict:
         return value.copy()
     if isinstance(value, list | tuple | deque):
@@ -64,7 +70,7 @@ def _parts(value: Any) -> dict[Any, Any]:
     return dict(value) if isinstance(value, Mapping) else fields_of(value) or {}
 
 
-def details_of(given: Any, read: Any, build: Build | None = None) -> Details:
+def details_of(given: Any, read: Any, rebuild: Rebuild | None = None) -> Details:
     """Return what `restore` needs to make a value that was read more like the given one."""
     if type(given) in _SCALARS:
         return {}
@@ -72,20 +78,20 @@ def details_of(given: Any, read: Any, build: Build | None = None) -> Details:
         unset = _model_fields(type(given)).keys() - given.model_fields_set
         return {"unset": sorted(unset)} if unset else {}
     details: Details = {}
-    if build is not None and type(read) in _JSON and not are_equal(given, read):
+    if rebuild is not None and type(read) in _JSON and not are_equal(given, read):
         if type(given) not in _JSON:
             with suppress(ValueError):
-                read, details["class"] = build(class_name(given), read), class_name(given)
+                read, details = rebuild(given, read)
         if isinstance(given, Mapping) and {*map(type, given)} == {int} and type(read) is dict:
             details |= {"keys": "int"} if {*map(type, read)} == {str} else {}
     if isinstance(given, datetime) and isinstance(read, datetime) and (zone := zone_of(given)):
         details["zone"] = zone
     elif unset := _unset_fields(given, read):
         details["unset"] = sorted(unset)
-    parts = {key: part for key, part in _parts(given).items() if type(part) not in _SCALARS}
-    others = {str(key): part for key, part in _parts(read).items()} if parts else {}
+    parts = {key: part for key, part in parts_of(given).items() if type(part) not in _SCALARS}
+    others = {str(key): part for key, part in parts_of(read).items()} if parts else {}
     for key, part in parts.items():
-        if str(key) in others and (inner := details_of(part, others[str(key)], build)):
+        if str(key) in others and (inner := details_of(part, others[str(key)], rebuild)):
             details.setdefault("parts", {})[str(key)] = inner
     return details
 
@@ -141,14 +147,14 @@ def restore(value: Any, details: object, build: Build | None = None) -> Any:
     if not isinstance(details, dict):
         return value
     if build is not None and type(value) in _JSON and "class" in details:
-        value = build(details["class"], value)
+        value = build(details["class"], value, details.get("omitted"))
     if build is not None and type(value) is dict and "keys" in details:
         value = {int(key): part for key, part in value.items()}
     if isinstance(value, datetime) and value.tzinfo and type(zone := details.get("zone")) is str:
         with suppress(ValueError, OSError, ZoneInfoNotFoundError):
             return value.astimezone(ZoneInfo(zone))
     if type(inner := details.get("parts")) is dict:
-        for key, part in _parts(value).items():
+        for key, part in parts_of(value).items():
             if (restored := restore(part, inner.get(str(key)), build)) is not part:
                 value = with_part(value, key, restored)
     if is_model(value) and type(unset := details.get("unset")) is list:
@@ -162,7 +168,7 @@ def _may_be_default(field: Any, value: Any) -> bool:
     """Return False if an edit or a validator has given a field its value."""
     if (factory := field.default_factory) is None:
         return are_equal(value, field.default)
-    if isinstance(value, list | dict | set) and not field.default_factory_takes_validated_data:
+    if isinstance(value, list | dict | set) and not is_computed(field):
         return are_equal(value, factory())
     # Other factories may return another value each time, such as an id.
     return not (factory is type(value) and is_model(value) and value.model_fields_set)

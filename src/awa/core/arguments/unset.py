@@ -1,30 +1,41 @@
 """Keep the unset fields of models out of the validation, as pydantic does.
 
-Arguments are stored with all fields, so that equal calls have equal unique keys. If validating a
-default can make a difference, the job's shape names the keys that a reader leaves out. They are a
-tree like the JSON, with True for each key.
+Arguments, results and payloads are stored with all fields, so that equal calls have equal unique
+keys. If validating a default can make a difference, the keys that a reader leaves out are stored
+beside the value, as `omitted`. They are a tree like the JSON, with True for each key.
+
+The rule is to leave out constant defaults, and to read computed defaults from the JSON. A field is
+an exception only if the value can't be read otherwise: a discriminator function may need a constant
+default, and a validator may reject a computed default.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from itertools import chain, combinations, islice
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 import pydantic
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.arrival import are_equal
-from awa.core.arguments.details import SHAPE_MAX_BYTES
+from awa.core.arguments.arrival import are_equal, confusions, per_class
+from awa.core.arguments.details import SHAPE_MAX_BYTES, is_model, parts_of
+from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of
-from awa.core.errors import ValidationError
 
 A = TypeVar("A")
 Keys: TypeAlias = dict[str, Any]
+Read: TypeAlias = Callable[[bytes | str], A]
+_Path: TypeAlias = tuple[str, ...]
+# By the path of each unset field in the JSON: whether its default is computed.
+_Defaults: TypeAlias = dict[_Path, bool]
 
-_SETS: Final = ("set", "frozenset")
-_MAY_BE_MODEL: Final = ("model", "definition-ref")
+EXCEPTIONS_MAX_TRIES: Final = 128
+_CONTAINERS: Final = frozenset({dict, list})
+# These see the JSON of a model before it has its defaults, and may choose its class.
+_CHOOSERS: Final = ("union", "function-before", "function-wrap", "function-plain")
 
 
 class UnsetFields:
@@ -46,30 +57,34 @@ class UnsetFields:
             for name, field in node["fields"].items()
             if _is_tag(field["schema"])
         }
-        # The members of a set have no position by which a reader would find them.
-        items = [node.get("items_schema") for node in nodes if node["type"] in _SETS]
-        self._has_positions = not any(node["type"] in _MAY_BE_MODEL for node in nodes_of(items))
+        self._chooses_classes = any(
+            node["type"] in _CHOOSERS or callable(node.get("discriminator")) for node in nodes
+        )
 
-    def keys(self, value: object, text: bytes, read: Callable[[bytes], object]) -> Keys | None:
+    def keys(self, value: object, text: bytes, read: Read[Any]) -> Keys | None:
         """Return the keys to leave out of a value's JSON, or None if it can be read as it is."""
         if not self._has_validators:
-            with suppress(ValueError):  # such as `name: str = None`
+            with suppress(Exception):  # such as `name: str = None`
                 if are_equal(read(text), value):  # otherwise a union has chosen another class
                     return None
-        if not self._has_positions:
+        document = from_json(text)
+        found = _unset_defaults(value, document, ())
+        defaults = {path: computed for path, computed in found if path[-1] not in self._tags}
+        if not defaults:
             return None
-        complete, given = (from_json(self._write(value, exclude_unset=n)) for n in (False, True))
-        size = len(written := to_json(keys := self._missing(complete, given)))
+        keys = _keys_except((), defaults)
+        if self._chooses_classes or any(defaults.values()):
+            fits = partial(self._fits, value, document, read)
+            keys = next(filter(fits, _choices(defaults)), keys)
+        size = len(written := to_json(keys))
         return keys if keys and size <= SHAPE_MAX_BYTES and b"\\u0000" not in written else None
 
-    def _missing(self, complete: Any, given: Any) -> Keys:
-        if type(complete) is not type(given):
-            return {}
-        keys, parts = {}, _parts(given)
-        for key, part in _parts(complete).items():
-            if found := self._missing(part, parts[key]) if key in parts else key not in self._tags:
-                keys[key] = found
-        return keys
+    def _fits(self, value: object, document: Any, read: Read[Any], keys: Keys) -> bool:
+        try:
+            again = _read_without(keys, document, read, self._write)
+        except Exception:  # from the application's validators; the caller's own read reports it
+            return False
+        return are_equal(value, again) or not any(confusions(value, again))
 
 
 def _is_tag(schema: Any) -> bool:
@@ -77,21 +92,139 @@ def _is_tag(schema: Any) -> bool:
     return "default" in schema and schema["default"] in schema["schema"].get("expected", ())
 
 
-def read_without(
-    keys: Keys, text: bytes | str, read: Callable[[bytes | str], A], write: Callable[[A], bytes]
-) -> A:
+class _Field(NamedTuple):
+    """A field's key in JSON, and whether its default is computed."""
+
+    key: str
+    is_computed: bool
+
+
+@per_class
+def _written_fields(kind: type[Any]) -> dict[str, _Field]:
+    return {
+        name: _Field(field.serialization_alias or name, is_computed(field))
+        for name, field in getattr(kind, "__pydantic_fields__", {}).items()
+        if not field.exclude
+    }
+
+
+def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_Path, bool]]:
+    if is_model(value):
+        if pydantic.RootModel in type(value).__mro__:
+            yield from _unset_defaults(value.root, document, path)
+            return
+        if type(document) is not dict:
+            return
+        fields, given = _written_fields(type(value)), value.model_fields_set
+        keys = {field.key for field in fields.values()}
+        if not (keys <= document.keys() or keys >= document.keys()):
+            yield from _reshaped_defaults(value, document, path)
+            return
+        for name, field in fields.items():
+            if name not in given and field.key in document:
+                yield (*path, field.key), field.is_computed
+    for key, part, inner in nested_parts(value, document):
+        yield from _unset_defaults(part, inner, (*path, key))
+
+
+def _reshaped_defaults(model: Any, document: Any, path: _Path) -> Iterator[tuple[_Path, bool]]:
+    """Ask a serializer that moves or renames a model's fields where the unset fields are."""
+    given = model.model_dump(mode="json", by_alias=True, exclude_unset=True, warnings=False)
+    computed = dict(_written_fields(type(model)).values())
+    for inner in _missing(document, given, path):
+        yield inner, computed.get(inner[-1], False)
+
+
+def _missing(complete: Any, given: Any, path: _Path) -> Iterator[_Path]:
+    if type(complete) is type(given):
+        parts = _parts(given)
+        for key, part in _parts(complete).items():
+            yield from _missing(part, parts[key], (*path, key)) if key in parts else [(*path, key)]
+
+
+def nested_parts(value: Any, document: Any) -> Iterator[tuple[str, Any, Any]]:
+    """Yield the key of each nested part of a value's JSON, with its value and its JSON.
+
+    The members of a set are left out. They have no position by which a reader would find them.
+    """
+    written = _parts(document)
+    if not (nested := [key for key, part in written.items() if _may_have_fields(part)]):
+        return
+    fields = _written_fields(type(value))
+    parts = {fields[k].key if k in fields else str(k): v for k, v in parts_of(value).items()}
+    if isinstance(value, Mapping) and len(value) == len(written) and parts.keys() != written.keys():
+        parts = dict(zip(written, value.values(), strict=True))  # keys such as times or aliases
+    for key in nested:
+        if key in parts:
+            yield key, parts[key], written[key]
+
+
+def _may_have_fields(document: Any) -> bool:
+    if type(document) is list:
+        return not _CONTAINERS.isdisjoint(map(type, document))
+    return type(document) is dict
+
+
+def _choices(defaults: _Defaults) -> Iterator[Keys]:
+    """Yield the keys by the rule, and then with more and more fields as exceptions."""
+    yield _keys_except((), defaults)
+    fields = sorted({(computed, path[-1]) for path, computed in defaults.items()})
+    few = chain.from_iterable(combinations(fields, n) for n in range(1, len(fields) + 1))
+    for exceptions in islice(few, EXCEPTIONS_MAX_TRIES):
+        yield _keys_except(exceptions, defaults)
+    yield {}
+    yield _keys_except((), dict.fromkeys(defaults, False))
+
+
+def _keys_except(exceptions: tuple[tuple[bool, str], ...], defaults: _Defaults) -> Keys:
+    keys: Keys = {}
+    for (*around, key), computed in defaults.items():
+        is_exception = (computed, key) in exceptions
+        if is_exception if computed else not is_exception:
+            node = keys
+            for outer in around:
+                if (node := node.setdefault(outer, {})) is True:  # it is left out as a whole
+                    break
+            else:
+                node[key] = True
+    return keys
+
+
+def readable_keys(keys: Keys, text: bytes | str, read: Read[Any]) -> Iterator[Keys]:
+    """Yield the parts of the keys that a reader can leave out, if the writer didn't know its type.
+
+    The keys themselves come last in any case, so that the caller's own read reports the error.
+    """
+    document = from_json(text)
+    paths = _missing(document, _without(document, keys), ())
+    for choice in _choices(dict.fromkeys(paths, False)):
+        with suppress(Exception):  # from the application's validators and discriminators
+            read(to_json(_without(document, choice)))
+            yield choice
+    yield keys
+
+
+def without_constant_defaults(value: object, document: Any) -> Any:
+    """Return the parsed JSON of a value without the constant defaults of its unset fields."""
+    return _without(document, _keys_except((), dict(_unset_defaults(value, document, ()))))
+
+
+def read_without(keys: Keys, text: bytes | str, read: Read[A], write: Callable[[A], bytes]) -> A:
     """Read JSON without those of the keys whose defaults have the stored value.
 
     The others were computed, such as a new id, or edited, or a deploy has changed their default.
     """
-    stored = from_json(text)
     try:
-        value = read(to_json(_without(stored, keys)))
-        same = _unchanged(keys, stored, from_json(write(value)))
-    except (ValueError, ValidationError) as problem:  # a field may be required now
+        return _read_without(keys, from_json(text), read, write)
+    except Exception as problem:  # a field may be required now, or its factory may fail here
         with suppress(Exception):  # also from validators that don't expect a default
             return read(text)
         raise problem from None
+
+
+def _read_without(keys: Keys, stored: Any, read: Read[A], write: Callable[[A], bytes]) -> A:
+    value = read(to_json(_without(stored, keys)))
+    same = _unchanged(keys, stored, from_json(write(value))) if keys else keys
     return value if same == keys else read(to_json(_without(stored, same)))
 
 

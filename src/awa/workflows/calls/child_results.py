@@ -12,7 +12,7 @@ from awa.workflows.journal import Entry
 from awa.workflows.replay.state import Replay
 from awa.workflows.values.exact import EXACT_HINT
 from awa.workflows.values.private_attributes import restored
-from awa.workflows.values.storing import ClassChanged, Reader, task_reader
+from awa.workflows.values.storing import ClassChanged, Reader, omitted_in, task_reader
 
 
 class _Call(Protocol):
@@ -33,10 +33,9 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
         reader, journal = result_reader_of(replay, call), replay.journal
         if not reader.annotation.has_factories and job_id not in journal.details:
             return reader.read_as(text, classes)
-        value = with_defaults(
-            replay, call.key, reader, text, partial(reader.read_as, classes=classes)
-        )
-        return restored(value, journal.details.get(job_id))
+        details = journal.details.get(job_id)
+        read = partial(reader.read_as, classes=classes, omitted=omitted_in(details))
+        return restored(with_defaults(replay, call.key, reader, text, read), details)
     except ClassChanged as problem:
         remedy = f"annotate {call.task.kind} with the class that it returns; {EXACT_HINT}"
         replay.refuse(f"the result of step {call.key} can't be restored: {problem}", remedy)

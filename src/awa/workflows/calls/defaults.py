@@ -11,8 +11,9 @@ from typing import Any
 
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.details import details_of
+from awa.core.arguments.details import Details, details_of
 from awa.core.arguments.signature import read_stored
+from awa.core.arguments.unset import without_constant_defaults
 from awa.workflows.journal import OUTCOME, Entry, as_notes
 from awa.workflows.replay.state import Replay
 from awa.workflows.values.exact import is_same
@@ -44,13 +45,8 @@ def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any)
         _add(document, from_json(entry.value or "[]"))
         recorded.append(entry.noted("details"))
     source = to_json(document) if recorded else text
-    value, details, kept = reduce(restored, recorded, read(source)), {}, []
-    write = partial(adapter.serializer.to_json, by_alias=True, round_trip=True, warnings=False)
-    with suppress(ValueError):  # a default that JSON doesn't restore can't be kept
-        if missing := list(_missing(document, from_json(write(value)), [])):
-            _add(document, missing)
-            if is_same(value, again := read(to_json(document))):
-                details, kept = details_of(value, again), missing
+    value = reduce(restored, recorded, read(source))
+    kept, details = _defaults_to_keep(value, source, read, adapter)
     if private_of(value):
         again = reduce(restored, recorded, read(source))
         if private := differences(value, private_of(again)):
@@ -59,6 +55,31 @@ def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any)
         entry = Entry(key, "handled", value=to_json(kept), notes=as_notes(details=details))
         entries[key] = replay.new[key] = entry
     return value
+
+
+def _defaults_to_keep(
+    value: object, source: str | bytes, read: Read, adapter: Any
+) -> tuple[list[Any], Details]:
+    """Return what to add to the JSON so that it is read as this value again, and the details."""
+    for complete in _stored_forms(value, adapter):
+        document = from_json(source)
+        if not (missing := list(_missing(document, complete, []))):
+            break
+        _add(document, missing)
+        with suppress(Exception):  # a default that a validator rejects can't be kept
+            if is_same(value, again := read(to_json(document))):
+                return missing, details_of(value, again)
+    return [], {}
+
+
+def _stored_forms(value: object, adapter: Any) -> Iterator[Any]:
+    """Yield the parsed JSON of a value with all defaults, and then with the computed defaults."""
+    try:
+        text = adapter.serializer.to_json(value, by_alias=True, round_trip=True, warnings=False)
+    except ValueError:  # a default has no JSON form
+        return
+    yield from_json(text)
+    yield without_constant_defaults(value, from_json(text))
 
 
 def _missing(stored: Any, complete: Any, path: list[Any]) -> Iterator[tuple[list[Any], Any]]:

@@ -50,7 +50,7 @@ from awa.workflows.values.identity import (
 from awa.workflows.values.lost_changes import Held, watch
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.same_call import as_recorded
-from awa.workflows.values.storing import are_scalars, call_digest, unwrapped
+from awa.workflows.values.storing import are_scalars, call_digest, omitted_in, reason_of, unwrapped
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -185,9 +185,10 @@ class Step(Call[T_co]):
     def _read(self, replay: Replay, entry: Entry, text: str | bytes) -> Any:
         if entry.notes is None and not self.reader.annotation.has_factories:
             return self.reader.read_step(text, entry.classes)
-        read = partial(self.reader.read_step, classes=entry.classes)
+        details = entry.noted("details")
+        read = partial(self.reader.read_step, classes=entry.classes, omitted=omitted_in(details))
         value = with_defaults(replay, self.key, self.reader, text, read)
-        return restored(value, entry.noted("details"))
+        return restored(value, details)
 
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
         """Do what the workflow has seen of the step besides its outcome."""
@@ -390,9 +391,9 @@ class Step(Call[T_co]):
             raise decision
         try:
             entry.value, entry.classes, details, self._value = self.reader.write_step(result)
-        except ValueError as problem:
+        except Exception as problem:  # the work is done, so no error may lead to a retry
             replay.refuse(
-                f"the result of step {self.key} can't be stored: {problem}",
+                f"the result of step {self.key} can't be stored: {reason_of(problem)}",
                 f"return a JSON value or an id, or annotate the result with its type; {EXACT_HINT}",
             )
         if details or self.followers or not self._is_plain:
@@ -405,9 +406,9 @@ class Step(Call[T_co]):
             self._objects.warn_of_changes()
         try:
             changes = self._arguments and self._arguments.changes(arguments)
-        except ValueError as problem:
+        except Exception as problem:  # a retry would repeat the finished step
             what = f"step {self.key} has changed its arguments in a way that can't be stored"
-            replay.refuse(f"{what}: {problem}", "change a copy")
+            replay.refuse(f"{what}: {reason_of(problem)}", "change a copy")
         added = replay.followers()  # a test's eager jobs have run in the step, too
         return as_notes(
             details=details,

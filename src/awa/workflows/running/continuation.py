@@ -55,14 +55,27 @@ class ResultClasses:
     details: Details | None = None
 
     @classmethod
-    def of(cls, signature: Signature, result: object, text: bytes) -> ResultClasses | None:
-        """Return what the workflow needs besides the JSON, if anything."""
+    def of(
+        cls, signature: Signature, result: object, text: bytes, *, converts: bool = False
+    ) -> ResultClasses | None:
+        """Return what the workflow needs besides the JSON, if anything.
+
+        If it `converts`, the workflow gets whatever classes the annotation makes of the JSON.
+        """
+        omitted = None
         try:
-            _, classes, details, _ = task_reader(signature).describe(result, text)
-        except ClassChanged:
-            return cls(f"{classes_of(result)} {CHANGED}")
-        except ValueError:  # the workflow reports an annotation that it can't use
-            return None
+            reader = task_reader(signature)
+            omitted = reader.omitted_keys(result, text)
+            if converts:
+                _, classes, details, _ = reader.stored_as(result, text, None, omitted)
+            else:
+                _, classes, details, _ = reader.describe(result, text, omitted)
+        except Exception as problem:
+            # The child has done its work, so it completes. Its workflow reports the error.
+            classes, details = None, {"omitted": omitted} if omitted else None
+            if isinstance(problem, ClassChanged):
+                place = problem.place.encode("unicode_escape").decode()  # for any database
+                classes = f"{classes_of(result)} {CHANGED} {place}".rstrip()
         return cls(classes, details) if classes or details else None
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, ResultClasses]) -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final
 from awa.core.arguments.arrival import are_equal
 from awa.core.arguments.details import fields_of
 from awa.core.arguments.schemas import nodes_of
+from awa.core.json import plain_value
 from awa.workflows.values.exact import JSON, is_same
 
 _CLASSES: Final = ("model", "dataclass", "enum")
@@ -58,6 +59,8 @@ class Annotation:
         kind, fields = type(given), fields_of(given)
         if kind is not type(read):
             if kind is int and type(read) is float and given == read:
+                return True
+            if type(plain := plain_value(given)) is type(read) and is_same(plain, read):
                 return True
             pair = {kind.__name__.lower(), type(read).__name__.lower()}
             is_lost = fields is not None or kind.__name__.startswith("Secret")

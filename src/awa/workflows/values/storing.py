@@ -24,18 +24,19 @@ from pydantic_core import PydanticSerializationError, from_json, to_json, to_jso
 
 from awa.core.arguments.arrival import are_equal, is_plain
 from awa.core.arguments.details import Details, details_of, restore, zone_of
-from awa.core.arguments.schemas import adapter_of, with_lists
+from awa.core.arguments.places import at_place, place_of
 from awa.core.arguments.signature import Signature
+from awa.core.arguments.unset import Keys, readable_keys
 from awa.core.engine.working.results import encode_result
 from awa.core.job import Job
 from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
-from awa.core.pydantic_errors import field_problems
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
-from awa.workflows.values.exact import classes_of, has_classes, in_zone, is_same
+from awa.workflows.values.exact import CHANGED, classes_of, in_zone, is_same
+from awa.workflows.values.json_type import JsonType
 from awa.workflows.values.private_attributes import differences, private_of, put_private
-from awa.workflows.values.typed import build
+from awa.workflows.values.typed import build, rebuild
 from awa.workflows.values.typed_dicts import with_usable_typed_dicts
 from awa.workflows.values.unknown_fields import fields_by_key, unknown_keys
 
@@ -151,113 +152,138 @@ class Reader:
         self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
         self._name = hint.__name__ if isinstance(hint, type) else str(hint)
         try:
-            self.adapter = with_lists(adapter_of(_usable(hint)))
+            self._type = JsonType(_usable(hint), self._name)
         except pydantic.PydanticUserError as problem:
             reason = ""
             if problem.code == "typed-dict-version":  # in a field of another class
                 reason = " before Python 3.12, unless its TypedDict is from typing_extensions"
             raise ValueError(f"the type {self._name} has no JSON form{reason}") from None
-        self._validator = self.adapter.validator
+        self.adapter, self.read = self._type.adapter, self._type.read
+        self.omitted_keys = self._type.omitted_keys
         self.annotation = Annotation(self.adapter.core_schema)
 
-    def read(self, text: str | bytes) -> Any:
-        """Return the value of this JSON."""
-        try:
-            return self._validator.validate_json(text)
-        except pydantic.ValidationError as problem:
-            found = field_problems(problem.errors(include_url=False), show_values=False)
-            said = "; ".join(f"{one.field}: {one.message}".removeprefix(": ") for one in found[:3])
-            raise ValueError(f"it isn't a valid {self._name}: {said}") from None
-
-    def _readings(self, text: str | bytes) -> Iterator[Any]:
+    def _readings(self, text: str | bytes, omitted: Keys | None = None) -> Iterator[Any]:
         """Yield the value of this JSON, and then its value as each member of a union."""
-        yield self.read(text)
+        yield self.read(text, omitted)
         for member in self._members:
             with suppress(ValueError):
-                yield reader_of(member).read(text)
+                yield reader_of(member).read(text, omitted)
 
-    def read_as(self, text: str | bytes, classes: str | None) -> Any:
+    def read_as(self, text: str | bytes, classes: str | None, omitted: Keys | None = None) -> Any:
         """Return the value that consists of these classes; see `describe`."""
         if classes is None:
-            return self.read(text)
-        for reading in self._readings(text):
+            return self.read(text, omitted)
+        for reading in self._readings(text, omitted):
             if classes_of(value := in_zone(reading, classes)) == classes:
                 return value
-        raise self._changed(classes.split()[0])
+        raise self._changed(classes.split()[0], classes.partition(f"{CHANGED} ")[2])
 
-    def describe(self, value: object, text: bytes) -> Stored:
+    def describe(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
         """Return what a replay needs besides the JSON of a value. Raises ClassChanged."""
-        read = self.read(text)
-        if (type(value) in _SCALARS or is_plain([value])) and is_same(value, read):
+        if (type(value) in _SCALARS or is_plain([value])) and is_same(
+            value, read := self.read(text)
+        ):
             return Stored(text, None, None, read)
         own = classes_of(value)
         # A time with a zone needs its classes, which the previous release understands too.
         candidates = [own] if isinstance(value, datetime) and zone_of(value) else [None, own]
         for classes in candidates:
             with suppress(ValueError):
-                if is_same(value, (stored := self._stored(value, text, classes, None)).value):
+                if is_same(value, (stored := self.stored_as(value, text, classes, omitted)).value):
                     return stored
-        alike = [classes_of(one) for one in self._readings(text) if type(one) is type(value)]
-        for classes in (None, *alike):
+        readings, kinds = (
+            list(self._readings(text, omitted)),
+            (type(value), type(plain_value(value))),
+        )
+        closest, accepts = readings[0], self.annotation.accepts
+        for classes in (None, *(classes_of(one) for one in readings if type(one) in kinds)):
             with suppress(ValueError):
-                stored = self._stored(value, text, classes, self.annotation.has_any and build)
-                if self.annotation.accepts(value, stored.value):
+                stored = self.stored_as(
+                    value, text, classes, omitted, builds=self.annotation.has_any
+                )
+                if accepts(value, closest := stored.value):
                     return stored
-        raise self._changed(type(value).__name__)
+        place = place_of(lambda given, read: not accepts(given, read), value, closest)
+        raise self._changed(type(value).__name__, place)
 
-    def _stored(self, value: object, text: bytes, classes: str | None, builder: Any) -> Stored:
-        read = self.read_as(text, classes)
-        details = details_of(value, read, builder or None)
+    def stored_as(
+        self,
+        value: object,
+        text: bytes,
+        classes: str | None,
+        omitted: Keys | None,
+        *,
+        builds: bool = False,
+    ) -> Stored:
+        """Return one way to store a value. If it `builds`, classes under `Any` are restored."""
+        read = self.read_as(text, classes, omitted)
+        details = details_of(value, read, rebuild if builds else None)
         read = restore(read, details, build)
-        may_have_private = self.annotation.has_private or builder
+        may_have_private = self.annotation.has_private or builds
         if may_have_private and (private := differences(value, private_of(read))):
             details["private"] = private
             put_private(read, private)
+        if omitted:
+            details.setdefault("omitted", omitted)
         return Stored(text, classes, details or None, read)
 
-    def _changed(self, name: str) -> ClassChanged:
+    def _changed(self, name: str, place: str) -> ClassChanged:
         how = f"as {self._name}" if self._is_typed else "without a return annotation"
-        return ClassChanged(f"{how}, its {name} would change in JSON")
+        return ClassChanged(f"{how}, its {name} would change in JSON", place)
 
     def read_payload(self, text: str | bytes, classes: str | None, *, is_new: bool) -> Any:
         """Return a signal's payload. The sender may use other classes, but none of this type's
         becomes another. A new one must not have a field that the type would leave out.
         """
-        value, details = self.read(text), None
+        details = None
         if classes is not None and self._is_typed:
             classes, brace, rest = classes.partition(" {")
             with suppress(ValueError):  # an older schema has cut it off
                 details = json.loads(brace + rest)
-            own = set(classes.split()) & self.annotation.names
-            readings = [in_zone(reading, classes) for reading in self._readings(text)]
-            readings.sort(key=lambda reading: type(reading).__name__ != classes.split()[0])
-            for value in readings:
-                if own <= set(classes_of(value).split()):
-                    break
-            else:
-                raise ValueError(f"as {self._name}, its {min(own)} would change in JSON")
-        elif (
-            is_new
-            and self._is_typed
-            and (fields := fields_by_key(value))
-            and type(value) is not dict
-        ):
-            for other in self._readings(text):
-                if type(other) not in (type(value), dict) and fields_by_key(other) == fields:
-                    both = f"{type(value).__name__} or a {type(other).__name__}"
-                    raise ValueError(f"it may be a {both}; give each class a Literal field")
+            value = self._read_sent(text, classes, omitted_in(details))
+        else:
+            value = self.read(text)
+            if is_new and self._is_typed:
+                self._refuse_ambiguous(text, value)
         if is_new and self._is_typed and (name := next(unknown_keys(from_json(text), value), None)):
             raise ValueError(f"it isn't a valid {self._name}: {name[:100]!r} is not a field")
         return restore(value, details)
 
-    def read_step(self, text: str | bytes, classes: str | None = None) -> Any:
+    def _read_sent(self, text: str | bytes, classes: str, omitted: Keys | None) -> Any:
+        """Return a payload with those of the sender's classes that this type has too."""
+        own, problems = set(classes.split()) & self.annotation.names, []
+        for keys in readable_keys(omitted, text, self.adapter.validate_json) if omitted else [None]:
+            try:
+                readings = [in_zone(reading, classes) for reading in self._readings(text, keys)]
+            except ValueError as problem:
+                problems.append(problem)
+                continue
+            readings.sort(
+                key=lambda reading: type(reading).__name__ != classes.split(maxsplit=1)[0]
+            )
+            for value in readings:
+                if own <= set(classes_of(value).split()):
+                    return value
+            problems.append(self._changed(min(own), ""))
+        raise problems[0]
+
+    def _refuse_ambiguous(self, text: str | bytes, value: object) -> None:
+        if (fields := fields_by_key(value)) and type(value) is not dict:
+            for other in self._readings(text):
+                if type(other) not in (type(value), dict) and fields_by_key(other) == fields:
+                    both = f"{type(value).__name__} or a {type(other).__name__}"
+                    raise ValueError(f"it may be a {both}; give each class a Literal field")
+
+    def read_step(
+        self, text: str | bytes, classes: str | None = None, omitted: Keys | None = None
+    ) -> Any:
         """Return the value that `write_step` has written."""
         if not self._is_typed:
             value = self.read(text)
             if type(value) is dict and value.get(_TAG) in _TAGGED:
                 return reader_of(_TAGGED[value[_TAG]]).read_as(to_json(value["value"]), classes)
             return value
-        return self.read_as(text, classes)
+        return self.read_as(text, classes, omitted)
 
     def write_step(self, value: object) -> Stored:
         """Return a step's value as it is stored, and as each replay will read it."""
@@ -268,42 +294,34 @@ class Reader:
         try:
             text = encode_result(tagged)
         except TerminalError as problem:
-            raise ValueError(str(problem).partition(": ")[2].partition("; ")[0]) from None
+            raise ValueError(str(problem).partition(": ")[2].rpartition("; ")[0]) from None
         if self._is_typed:
-            return self.describe(value, text)
+            return self.describe(value, text, self.omitted_keys(value, text))
         classes = classes_of(value) if isinstance(value, datetime) and zone_of(value) else None
         if not are_equal(value, read := self.read_step(text, classes)):
-            raise self._changed(type(value).__name__)
+            place = place_of(lambda *pair: not are_equal(*pair), value, read)
+            raise self._changed(type(value).__name__, place)
         return Stored(text, classes, None, read)
 
 
-def payload_classes(payload: object) -> str | None:
-    """Return the classes of a signal's payload, followed by its details in one word."""
-    if not has_classes(payload):
-        return None
-    details = {} if isinstance(payload, datetime) else details_of(payload, payload)
-    word = json.dumps(details, separators=(",", ":")).replace(" ", "\\u0020")
-    return f"{classes_of(payload)} {word}" if details else classes_of(payload)
+def omitted_in(details: Details | None) -> Keys | None:
+    """Return the keys that are left out when a value with these details is read."""
+    return details.get("omitted") if details else None
 
 
-def changed_in_json(value: object) -> str | None:
-    """Return the name of a model or dataclass in a value that its own JSON doesn't restore."""
-    if isinstance(value, list | tuple | dict):
-        parts = value.values() if isinstance(value, dict) else value
-        return next(filter(None, map(changed_in_json, parts)), None)
-    if isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(value):
-        # The receiver reports a value that is invalid, or whose class pydantic can't use.
-        with suppress(ValueError, pydantic.PydanticUserError):
-            reader, text = reader_of(type(value)), encode_result(value)
-            try:
-                reader.describe(value, text)
-            except ClassChanged:
-                return None if value == reader.read(text) else type(value).__name__
-    return None
+def reason_of(problem: Exception) -> str:
+    """Return why a value can't be stored. The text of an unexpected error may quote a secret."""
+    if isinstance(problem, ValueError):
+        return str(problem)
+    return f"comparing it with its stored form raises {type(problem).__name__}"
 
 
 class ClassChanged(ValueError):
-    """A stored value is valid, but isn't the one that was returned."""
+    """A stored value is valid, but isn't the one that was returned. They differ at `place`."""
+
+    def __init__(self, message: str, place: str = "") -> None:
+        super().__init__(message + at_place(place))
+        self.place = place
 
 
 def untagged(stored: Any) -> Any:

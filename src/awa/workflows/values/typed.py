@@ -12,11 +12,14 @@ from typing import Any, Final
 import pydantic
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.details import class_name
-from awa.core.arguments.schemas import with_lists
+from awa.core.arguments.arrival import are_equal
+from awa.core.arguments.details import Details, class_name
+from awa.core.arguments.unset import Keys, without_constant_defaults
 from awa.core.engine.working.results import encode_result
+from awa.core.json import plain_value
 from awa.core.outcome import TerminalError
 from awa.workflows.values.exact import is_same
+from awa.workflows.values.json_type import JsonType
 
 CACHED_MAX_CLASSES: Final = 2_048
 _COLLECTIONS: Final = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
@@ -26,7 +29,11 @@ _VALUE_MODULES: Final = ("datetime", "decimal", "uuid")
 def typed_if_exact(value: object) -> Any:
     """Return the JSON value from which `untyped` builds this one, or None if there is none."""
     with suppress(TerminalError, ValueError, RecursionError):
-        typed = from_json(encode_result(_typed(value)))
+        typed = from_json(encode_result(pairs := _typed(value)))
+        with suppress(ValueError):
+            if is_same(value, untyped(typed)):
+                return typed
+        typed = without_constant_defaults(pairs, typed)  # a pair has no room for omitted keys
         return typed if is_same(value, untyped(typed)) else None
     return None
 
@@ -53,8 +60,21 @@ def untyped(pair: list[Any]) -> Any:
     return build(name, content)
 
 
-def build(name: str, content: object) -> Any:
+def build(name: str, content: object, omitted: Keys | None = None) -> Any:
     """Return a JSON value as a class of data. Nothing is imported. Raises ValueError."""
+    return _type_named(name).read(to_json(content), omitted)
+
+
+def rebuild(given: object, content: object) -> tuple[Any, Details]:
+    """Return a JSON value as the class of the given value, and the details that `build` needs."""
+    plain = plain_value(given)
+    name = class_name(plain if are_equal(given, plain) else given)
+    omitted = _type_named(name).omitted_keys(given, to_json(content))
+    details = {"class": name, "omitted": omitted} if omitted else {"class": name}
+    return build(name, content, omitted), details
+
+
+def _type_named(name: str) -> JsonType:
     module, _, path = name.partition(":")
     kind: Any = reduce(
         lambda at, part: getattr(at, part, None), path.split("."), sys.modules.get(module)
@@ -66,11 +86,11 @@ def build(name: str, content: object) -> Any:
     ):
         raise ValueError(f"no class of data is named {path}")
     try:
-        return _adapter(kind).validate_json(to_json(content))
-    except (pydantic.ValidationError, pydantic.PydanticUserError):  # its text quotes the value
+        return _json_type(kind)
+    except pydantic.PydanticUserError:
         raise ValueError(f"it isn't a valid {path}") from None
 
 
 @lru_cache(CACHED_MAX_CLASSES)
-def _adapter(kind: Any) -> pydantic.TypeAdapter[Any]:
-    return with_lists(pydantic.TypeAdapter(kind))
+def _json_type(kind: Any) -> JsonType:
+    return JsonType(kind, kind.__qualname__)

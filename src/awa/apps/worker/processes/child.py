@@ -28,10 +28,11 @@ from awa.apps.worker.processes.channel import (
 )
 from awa.apps.worker.processes.replies import Reply, pack_error, unpack
 from awa.apps.worker.running.lifespans import in_this_thread
+from awa.apps.worker.support import workflow_parts
 from awa.core import json
 from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
-from awa.core.engine.working.results import encode_result
+from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import Conflict
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
@@ -134,12 +135,14 @@ def _load(source: Source, runner: asyncio.Runner, opened: ExitStack) -> Callable
         for lifespan in lifespans:
             opening.enter_context(in_this_thread(lifespan, runner))
         opened.push(opening.pop_all())
-    handler = Signature(function).call if source.is_function_task else function
-    return partial(_run, partial(call_through, middleware, handler), source.contexts, runner)
+    signature = Signature(function) if source.is_function_task else None
+    handler = partial(call_through, middleware, function if signature is None else signature.call)
+    return partial(_run, handler, signature, source.contexts, runner)
 
 
 def _run(
     handler: Callable[[Job[Any]], Any],
+    signature: Signature | None,
     contexts: list[ProcessContext],
     runner: asyncio.Runner,
     job: Job[Any],
@@ -153,8 +156,17 @@ def _run(
             value = runner.run(_awaited(value), context=copy_context())
         if isinstance(value, BaseException) and not isinstance(value, Outcome):
             raise value
-    # Convert to JSON values here, so that an oversized result never reaches the worker.
-    return value if isinstance(value, Verbatim | Outcome) else json.loads(encode_result(value))
+    return value if isinstance(value, Verbatim | Outcome) else _encoded(value, signature, job)
+
+
+def _encoded(value: object, signature: Signature | None, job: Job[Any]) -> object:
+    """Convert a result to JSON here, so that an oversized result never reaches the worker."""
+    text = encode_result(value)
+    if signature is not None and workflow_parts.PARENT_KEY in job.metadata:
+        writes = workflow_parts.ResultClasses.of(signature, value, text, converts=True)
+        if writes is not None:
+            return EncodedResult(text, writes)
+    return json.loads(text)
 
 
 async def _awaited(value: Awaitable[object]) -> object:

@@ -44,7 +44,7 @@ from awa.apps.worker.support.exceptions import (
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.callback import check_callback_id
-from awa.core.engine.working.results import encode_result
+from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
 from awa.core.job import CURRENT_JOB, KEEP_KEY, Job
 from awa.core.json import bounded
@@ -157,6 +157,9 @@ def _classes(attempt: Attempt, task: Task[Any], result: object, text: bytes) -> 
     """Return what the workflow of a child needs to get its result as it was returned."""
     if task.signature is None or PARENT_KEY not in (attempt.row.metadata or ()):
         return None
+    if isinstance(result, EncodedResult):
+        writes: Writes = result.writes
+        return writes
     return workflow_parts.ResultClasses.of(task.signature, result, text)
 
 
@@ -213,6 +216,8 @@ def decide(result: object) -> AttemptResult:
 
 
 def _completed(value: object) -> AttemptResult:
+    if type(value) is EncodedResult:
+        return AttemptResult("completed", value=value.text)
     try:
         return AttemptResult("completed", value=encode_result(value))
     except TerminalError as problem:

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from pydantic_core import from_json, to_json
 
+from awa.core.arguments.places import at_place, place_of
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection
@@ -17,23 +18,45 @@ RESULT_MAX_BYTES: Final = 1024 * 1024
 log = Log("awa.maintenance")
 
 
+class EncodedResult(NamedTuple):
+    """A child's result that another process has encoded, and what its workflow needs besides."""
+
+    text: bytes
+    writes: Any
+
+
 def encode_result(value: object) -> bytes:
     """Return a result as JSON. Raises TerminalError, because a retry would return it again."""
     try:
-        if isinstance(value, Iterator):  # it would run on the event loop, possibly forever
-            _plain(value)
-        text = to_json(value, by_alias=True, fallback=_plain)
-        if len(text) > RESULT_MAX_BYTES:
-            raise TerminalError(
-                f"the result is too large: {len(text)} bytes of JSON, and the limit is "
-                f"{RESULT_MAX_BYTES}; store it elsewhere and return its location"
-            )
-        _check_readable(text)
-    except (TypeError, ValueError) as problem:
+        text = _write(value)
+    except Exception as problem:  # also from the application's serializers and generators
+        place = at_place(place_of(_is_unwritable, value))
         raise TerminalError(
-            f"the result can't be stored: {problem}; return a JSON value or None"
+            f"the result can't be stored: {problem}{place}; return a JSON value or None"
         ) from None
+    if len(text) > RESULT_MAX_BYTES:
+        raise TerminalError(
+            f"the result is too large: {len(text)} bytes of JSON, and the limit is "
+            f"{RESULT_MAX_BYTES}; store it elsewhere and return its location"
+        )
     return text
+
+
+def _write(value: object) -> bytes:
+    if isinstance(value, Iterator):  # it would run on the event loop, possibly forever
+        _plain(value)
+    text = to_json(value, by_alias=True, fallback=_plain)
+    if len(text) <= RESULT_MAX_BYTES:
+        _check_readable(text)
+    return text
+
+
+def _is_unwritable(value: object) -> bool:
+    try:
+        _write(value)
+    except Exception:
+        return True
+    return False
 
 
 def _plain(value: object) -> object:
