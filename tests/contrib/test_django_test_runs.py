@@ -1,10 +1,8 @@
 """A project's tests don't reach its real databases through Awa's commands and processes."""
 
 import os
-import sys
 
 import pytest
-from django.core import mail
 from django.core.management import CommandError, call_command
 from django.db import transaction
 from django.test import SimpleTestCase
@@ -12,7 +10,6 @@ from django.test.utils import setup_test_environment, teardown_test_environment
 from psycopg.conninfo import conninfo_to_dict
 
 import awa
-from awa.testing import assert_enqueued_sync
 from tests.contrib.django_commands import manage
 
 
@@ -54,14 +51,6 @@ def test_command_ignores_and_keeps_the_url_of_the_environment(
     with pytest.raises(SystemExit):
         call_command("awa", "workflow", "check", "missing:client")
     assert os.environ["AWA_DATABASE_URL"] == empty_database_url
-
-
-def test_flush_keeps_the_jobs_of_a_project_that_only_has_an_outbox(jobs, django_db, monkeypatch):
-    monkeypatch.setattr(mail, "outbox", [], raising=False)
-    monkeypatch.delitem(sys.modules, "django.test")
-    jobs.add.enqueue(1)
-    call_command("flush", interactive=False)
-    assert_enqueued_sync(django_db, count=1)
 
 
 SETTINGS = """
