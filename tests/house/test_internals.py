@@ -15,12 +15,13 @@ CHECKED = {
         "uvicorn.protocols.http.flow_control uvicorn.protocols.http.h11_impl uvicorn.server "
         "write_paused"
     ),
-    "contrib/django/connection_users.py": (
+    "contrib/connection_users.py": (
+        "single_thread_executor "
         "BaseDatabaseWrapper.close_if_health_check_failed= BaseDatabaseWrapper.connect= "
         "django.db.backends.base.base"
     ),
     "contrib/django/library.py": "_return_value",
-    "contrib/django/threads.py": "single_thread_executor thread_sensitive_context",
+    "contrib/django/threads.py": "thread_sensitive_context",
     "contrib/sentry.py": "sentry_sdk.serializer sentry_sdk.utils",
     "core/arguments/decorators.py": "__pydantic_decorators__",
     "core/arguments/schemas.py": "_use_prebuilt",

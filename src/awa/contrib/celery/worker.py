@@ -84,7 +84,7 @@ class CeleryClient(AsyncClient):
 
     def _clean_up_for_django(self) -> None:
         """Celery itself only closes the connections of a task's own thread."""
-        from awa.contrib.django import connection_users
+        from awa.contrib import connection_users
 
         connection_users.track_connection_users()
         if self._celery.app.conf.get("CELERY_DB_REUSE_MAX"):

@@ -13,7 +13,7 @@ from django.conf import ENVIRONMENT_VARIABLE
 from django.db import connections
 from django.utils.module_loading import import_string
 
-from awa.contrib.django.connection_users import track_connection_users
+from awa.contrib.connection_users import track_connection_users
 from awa.contrib.django.connections import (
     closing_in_process,
     closing_middleware,

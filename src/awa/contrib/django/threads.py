@@ -2,24 +2,20 @@
 
 Its public `ThreadSensitiveContext` can't keep a thread for the next job without also refusing the
 calls of tasks that outlive a job. So this module uses asgiref's variables. If a version lacks them,
-all jobs share asgiref's default thread, whose connections are only cleaned up when they are used.
+all jobs share asgiref's default thread.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
 from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext
 
-_IS_KNOWN: Final = (
-    isinstance(getattr(SyncToAsync, "thread_sensitive_context", None), ContextVar)
-    and isinstance(getattr(SyncToAsync, "deadlock_context", None), ContextVar)
-    and hasattr(SyncToAsync, "single_thread_executor")
-    and hasattr(AsyncToSync, "executors")
-)
+_THREAD_VARIABLE: Final = getattr(SyncToAsync, "thread_sensitive_context", None)
+_IS_KNOWN: Final = isinstance(_THREAD_VARIABLE, ContextVar) and hasattr(AsyncToSync, "executors")
 
 
 @contextmanager
@@ -42,14 +38,3 @@ def has_orm_thread() -> bool:
         or SyncToAsync.thread_sensitive_context.get(None) is not None
         or getattr(AsyncToSync.executors, "current", None) is not None
     )
-
-
-def is_default_thread() -> bool:
-    """Return whether this is the thread of async code that has no thread of its own for the ORM."""
-    return _IS_KNOWN and bool(SyncToAsync.deadlock_context.get(False))
-
-
-def start_in_default_thread(function: Callable[[], None]) -> None:
-    """Queue a call in that thread. The caller doesn't wait, because another call may hang there."""
-    if _IS_KNOWN:
-        SyncToAsync.single_thread_executor.submit(function)

@@ -1,5 +1,7 @@
 """Clean up Django's connections in whichever thread the application's code uses them.
 
+The workers of both Django and Celery use this module.
+
 A job, hook or batched call can reach threads that Awa doesn't control, and share them with others.
 So each connection knows its *users*. It expires only while it has none, because closing it would
 end their cursors and locks. A lost connection is replaced before a query outside of a transaction.
@@ -11,14 +13,15 @@ connection at that moment. If a version lacks it, only the threads of handlers a
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from contextvars import ContextVar
 from functools import cache, wraps
 from typing import Any, ClassVar, Final
 from weakref import WeakSet
 
+from asgiref.sync import SyncToAsync
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from awa.contrib.django.threads import is_default_thread, start_in_default_thread
 from awa.core.logs import Log
 from awa.core.support.waiting import running_loop
 from awa.core.tasks.scopes import framework_scopes
@@ -53,7 +56,7 @@ class _User:
             if session.thread is threading.current_thread():
                 session.release()
             elif session.is_in_default_thread or not session.thread.is_alive():
-                start_in_default_thread(session.release)
+                _start_in_default_thread(session.release)
 
 
 class _ThisThread(threading.local):
@@ -75,7 +78,7 @@ class _Session:
     expires: ClassVar[bool] = True
 
     def __init__(self, connection: Any) -> None:
-        self.thread, self.is_in_default_thread = threading.current_thread(), is_default_thread()
+        self.thread, self.is_in_default_thread = threading.current_thread(), _is_default_thread()
         self._connection = connection
         self._users: set[_User] = set()
         # Such as a lifespan, or a thread without the job's context. Nobody reports their end.
@@ -176,3 +179,18 @@ def _session_of(connection: Any) -> _Session | None:
     if connection.connection is None or connection.allow_thread_sharing:
         return None
     return getattr(connection, "awa_session", None)
+
+
+def _is_default_thread() -> bool:
+    """Return whether this is the thread of async code that has no thread of its own for the ORM."""
+    variable = getattr(SyncToAsync, "deadlock_context", None)
+    return isinstance(variable, ContextVar) and bool(variable.get(False))
+
+
+def _start_in_default_thread(function: Callable[[], None]) -> None:
+    """Queue a call in that thread. The caller doesn't wait, because another call may hang there.
+
+    If asgiref lacks this executor, the thread's connections are cleaned up at their next use.
+    """
+    if executor := getattr(SyncToAsync, "single_thread_executor", None):
+        executor.submit(function)
