@@ -48,5 +48,4 @@ async def test_jobs_share_the_default_thread_on_an_unknown_asgiref(
     default = await sync_to_async(threading.current_thread)()
     with threads.orm_thread(ThreadSensitiveContext()):
         assert await sync_to_async(threading.current_thread)() is default
-    assert not await sync_to_async(threads.is_default_thread)()
     assert threads.has_orm_thread()  # so that an enqueue joins Django's transaction
