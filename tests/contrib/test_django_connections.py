@@ -102,10 +102,10 @@ async def start(client, place):
     return run
 
 
-PLACES = ["batched", "asyncio.run", "to_thread", "middleware", "plain hook", "async hook", "step"]
+PLACES = ["batched", "asyncio.run", "middleware", "plain hook", "async hook", "step"]
 
 
-@pytest.mark.parametrize("place", [*PLACES, "own pool"])
+@pytest.mark.parametrize("place", [*PLACES, "to_thread", "own pool"])
 async def test_persistent_connection_is_kept_until_it_is_lost(
     client, opened, conn, monkeypatch, place
 ):
@@ -125,6 +125,33 @@ async def test_expired_connection_is_closed_after_its_use(client, opened, place)
     run = await start(client, place)
     assert await run()
     await eventually(lambda: all(each.connection is None for each in opened))
+
+
+async def test_connection_of_to_thread_expires_only_between_jobs(client, opened):
+    @client.task
+    async def other() -> int:
+        return await asyncio.to_thread(query)
+
+    def rows():
+        with connection.chunked_cursor() as cursor:
+            cursor.execute("SELECT pg_backend_pid() FROM generate_series(1, 2)")
+            while row := cursor.fetchone():
+                yield row[0]
+
+    @client.task(max_attempts=1)
+    async def iterate() -> list[int]:
+        sessions, iterator = [], rows()
+        while session := await asyncio.to_thread(next, iterator, None):
+            sessions += [session, await client.result(await other.enqueue(), 60)]
+        return sessions
+
+    await client.start([("default", 2)], roles=["worker"])
+    watch_threads(asyncio.get_running_loop())
+    sessions = await client.result(await iterate.enqueue(), 60)
+    assert sessions == [sessions[0]] * 4
+    assert len(opened) == 1
+    assert await client.result(await other.enqueue(), 60)
+    assert len(opened) == 2
 
 
 async def test_shared_connection_stays_open_for_a_call_that_still_uses_it(opened):

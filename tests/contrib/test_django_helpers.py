@@ -3,7 +3,7 @@
 from contextlib import nullcontext
 
 import pytest
-from asgiref.sync import async_to_sync
+from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connection, transaction
 from django.test import override_settings
 
@@ -45,6 +45,17 @@ def test_helpers_see_the_transaction_of_the_test_or_say_that_they_cannot(client,
         assert async_to_sync(drain)(client) == []
         assert "TransactionTestCase" in caplog.text
     assert [ran.returned for ran in drain_sync(client)] == [3]
+
+
+def test_plain_task_reaches_the_connection_of_the_test_through_async_to_sync(client):
+    @client.task
+    def is_atomic() -> bool:
+        return async_to_sync(sync_to_async(lambda: connection.in_atomic_block))()
+
+    job = is_atomic.enqueue_sync()
+    with transaction.atomic():
+        assert run_job_sync(client, job).returned is True
+    assert [ran.returned for ran in drain_sync(client)] == [False]
 
 
 def test_task_has_its_own_attempts_and_backoff_or_those_of_its_backend(jobs):

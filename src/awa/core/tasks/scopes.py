@@ -1,6 +1,6 @@
 """Tell a framework when a piece of the application's code begins and ends.
 
-Such a piece is a job with its middleware, a hook, a batched call, or a call in one of the worker's
+Such a piece is a job with its middleware, a hook or a batched call, with its calls in other
 threads. The scopes apply to the whole process, because a batched function has no client.
 """
 

@@ -13,7 +13,6 @@ from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import watched
 from awa.core.job import CURRENT_JOB
-from awa.core.tasks.scopes import application_code
 
 T = TypeVar("T")
 
@@ -96,12 +95,7 @@ class HandlerExecutor(ThreadPoolExecutor):
 
     async def _run(self, call: Callable[[], T]) -> Any:
         async with self._awaited:
-            return await self._handler_threads.run(_call_in_scopes, watched(call))
-
-
-def _call_in_scopes(call: Callable[[], T]) -> T:
-    with application_code():
-        return _call_for_attempt(call)
+            return await self._handler_threads.run(_call_for_attempt, watched(call))
 
 
 def _call_for_attempt(call: Callable[[], T]) -> T:
