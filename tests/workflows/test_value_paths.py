@@ -2,15 +2,16 @@
 
 from dataclasses import dataclass
 from typing import Any
+from uuid import UUID
 
 import pytest
-from pydantic import BaseModel, SecretStr, field_validator
+from pydantic import BaseModel, Field, SecretStr, field_validator
 from pydantic_core import to_jsonable_python
 
 import awa
 from awa.testing import drain, run_job
 from tests.fixtures import values
-from tests.fixtures.values import NESTINGS, TABLE, Box, Contact, Lead, described
+from tests.fixtures.values import NESTINGS, RESULTS, TABLE, Box, Contact, Lead, described
 
 pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
 
@@ -125,6 +126,88 @@ async def test_partial_model_from_plain_json_keeps_its_computed_default(offline)
     assert seen[0] == seen[1]
 
 
+async def arrival(client, path, hint, value):
+    async def produce() -> hint:
+        return value
+
+    child, seen = client.task(produce), []
+    calls = {
+        "step": lambda: awa.step(produce),
+        "child": child.run,
+        "signal": lambda: awa.receive("go", hint),
+    }
+
+    @client.workflow
+    async def flow():
+        seen.append(await calls[path]())
+
+    job = await flow.enqueue()
+    if path == "signal":
+        await client.signal(job, "go", value)
+    await drain(client)
+    return seen[-1]
+
+
+@pytest.mark.parametrize("path", ["step", "child", "signal"])
+@pytest.mark.parametrize("nesting", ["alone", "all"])
+@pytest.mark.parametrize("name", RESULTS)
+async def test_computed_value_arrives_in_a_workflow(client, name, nesting, path):
+    row, (annotate, nest) = RESULTS[name], NESTINGS[nesting]
+    arrived = await arrival(client, path, annotate(row.hint), nest(row.value))
+    assert described(arrived) == described(nest(expected_of(row)))
+
+
+async def test_signal_keeps_a_computed_field_for_another_type(client):
+    arrived = await arrival(client, "signal", dict[str, int], values.Square(side=2))
+    assert arrived == {"side": 2, "squareMeters": 4}
+
+
+@pytest.mark.parametrize("path", ["argument", "step", "child", "signal"])
+async def test_table_model_warns_of_its_unconverted_field(client, path):
+    @client.task
+    async def save(record: values.Record): ...
+
+    record = values.Record(key=UUID(int=7))
+
+    async def send():
+        if path == "argument":
+            return await run_job(client, save.draft(record))
+        return await arrival(client, path, values.Record, record)
+
+    with pytest.warns(awa.ArgumentWarning, match=r"\.key .*str instead of UUID; a table model"):
+        await send()
+
+
+async def test_argument_objects_in_bulk_leave_out_their_own_computed_fields(client):
+    class Survey(BaseModel):
+        squares: list[values.Square]
+
+    surveys, seen = [Survey(squares=[values.Square(side=2)] * n) for n in range(3)], []
+    client.task(Survey)(lambda job: seen.append(len(job.args.squares)))
+    await client.insert_many(surveys)
+    await drain(client)
+    assert sorted(seen) == [0, 1, 2]
+
+
+class Envelope(BaseModel):
+    content: Any
+
+
+@pytest.mark.parametrize("kind", [Envelope, Box])
+async def test_unstorable_argument_names_its_field(client, kind):
+    @client.task
+    async def send(letter: kind): ...
+
+    with pytest.raises(awa.ValidationError, match=r"\(at letter.content.1\)"):
+        await send.enqueue(kind(content=[1, object()]))
+    with pytest.raises(awa.ValidationError, match=r"\(at content.1\)"):
+        await client.insert(kind(content=[1, object()]))
+
+
+class Session(BaseModel):
+    token: SecretStr = Field(default_factory=lambda: SecretStr("hunter2"))
+
+
 class Checked(BaseModel):
     number: int = 1
     card: str
@@ -148,6 +231,7 @@ class Login:
         (Contact, Contact.model_construct(name=None), "name"),
         (tuple[Contact, Login], (Contact(), Login(SecretStr("hunter2"))), "1.password"),
         (dict, {"a": 1, "b": [Box(object())]}, "b.0.content"),
+        (Session, Session(), "token"),
         (Box[bytes], Box(b"\xff"), "content"),
         (Any, {"ratio": float("nan")}, "ratio"),
     ],

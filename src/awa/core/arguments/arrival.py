@@ -46,6 +46,7 @@ _LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
 _DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
+_AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
 _ANNOTATE: Final = "annotate it with its type, or pass JSON values"
 
 
@@ -71,6 +72,19 @@ def report(owner: str, changes: Iterable[Change]) -> None:
     for place, what, remedy in dict.fromkeys(changes):
         subject = f"argument {place.lstrip('.')}" if place else "the arguments"
         warn(ArgumentWarning(f"{subject} of {owner} will arrive {what}; {remedy}"))
+
+
+def is_table(kind: object) -> bool:
+    """Return whether a class is a table of SQLModel, whose fields stay as JSON has them."""
+    config = getattr(kind, "model_config", None)
+    return isinstance(config, dict) and bool(config.get("table"))
+
+
+def report_tables(given: object, read: object) -> None:
+    """Warn about the fields of table models that change in a result or payload."""
+    for place, what, remedy in dict.fromkeys(changes(given, read, type(given).__name__)):
+        if remedy == _AVOID_TABLE:
+            warn(ArgumentWarning(f"{place} will arrive {what}; {remedy}"))
 
 
 def is_plain(values: Iterable[object]) -> bool:
@@ -175,7 +189,8 @@ def _in_fields(given: Any, read: Any, names: Iterable[str], place: str) -> Itera
     for name in names:
         one, other = getattr(given, name, None), getattr(read, name, None)
         if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
-            yield from changes(one, other, f"{place}.{name}")
+            for change in changes(one, other, f"{place}.{name}"):
+                yield change._replace(remedy=_AVOID_TABLE) if is_table(type(given)) else change
     if isinstance(given, pydantic.BaseModel) and given.__pydantic_extra__:
         yield from named_changes(given.__pydantic_extra__, read.__pydantic_extra__, place)
 

@@ -28,6 +28,7 @@ from typing_extensions import TypedDict
 from awa.core.arguments import arrival
 from awa.core.arguments.arrival import are_equal, is_plain
 from awa.core.arguments.hints import is_json
+from awa.core.arguments.places import at_place, explained, place_of_crash
 from awa.core.arguments.schemas import KEEPS_UNKNOWN, adapter_of, with_lists
 from awa.core.arguments.stable_types import Check
 from awa.core.arguments.unset import Keys, UnsetFields, read_without
@@ -69,6 +70,7 @@ class Codec:
     ) -> Trip:
         """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
         given = {**defaults, **passed} if defaults else {**passed}
+        text, decode = b"", None
         try:
             values = reader.validator.validate_python(given)
             text = adapter.serializer.to_json(
@@ -85,7 +87,12 @@ class Codec:
             problems = field_problems(problem.errors(include_url=False), show_values=False)
             raise invalid_fields(f"arguments of {self.name}", problems) from None
         except (TypeError, ValueError) as problem:
-            raise invalid_field("args", f"can't be stored for {self.name}: {problem}") from problem
+            reason = (
+                explained(problem, given)
+                if decode is None
+                else f"{problem}{at_place(place_of_crash(problem, text, decode))}"
+            )
+            raise invalid_field("args", f"can't be stored for {self.name}: {reason}") from problem
         if _HIDDEN_SECRET in text and read != values and "Secret" in repr(values):
             raise invalid_field(
                 "args",

@@ -31,11 +31,12 @@ from awa.core.errors import FieldProblem, ValidationError
 if TYPE_CHECKING:
     import pydantic
 
-    from awa.core.arguments import schemas, unset
+    from awa.core.arguments import places, schemas, unset
     from awa.core.arguments.details import details_of, restore
     from awa.core.arguments.stable_types import check_of_class
 else:
     pydantic = lazy.module("pydantic")
+    places = lazy.module("awa.core.arguments.places")
     schemas = lazy.module("awa.core.arguments.schemas")
     unset = lazy.module("awa.core.arguments.unset")
     details_of = lazy.name("awa.core.arguments.details", "details_of")
@@ -72,7 +73,7 @@ def _model(args: pydantic.BaseModel) -> bytes:
     try:
         text = args.model_dump_json(by_alias=True).encode()
     except ValueError as problem:
-        raise _unsupported(args, str(problem)) from problem
+        raise _unsupported(args, places.explained(problem, args)) from problem
     nan_mode = args.model_config.get("ser_json_inf_nan", "null")
     if (nan_mode == "null" and b"null" in text) or nan_mode == "constants":
         try:
@@ -86,7 +87,8 @@ def _write(args: object) -> bytes:
     try:
         return json.dumps(args, _plain)
     except orjson.JSONEncodeError as problem:
-        raise _unsupported(args, str(problem)) from problem
+        reason = places.explained(problem, args, partial(orjson.dumps, default=_plain))
+        raise _unsupported(args, reason) from problem
 
 
 class Encoded(NamedTuple):
@@ -207,6 +209,11 @@ def omitted_keys(args: object, text: bytes) -> dict[str, Any] | None:
     if not may_be_partial(args_type := type(args)):
         return None
     return _unset_fields(args_type).keys(args, text, decoder(args_type))
+
+
+def has_forbidden_keys(args_type: type[Any]) -> bool:
+    """Return whether arguments may have keys to leave out although all their fields are set."""
+    return may_be_partial(args_type) and bool(_unset_fields(args_type).forbidden)
 
 
 @per_class

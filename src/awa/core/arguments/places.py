@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -17,6 +18,8 @@ from awa.core.arguments.details import parts_of
 PLACE_MAX_LEVELS: Final = 20  # a value may contain itself
 NAME_MAX_CHARS: Final = 100
 REMOVED_MAX_FIELDS: Final = 200
+
+_write = partial(to_json, bytes_mode="base64")
 
 
 def at_place(place: str) -> str:
@@ -38,6 +41,20 @@ def _faulty_path(is_faulty: Callable[..., bool], values: tuple[Any, ...]) -> Ite
                 yield key
                 yield from _faulty_path(is_faulty, inner)
                 return
+
+
+def explained(problem: Exception, value: object, write: Callable[[Any], object] = _write) -> str:
+    """Return an error's text with the place of the part for which `write` raises the same."""
+
+    def fails_alike(part: object) -> bool:
+        try:
+            if not isinstance(part, Iterator):  # it may never end
+                write(part)
+        except (TypeError, ValueError) as other:
+            return str(other) in str(problem)
+        return False
+
+    return f"{problem}{at_place(place_of(fails_alike, value))}"
 
 
 def place_of_crash(problem: Exception, text: bytes | str, read: Callable[[bytes], object]) -> str:

@@ -51,9 +51,10 @@ def has_iterable(adapter: pydantic.TypeAdapter[Any]) -> bool:
 
 
 def may_be_partial(adapter: pydantic.TypeAdapter[Any]) -> bool:
-    """Return whether the adapter's type may contain a model with fields that aren't set."""
+    """Return whether the adapter's type may contain a model with unset or forbidden fields."""
     schema = repr(adapter.core_schema)
-    return "'type': 'model'" in schema and "'type': 'default'" in schema
+    may_forbid = "'type': 'computed-field'" in schema and "'forbid'" in schema
+    return "'type': 'model'" in schema and ("'type': 'default'" in schema or may_forbid)
 
 
 def adapter_of(hint: Any, config: pydantic.ConfigDict | None = None) -> pydantic.TypeAdapter[Any]:

@@ -7,11 +7,14 @@ beside the value, as `omitted`. They are a tree like the JSON, with True for eac
 The rule is to leave out constant defaults, and to read computed defaults from the JSON. A field is
 an exception only if the value can't be read otherwise: a discriminator function may need a constant
 default, and a validator may reject a computed default.
+
+A model with `extra="forbid"` rejects the keys of its own `@computed_field`s. These forbidden keys
+are left out too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import chain, combinations, islice
@@ -57,6 +60,8 @@ class UnsetFields:
             for name, field in node["fields"].items()
             if _is_tag(field["schema"])
         }
+        models = (node["cls"] for node in nodes if node["type"] == "model")
+        self.forbidden = {key for model in models for key in _forbidden_keys(model)}
         self._chooses_classes = any(
             node["type"] in _CHOOSERS or callable(node.get("discriminator")) for node in nodes
         )
@@ -81,7 +86,7 @@ class UnsetFields:
 
     def _fits(self, value: object, document: Any, read: Read[Any], keys: Keys) -> bool:
         try:
-            again = _read_without(keys, document, read, self._write)
+            again = _read_without(keys, document, read, self._write, self.forbidden)
         except Exception:  # from the application's validators; the caller's own read reports it
             return False
         return are_equal(value, again) or not any(confusions(value, again))
@@ -108,6 +113,13 @@ def _written_fields(kind: type[Any]) -> dict[str, _Field]:
     }
 
 
+@per_class
+def _forbidden_keys(model: type[Any]) -> list[str]:
+    if not issubclass(model, pydantic.BaseModel) or model.model_config.get("extra") != "forbid":
+        return []
+    return [field.alias or name for name, field in model.model_computed_fields.items()]
+
+
 def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_Path, bool]]:
     if is_model(value):
         if pydantic.RootModel in type(value).__mro__:
@@ -115,6 +127,9 @@ def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_P
             return
         if type(document) is not dict:
             return
+        for key in _forbidden_keys(type(value)):
+            if key in document:
+                yield (*path, key), False
         fields, given = _written_fields(type(value)), value.model_fields_set
         keys = {field.key for field in fields.values()}
         if not (keys <= document.keys() or keys >= document.keys()):
@@ -209,22 +224,31 @@ def without_constant_defaults(value: object, document: Any) -> Any:
     return _without(document, _keys_except((), dict(_unset_defaults(value, document, ()))))
 
 
-def read_without(keys: Keys, text: bytes | str, read: Read[A], write: Callable[[A], bytes]) -> A:
+def read_without(
+    keys: Keys,
+    text: bytes | str,
+    read: Read[A],
+    write: Callable[[A], bytes],
+    forbidden: Container[str] = (),
+) -> A:
     """Read JSON without those of the keys whose defaults have the stored value.
 
     The others were computed, such as a new id, or edited, or a deploy has changed their default.
+    A `forbidden` key that `write` leaves out is never read, because its value may vary.
     """
     try:
-        return _read_without(keys, from_json(text), read, write)
+        return _read_without(keys, from_json(text), read, write, forbidden)
     except Exception as problem:  # a field may be required now, or its factory may fail here
         with suppress(Exception):  # also from validators that don't expect a default
             return read(text)
         raise problem from None
 
 
-def _read_without(keys: Keys, stored: Any, read: Read[A], write: Callable[[A], bytes]) -> A:
+def _read_without(
+    keys: Keys, stored: Any, read: Read[A], write: Callable[[A], bytes], forbidden: Container[str]
+) -> A:
     value = read(to_json(_without(stored, keys)))
-    same = _unchanged(keys, stored, from_json(write(value))) if keys else keys
+    same = _unchanged(keys, stored, from_json(write(value)), forbidden) if keys else keys
     return value if same == keys else read(to_json(_without(stored, same)))
 
 
@@ -244,11 +268,17 @@ def _without(document: Any, keys: object) -> Any:
     return {k: _without(v, keys.get(k)) for k, v in document.items() if keys.get(k) is not True}
 
 
-def _unchanged(keys: object, stored: Any, again: Any) -> Keys:
+def _unchanged(keys: object, stored: Any, again: Any, forbidden: Container[str]) -> Keys:
     same: Keys = {}
     old, new = _parts(stored), _parts(again)
     for key, inner in _parts(keys).items():
         if key in old and key in new:
-            found = old[key] == new[key] if inner is True else _unchanged(inner, old[key], new[key])
+            found = (
+                old[key] == new[key]
+                if inner is True
+                else _unchanged(inner, old[key], new[key], forbidden)
+            )
             same |= {key: found} if found else {}
+        elif inner is True and key in forbidden:
+            same[key] = True
     return same

@@ -17,6 +17,7 @@ from awa.core import context, deprecated, json, lazy
 from awa.core.arguments.payload import (
     encode,
     encode_all,
+    has_forbidden_keys,
     kind_of,
     may_be_partial,
     omitted_keys,
@@ -178,10 +179,12 @@ def _encode_arguments(
 
 
 def _shape_of_object(args: object, kind: str, text: bytes | None = None) -> Shape | None:
-    if not (may_be_partial(type(args)) and (shape := shape_of_details(kind, args, args))):
+    if not may_be_partial(type(args)):
+        return None
+    if not ((shape := shape_of_details(kind, args, args)) or has_forbidden_keys(type(args))):
         return None
     keys = omitted_keys(args, text or encode(args))
-    return shape | {"omitted": keys} if keys else shape
+    return shape | {"omitted": keys} if keys else shape or None
 
 
 def prepare_many(
@@ -251,6 +254,8 @@ def prepare_alike(
 
 
 def _differ_in_details(jobs: Sequence[Any], types: set[type[Any]]) -> bool:
+    if any(map(has_forbidden_keys, types)):
+        return True
     return any(map(may_be_partial, types)) and (len(types) > 1 or not have_same_details(jobs))
 
 

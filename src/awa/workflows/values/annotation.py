@@ -7,8 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from awa.core.arguments.arrival import are_equal
-from awa.core.arguments.details import fields_of
+from awa.core.arguments.arrival import are_equal, is_table
+from awa.core.arguments.details import fields_of, is_model
+from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of
 from awa.core.json import plain_value
 from awa.workflows.values.exact import JSON, is_same
@@ -38,6 +39,7 @@ class Annotation:
             or (node["type"] in _ITEMS and f"{_ITEMS[node['type']]}_schema" not in node)
             for node in nodes
         )
+        self.has_tables = any(is_table(node.get("cls")) for node in nodes)
         self._by_ref = {node["ref"]: node for node in nodes if "ref" in node}
         self._unions = [
             {name.lower() for name in self._members(node["choices"])}
@@ -68,7 +70,9 @@ class Annotation:
                 return False
         if fields is not None:
             is_equal = not self._unions and are_equal(given, read)
-            return is_equal or self.accepts(fields, fields_of(read))
+            return is_equal or self.accepts(
+                fields | _validated_defaults(given, read), fields_of(read)
+            )
         if isinstance(given, _SEQUENCES) and isinstance(read, _SEQUENCES):
             return len(given) == len(read) and all(map(self.accepts, given, read))
         if isinstance(given, Mapping) and isinstance(read, Mapping):
@@ -98,3 +102,21 @@ class Annotation:
             else may_convert and fields_of(member) is None
             for member in given
         )
+
+
+def _validated_defaults(given: Any, read: Any) -> dict[str, Any]:
+    """Return the computed defaults of a model that its validators have changed, and not JSON."""
+    if not is_model(given):
+        return {}
+    model, validated = type(given), {}
+    for name, field in model.model_fields.items():
+        if name in given.model_fields_set or not is_computed(field):
+            continue
+        default, arrived = getattr(given, name, None), getattr(read, name, None)
+        if not are_equal(default, arrived):
+            with suppress(Exception):  # from a validator; the caller then reports the change
+                copy = given.model_copy(deep=True)
+                model.__pydantic_validator__.validate_assignment(copy, name, default)
+                if is_same(getattr(copy, name), arrived):
+                    validated[name] = arrived
+    return validated

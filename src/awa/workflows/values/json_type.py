@@ -20,8 +20,14 @@ class JsonType:
         self._name = name
         self.adapter = adapter = with_lists(adapter_of(hint))
         self._validate = adapter.validator.validate_json
-        self._write = partial(adapter.serializer.to_json, by_alias=True, warnings=False)
         self._unset = UnsetFields(adapter) if may_be_partial(adapter) else None
+        self._forbidden = self._unset.forbidden if self._unset else set()
+        self._write = partial(
+            adapter.serializer.to_json,
+            by_alias=True,
+            round_trip=bool(self._forbidden),
+            warnings=False,
+        )
 
     def omitted_keys(self, value: object, text: bytes) -> Keys | None:
         """Return the keys of a value's JSON that `read` must not validate."""
@@ -30,7 +36,7 @@ class JsonType:
     def read(self, text: str | bytes, omitted: Keys | None = None) -> Any:
         """Return the value of JSON. Raises ValueError, which names the field but not its value."""
         if omitted:
-            return read_without(omitted, text, self.read, self._write)
+            return read_without(omitted, text, self.read, self._write, self._forbidden)
         try:
             return self._validate(text)
         except pydantic.ValidationError as problem:

@@ -24,7 +24,7 @@ def payload_classes(payload: object, text: bytes) -> str | None:
     if not has_classes(payload):
         return None
     details = {} if isinstance(payload, datetime) else details_of(payload, payload)
-    if details and (omitted := _omitted_keys(payload, from_json(text))):
+    if omitted := _omitted_keys(payload, from_json(text)):
         details["omitted"] = omitted
     word = json.dumps(details, separators=(",", ":")).replace(" ", "\\u0020")
     return f"{classes_of(payload)} {word}" if details else classes_of(payload)

@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
-from awa.core.arguments.arrival import are_equal, is_plain
+from awa.core.arguments.arrival import are_equal, is_plain, report_tables
 from awa.core.arguments.details import Details, details_of, restore, zone_of
 from awa.core.arguments.places import at_place, place_of
 from awa.core.arguments.signature import Signature
@@ -202,6 +202,8 @@ class Reader:
                     value, text, classes, omitted, builds=self.annotation.has_any
                 )
                 if accepts(value, closest := stored.value):
+                    if self.annotation.has_tables:
+                        report_tables(value, closest)
                     return stored
         place = place_of(lambda given, read: not accepts(given, read), value, closest)
         raise self._changed(type(value).__name__, place)
