@@ -121,6 +121,9 @@ async def test_example_does_what_its_preview_and_its_report_say(
         if example.startswith(UNDO):
             await command(f"{commands('bulk move')[0]} --yes --watch")
             example = example.replace("OPERATION_ID", str(await latest()))
+        if "operation:" in example:
+            await command("bulk edit-args kind:upload --set bucket=new --yes --watch")
+            example = re.sub(r"operation:\w+", f"operation:{await latest()}", example)
         if example in PROGRAMS:
             monkeypatch.setenv("AWA_DATABASE_URL", database_url)
             await eval(compile(example, PAGES[1], "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), {})
