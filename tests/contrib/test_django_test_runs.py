@@ -15,7 +15,7 @@ from tests.contrib.django_commands import manage
 
 @pytest.fixture
 def under_test(django_db):
-    """What Django's runner and pytest-django call before the first test."""
+    """Set up the test environment, as Django's runner and pytest-django do."""
     setup_test_environment()
     yield
     teardown_test_environment()

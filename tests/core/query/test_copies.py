@@ -1,4 +1,4 @@
-"""What a job hides stays hidden where its values are grouped, counted, suggested or previewed."""
+"""A job's hidden values stay hidden where they are grouped, counted, suggested or previewed."""
 
 import json
 

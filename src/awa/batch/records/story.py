@@ -76,7 +76,7 @@ class Story:
     def other_undos(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
         """Name the steps that the undo of one of them leaves, with their commands.
 
-        Unless that undo `is_whole`, the later steps have to wait for its rest, and get no command.
+        Unless that undo `is_whole`, the later steps must wait until it is, and get no command.
         """
         earlier = self.to_undo_before(undone, scope)
         return [
