@@ -95,7 +95,7 @@ lint: $(STAMP) ## Check style, imports and the layers of the SQL
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports --no-cache
-	$(BIN)/python -m pytest -q --noconftest -p no:cacheprovider tests/house/test_sql_layers.py
+	$(BIN)/python -m pytest -q --noconftest -p no:cacheprovider tests/conventions/test_sql_layers.py
 
 .PHONY: format
 format: $(STAMP) ## Format the code
@@ -125,9 +125,9 @@ surface: $(STAMP) ## Add new public names to tests/upgrades/surface.txt
 	$(BIN)/python -m tests.upgrades.surface
 
 .PHONY: wording
-wording: $(STAMP) ## Update tests/house/wording.txt and the generated parts of the documentation
+wording: $(STAMP) ## Update tests/conventions/wording.txt and the generated parts of the documentation
 	$(BIN)/python -c "from awa.batch.kinds import traits; traits.write()"
-	AWA_RENEW_WORDING=1 $(BIN)/python -m pytest -q tests/house/test_wording.py
+	AWA_RENEW_WORDING=1 $(BIN)/python -m pytest -q tests/conventions/test_wording.py
 	$(BIN)/python -m docs.tools.reference
 
 .PHONY: outputs
@@ -152,7 +152,7 @@ soak: $(STAMP) ## Run the long versions of the random tests
 
 .PHONY: essential
 essential: $(STAMP) ## Run the long tests that every change has to pass, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{proofs,stress,upgrades} $(ARGS)
+	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{concurrency,stress,upgrades} $(ARGS)
 
 .PHONY: long
 long: $(STAMP) ## Run the other long tests, on PostgreSQL 15

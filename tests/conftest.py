@@ -41,8 +41,8 @@ pytest.register_assert_rewrite(
     "tests.core.db.concurrent_indexes",
     "tests.fixtures.restores",
     "tests.fixtures.server_defaults",
-    "tests.proofs.kill.sequential_events",
-    "tests.proofs.unique_keys",
+    "tests.concurrency.kill.sequential_events",
+    "tests.concurrency.unique_keys",
 )
 
 TEST_SETTINGS = {

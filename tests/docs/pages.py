@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from tests.house.walk import ROOT
+from tests.conventions.walk import ROOT
 
 FENCE = re.compile(r"^(?P<indent> *)```(?P<language>\w*)\s*$")
 DIRECTIVE = re.compile(r"<!--\s*run:\s*(?P<words>.*?)\s*-->")

@@ -3,7 +3,7 @@
 from urllib.parse import quote
 
 import awa
-from tests.house.walk import ROOT
+from tests.conventions.walk import ROOT
 
 GUIDE = ROOT / "docs/guide/roles.md"
 PURPOSES = ("producer", "viewer", "operator", "runtime")

@@ -16,9 +16,9 @@ from awa import AsyncClient, Job, RetryAfter, TerminalError
 from awa.batch.previewing import preview as previews
 from awa.batch.undoing import undo as undos
 from tests.batch.kit import rows, value
+from tests.conventions.walk import ROOT
 from tests.docs.pages import blocks, text_of
 from tests.fixtures.waiting import eventually
-from tests.house.walk import ROOT
 
 pytestmark = pytest.mark.long
 

@@ -8,9 +8,9 @@ import pytest
 
 from awa.apps.commands import older
 from awa.toolkit.cli import errors
+from tests.conventions.walk import ROOT
 from tests.docs.commands import check_command
 from tests.docs.pages import Block, blocks, pages, text_of
-from tests.house.walk import ROOT
 
 
 def test_all_exit_codes_are_documented() -> None:

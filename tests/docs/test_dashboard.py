@@ -17,8 +17,8 @@ import yaml
 
 from awa.apps.commands import older
 from awa.core.telemetry.metrics import _across, registry
+from tests.conventions.walk import ROOT
 from tests.docs.pages import text_of
-from tests.house.walk import ROOT
 
 DASHBOARD = ROOT / "deploy/grafana/awa.json"
 ALERTS = ROOT / "deploy/prometheus/awa-alerts.yml"
@@ -84,7 +84,7 @@ def test_dashboard_and_alerts_show_workers_that_cannot_run_jobs(metric: str) -> 
 
 
 def test_only_problems_and_missing_processes_page() -> None:
-    """A healthy night has no problem (tests/nights), but may have an old backlog."""
+    """A healthy night has no problem (tests/incidents), but may have an old backlog."""
     paging = " ".join(rule["expr"] for rule in rules() if rule["labels"]["severity"] == "page")
     assert set(re.findall(r"awa_\w+", paging)) == {
         "awa_findings",

@@ -10,9 +10,9 @@ from typing import Any
 import yaml
 
 from awa.core.settings import Settings
+from tests.conventions.walk import ROOT
 from tests.docs.commands import check_command
 from tests.docs.pages import blocks
-from tests.house.walk import ROOT
 
 PAGE = ROOT / "docs/guide/deploy.md"
 # After the time for running jobs, a worker needs a few seconds to hand back the others.

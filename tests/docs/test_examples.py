@@ -9,8 +9,8 @@ import sys
 import httpx
 import pytest
 
+from tests.conventions.walk import ROOT
 from tests.docs.pages import blocks, pages
-from tests.house.walk import ROOT
 
 QUOTED = "it is from "
 EXAMPLES = sorted(path.name for path in (ROOT / "examples").iterdir() if path.is_dir())

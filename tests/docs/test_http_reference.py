@@ -10,8 +10,8 @@ from awa.apps.server.app import create_app
 from awa.core.errors import AwaError
 from awa.toolkit.cli import errors as cli
 from awa.toolkit.http import errors
+from tests.conventions.walk import SOURCE
 from tests.docs.pages import spans, text_of
-from tests.house.walk import SOURCE
 
 ERRORS = "docs/reference/errors.md"
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.conventions.walk import ROOT
 from tests.docs.pages import anchors, links, name_of, pages
-from tests.house.walk import ROOT
 
 TEST = re.compile(r"`(?P<file>tests/[\w/]+(?:\.py)?)(?:::(?P<name>\w+))?`")
 SOURCE = re.compile(r"`(?P<path>(?:src|docs|tests|bench)/[\w./-]*\w)`")

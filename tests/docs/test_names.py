@@ -11,8 +11,8 @@ import pytest
 
 import awa
 from awa.contrib.django.clients import DjangoClient
+from tests.conventions.walk import SOURCE
 from tests.docs.pages import name_of, pages
-from tests.house.walk import SOURCE
 
 MENTION = re.compile(r"(?<![\w./:-])(awa|client|fleet|tx|job|task)((?:\.[A-Za-z_]\w*)+)")
 OWNERS = {

@@ -3,9 +3,9 @@
 import ast
 
 import awa
+from tests.conventions.walk import ROOT
 from tests.docs.pages import blocks
 from tests.fixtures.waiting import eventually
-from tests.house.walk import ROOT
 
 OLD_JOBS = """
     CREATE TABLE procrastinate_jobs AS

@@ -9,8 +9,8 @@ import awa
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_words
+from tests.conventions.walk import SOURCE
 from tests.docs.pages import spans, text_of
-from tests.house.walk import SOURCE
 
 PYTHON = "docs/reference/python.md"
 SQL = "docs/reference/sql.md"

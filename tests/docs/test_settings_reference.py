@@ -4,8 +4,8 @@ import re
 from dataclasses import fields
 
 from awa.core.settings import Settings, variables_of
+from tests.conventions.walk import ROOT, SOURCE
 from tests.docs.pages import pages, spans
-from tests.house.walk import ROOT, SOURCE
 
 PAGE = "docs/reference/settings.md"
 CONTRIBUTING = "CONTRIBUTING.md"  # has the variables of the tests

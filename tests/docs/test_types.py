@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.house.walk import ROOT
+from tests.conventions.walk import ROOT
 
 
 @pytest.mark.long

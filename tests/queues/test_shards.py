@@ -6,8 +6,8 @@ import pytest
 import awa
 from awa.batch.previewing.preview import preview
 from awa.queues.service import set_enqueue_shards
+from tests.concurrency.stage import Stage
 from tests.fixtures.engine import World
-from tests.proofs.stage import Stage
 
 
 @pytest.mark.parametrize("state", ["available", "scheduled", "running"])

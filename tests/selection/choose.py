@@ -22,11 +22,13 @@ MEASURES = ("lines", "lines in the tests' own process", "SQL functions")
 # The cheapest test that matches each pattern is required, and so is one test of each folder.
 REQUIRED = (
     rf"tests/upgrades/test_releases.py::test_filled_database.*{FORMATS[-1][:8]}",
-    r"tests/proofs/test_kill.py::test_no_job_is_lost",
+    r"tests/concurrency/test_kill.py::test_no_job_is_lost",
     r"tests/toolkit/console/browser/test_pages.py::test_every_page_is_accessible",
 )
 # So are the project's rules that are cheap to check. They reach little, but often fail.
-RULES = re.compile(r"tests/house/|tests/docs/test_(links|\w*reference)|tests/upgrades/test_surface")
+RULES = re.compile(
+    r"tests/conventions/|tests/docs/test_(links|\w*reference)|tests/upgrades/test_surface"
+)
 RULE_MAX_S = 7.0
 # While a test waits, other processes can use the core.
 WAITING_WEIGHT = 0.05

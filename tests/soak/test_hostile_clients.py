@@ -17,8 +17,8 @@ import httpx
 import pytest
 
 import awa
+from tests.conventions.walk import ROOT
 from tests.fixtures.commands import Start
-from tests.house.walk import ROOT
 
 SLOW_CLIENTS = 2_000
 VIEWERS = [f"viewer{n}" for n in range(10)]

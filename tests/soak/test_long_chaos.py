@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.concurrency.kill.chaos import ChaosTest
+from tests.concurrency.kill.processes import ProcessGroup
 from tests.conftest import Connect
-from tests.proofs.kill.chaos import ChaosTest
-from tests.proofs.kill.processes import ProcessGroup
 
 RUNS = 10
 WORKER_ROUNDS, LEADER_ROUNDS = 200, 100

@@ -6,9 +6,9 @@ from time import monotonic
 
 import pytest
 
-from tests.proofs.features.schedules import ScheduledEpisode
-from tests.proofs.features.stage import open_stage
-from tests.proofs.model.comparison import compare
+from tests.concurrency.features.schedules import ScheduledEpisode
+from tests.concurrency.features.stage import open_stage
+from tests.concurrency.model.comparison import compare
 
 SOAK_S = float(os.environ.get("AWA_SOAK_S", "900"))
 PORTION_EXAMPLES = 100

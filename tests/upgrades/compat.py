@@ -24,7 +24,7 @@ from tests.upgrades.releases import OLDER_COMMIT, ROOT
 
 ACCEPTED = "tests/upgrades/accepted.toml"
 EXAMPLES = "tests/docs/test_code_blocks.py"
-ABOUT_THE_PROJECT = re.compile(r"tests/(bench|docs|house|proofs|soak|stress|upgrades)/")
+ABOUT_THE_PROJECT = re.compile(r"tests/(bench|concurrency|conventions|docs|soak|stress|upgrades)/")
 PUBLIC = re.compile(r"awa(\.(asgi|bridge|events|testing|contrib(\.\w+)?))?")
 
 
@@ -97,7 +97,7 @@ def changed(folder: Path, moves: dict[str, str]) -> list[str]:
         return [path, *(f"{name.replace('.', '/')}.py" for name in helpers)]
 
     paths = sorted(str(file.relative_to(folder)) for file in folder.glob("tests/**/test_*.py"))
-    paths = [path for path in paths if not ABOUT_THE_PROJECT.match(path)]
+    paths = [path for path in paths if not ABOUT_THE_PROJECT.match(moves.get(path, path))]
     return [path for path in paths if any(map(differs, with_helpers(path)))]
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.proofs.kill.sequential_events import check_order_of_events
+from tests.concurrency.kill.sequential_events import check_order_of_events
 from tests.upgrades.releases import BEFORE_STRICT_ORDER, check_out
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]

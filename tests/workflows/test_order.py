@@ -31,7 +31,7 @@ async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeyp
 class Senders(World):
     """Transactions send messages, and commit between any two calls of the host.
 
-    `look` does what `tests/proofs/test_signal_races.py` proves of the database.
+    `look` does what `tests/concurrency/test_signal_races.py` proves of the database.
     """
 
     def __init__(self, seed):

@@ -8,7 +8,7 @@ import pytest
 
 import awa
 from awa.testing import drain, run_job
-from tests.proofs.stage import Stage
+from tests.concurrency.stage import Stage
 from tests.workflows.shop import later, open_shop
 
 

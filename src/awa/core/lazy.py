@@ -6,8 +6,8 @@
         service = lazy.module("awa.queues.service")
 
 Until its first use, such a name is a placeholder that can only be called or asked for an attribute.
-So write `errors.TooSlow` to catch or compare something. `tests/house/test_startup.py` checks this,
-and that both branches agree.
+So write `errors.TooSlow` to catch or compare something. `tests/conventions/test_startup.py` checks
+this, and that both branches agree.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Debounced tasks in the client. The races are in tests/proofs/test_debounce_races.py."""
+"""Debounced tasks in the client. The races are in tests/concurrency/test_debounce_races.py."""
 
 import asyncio
 from dataclasses import dataclass

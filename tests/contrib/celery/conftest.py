@@ -13,8 +13,8 @@ import pytest
 
 from awa.contrib.celery import database
 from tests.contrib.celery import shop
+from tests.conventions.walk import ROOT
 from tests.fixtures.commands import with_limits
-from tests.house.walk import ROOT
 
 WAIT_S = 120
 # The time that an interrupted task gets for its `finally` blocks before it is killed.

@@ -17,8 +17,8 @@ from kombu.exceptions import OperationalError
 import awa
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S, started
+from tests.conventions.walk import ROOT
 from tests.fixtures.waiting import until
-from tests.house.walk import ROOT
 
 WORKER = ["celery", "-A", "tests.contrib.celery.shop:app", "worker"]
 

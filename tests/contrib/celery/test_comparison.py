@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 
 from tests.contrib.celery.conftest import WAIT_S, started
-from tests.house.walk import ROOT
+from tests.conventions.walk import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 

@@ -11,7 +11,7 @@ from awa import ValidationError
 from awa.apps.commands.worker import load_client
 from tests.contrib.celery.conftest import WAIT_S
 from tests.contrib.celery.shop import app
-from tests.house.walk import ROOT
+from tests.conventions.walk import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from awa.core.db.errors import RuntimeGone
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
 from awa.queues import service as queues
+from tests.concurrency.stage import Stage
 from tests.fixtures.engine import World
-from tests.proofs.stage import Stage
 
 
 async def test_jobs_of_a_lane_are_claimed_in_the_order_in_which_they_were_enqueued(

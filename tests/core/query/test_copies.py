@@ -9,8 +9,8 @@ from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import DEFAULT_MASK, masking
 from awa.queues import dominating_tag
 from tests.batch.kit import claim_jobs, new_runner, operate
+from tests.concurrency.markers.readers import caller
 from tests.jobs.causes.scene import attempt, invoice, is_of, new_job
-from tests.proofs.markers.readers import caller
 
 KEY, COOKIE, URL = "hunter2-key", "hunter2-cookie", "amqp://shop:hunter2-url@mq"
 TAGS = [f"account:{KEY}", f"visit:{COOKIE}", URL, "tenant:acme"]

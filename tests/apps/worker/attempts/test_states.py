@@ -8,7 +8,7 @@ import pytest
 
 from awa.apps.worker.attempts.attempt import COMPLETED, Attempt, HeldAttempts, State, StopReason
 from awa.core.tasks.task import Tasks
-from tests.house.walk import SOURCE
+from tests.conventions.walk import SOURCE
 
 STEPS = {
     State.RUNNING: lambda attempt: attempt.start(Tasks()),

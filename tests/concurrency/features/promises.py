@@ -1,0 +1,134 @@
+"""Awa's promises about its jobs, however features are combined."""
+
+from collections import Counter
+from dataclasses import replace
+
+from tests.concurrency.features.scene import ENDED, QUEUES, RENAMED, Memory, Operation, Seen
+
+# What an undo may restore, besides tags and the state.
+VALUES = ("queue", "priority", "run_at", "max_attempts", "args", "name", "most")
+
+
+def unique_key(name, args):
+    """Return what makes two calls duplicates, or None if the task isn't unique."""
+    kind = name.removesuffix(RENAMED)
+    if kind == "once":
+        return name, args["n"], args["tenant"], args.get("full", False)
+    return (name, args["n"]) if kind in ("replaced", "keyed", "flow") else None
+
+
+def holder(memory: Memory, kind, args) -> Seen | None:
+    """Return the job of which a call is a duplicate."""
+    key = unique_key(kind, args)
+    unended = (job for job in memory.jobs.values() if job.state not in ENDED)
+    return next((job for job in unended if key and unique_key(job.name, job.args) == key), None)
+
+
+def check_jobs(memory: Memory):
+    """Check what holds after every action."""
+    jobs = memory.jobs.values()
+    keys = Counter(unique_key(job.name, job.args) for job in jobs if job.state not in ENDED)
+    assert all(n == 1 for key, n in keys.items() if key), f"duplicates of a unique job: {keys}"
+    running = Counter(job.key for job in jobs if job.state == "running" and job.key)
+    for key, n in running.items():
+        most = max(job.most for job in jobs if job.state == "running" and job.key == key)
+        assert n <= most, f"too many jobs of a key run: {running}"
+    for job in jobs:
+        if job.kind in ("keyed", "child") and job.most is not None:
+            assert job.key == f"tenant-{job.args['tenant']}", f"outdated concurrency key: {job}"
+        if "_awa_awaits" in job.metadata:
+            first = memory.started_with.setdefault(job.id, job.args)
+            assert job.args == first, f"a started workflow has new arguments: {job}"
+
+
+def check_untouched(before, memory: Memory, changed):
+    """Check that an operation has changed no job that it doesn't report."""
+    for id_, job in before.items():
+        now = memory.jobs.get(id_)
+        is_superseded = now is not None and now.is_superseded and job.state not in ENDED
+        if id_ not in changed and not job.is_related and not is_superseded:
+            assert now == job, f"an unreported change: {job}"
+
+
+def check_operation(operation: Operation, spec, before, memory: Memory):
+    """Check that jobs have the values of the spec, and that none runs again only to expire."""
+    for id_, change in operation.changes.items():
+        job = change.after
+        if operation.kind == "rerun":
+            assert job == change.before, f"a rerun has changed its original: {job}"
+            continue
+        for name in spec.keys() & {"queue", "priority"}:
+            assert getattr(job, name) == spec[name], f"job {id_} lacks its new {name}"
+        assert job.name == spec.get("kind", job.name), f"job {id_} lacks its new kind"
+        assert job.most == spec.get("limit", job.most), f"job {id_} lacks its new limit"
+        if operation.kind == "dedupe":
+            _check_duplicate(change.before, spec["per"], memory)
+        if operation.kind.startswith("retry"):
+            check_retried(job)
+    for id_ in memory.jobs.keys() - before.keys():
+        check_retried(memory.jobs[id_])
+
+
+def _check_duplicate(job: Seen, per, memory: Memory):
+    def value(one):
+        return one.name, per == "kind" or one.args[per.removeprefix("arg:")]
+
+    waiting = [one for one in memory.jobs.values() if one.state not in ENDED and not one.is_expired]
+    assert value(job) in map(value, waiting), f"no job is left in place of {job}"
+    assert job.parent is None, f"a child was cancelled as a duplicate: {job}"
+
+
+def check_retried(job: Seen):
+    assert not job.is_expired, f"a retried job will expire at once: {job}"
+
+
+def check_undo(undone: Operation, undo: Operation, refused, before, memory: Memory):
+    """Check that an undo restores all jobs that are unchanged, and overwrites nothing newer.
+
+    `refused` are the jobs that it may leave out although they are unchanged.
+    """
+    for id_, change in undone.changes.items():
+        job = before.get(id_)
+        if id_ in undo.changes:
+            _check_restored(change, job, memory)
+            is_exact = undo.changes[id_].version == change.left_version
+            if is_exact:
+                memory.versions[id_] = change.version
+                undo.changes[id_] = replace(undo.changes[id_], left_version=change.version)
+        elif job is not None and id_ not in refused and change.before.state != "running":
+            is_unchanged = memory.versions[id_] == change.left_version
+            assert not is_unchanged or job.is_related, f"an unchanged job isn't restored: {job}"
+
+
+def _check_restored(change, job: Seen, memory: Memory):
+    now = memory.jobs[job.id]
+    if memory.replacements[job.id] != change.replacements:
+        moved_back = replace(job, queue=QUEUES[0], metadata=now.metadata)  # as the call has asked
+        assert now == moved_back != job, f"undone after a replacement: {job}"
+    for name in VALUES:
+        old, left, found, new = (
+            getattr(one, name) for one in (change.before, change.after, job, now)
+        )
+        if new != found:
+            assert found == left, f"the undo overwrites a newer {name}: {job}"
+        if old != left:
+            assert new == old, f"the undo doesn't restore {name}: {now}"
+    if job == change.after:
+        assert now == change.before, f"the undo isn't exact: {now}, was {change.before}"
+
+
+def check_start(job: Seen, memory: Memory):
+    """Check that a claimed job may start."""
+    if job.kind == "ordered" and job.id not in memory.left_line:
+        line = {other.id for other in memory.jobs.values() if other.key == job.key}
+        assert job.id == min(line - memory.left_line), f"out of order: {job}"
+    rule = memory.rule
+    if rule is not None and rule.kind in ("cancel", "hold"):
+        assert job.name != rule.filter["kind"], f"a job passes the rule {rule.kind}: {job}"
+
+
+def check_rate(claimed, starts, rate):
+    """Check that a rate is used up by the jobs that start, and by no others."""
+    assert starts <= rate, f"{starts} jobs have started at a rate of {rate}"
+    if claimed.held is not None and claimed.held.why == "rate" and claimed.held.again_s:
+        assert starts == rate, f"the rate of {rate} is used up by {starts} starts"

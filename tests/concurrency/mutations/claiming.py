@@ -1,0 +1,197 @@
+"""Guards of claims: row locks, tombstones, pending positions and the head of the lane."""
+
+from tests.concurrency import (
+    test_claim_and_move,
+    test_claim_heads,
+)
+from tests.concurrency.mutations.base import Mutation
+from tests.concurrency.stage import Rewrite
+
+READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
+
+TRY_LANE = """IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
+    ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN o_jobs := 0; RETURN; END IF;"""
+
+READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
+
+AFTER_SNAPSHOT = "IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;"
+
+READ_HEAD = "IS NOT NULL, pg_current_snapshot()\n"
+
+HEAD_INTO = "had_id, snap\n      FROM awa.ring g\n"
+
+MUTATIONS = (
+    Mutation(
+        "a claim writes a row for each slot of its new jobs",
+        (Rewrite("lanes/claim_lane", "min(q.slot) = max(q.slot) AND", ""),),
+        test_claim_heads.test_claim_returns_the_jobs_of_two_slots,
+    ),
+    Mutation(
+        "a claim writes a row for each slot of its pending jobs",
+        (Rewrite("lanes/claim_lane", "room; o_slot := NULL;", "room;"),),
+        test_claim_heads.test_claim_returns_a_pending_job_and_a_new_one_of_another_slot,
+    ),
+    Mutation(
+        "a claim reads tombstones after locking new rows",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                READ_TOMBSTONES,
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * int8multirange(int8range(NULL, old_cursor));",
+            ),
+        ),
+        test_claim_and_move.test_move_wins_between_the_snapshot_and_the_lock_of_a_claim,
+    ),
+    Mutation(
+        "a claim reads tombstones after locking pending rows",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                READ_TOMBSTONES,
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * (int8multirange(int8range(NULL, NULL)) - old_owed);",
+            ),
+        ),
+        test_claim_and_move.test_move_of_a_pending_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
+    ),
+    Mutation(
+        "a claim reads tombstones after locking late rows",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                READ_TOMBSTONES,
+                "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
+                " * (old_owed + int8multirange(int8range(old_cursor, NULL)));",
+            ),
+        ),
+        test_claim_and_move.test_move_of_a_late_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
+    ),
+    Mutation(
+        "a claim skips new rows that others have locked",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                "LIMIT room FOR UPDATE SKIP LOCKED",
+                "LIMIT room",
+            ),
+        ),
+        test_claim_and_move.test_job_locked_by_a_move_is_not_claimed,
+    ),
+    Mutation(
+        "a claim skips pending rows that others have locked",
+        (
+            Rewrite(
+                "lanes/claim_steps",
+                "ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED) k",
+                "ORDER BY r.lane_seq) k",
+            ),
+        ),
+        test_claim_and_move.test_pending_job_locked_by_a_move_is_not_claimed,
+    ),
+    Mutation(
+        "a claim locks the rows that it takes",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                "LIMIT room FOR UPDATE SKIP LOCKED",
+                "LIMIT room",
+            ),
+        ),
+        test_claim_and_move.test_claimed_job_is_not_moved,
+    ),
+    Mutation(
+        "a skipped locked row becomes pending",
+        (Rewrite("lanes/claim_steps", "RETURN shown - p_taken;", "RETURN '{}';"),),
+        test_claim_and_move.test_job_is_claimed_next_if_its_move_rolls_back,
+    ),
+    Mutation(
+        "a locked pending row stays pending",
+        (Rewrite("lanes/claim_steps", "IF isempty(passed) THEN RETURN; END IF;", "RETURN;"),),
+        test_claim_and_move.test_pending_job_that_is_locked_again_stays_pending,
+    ),
+    Mutation(
+        "pending rows beyond the claim's limit stay pending",
+        (
+            Rewrite(
+                "lanes/claim_steps",
+                "o_left := p_due * int8multirange(int8range(examined, NULL));",
+                "o_left := '{}';",
+            ),
+        ),
+        test_claim_and_move.test_pending_job_beyond_the_claim_limit_stays_pending,
+    ),
+    Mutation(
+        "locked rows become pending even if the claim takes no job",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                "IF window_end - window_start <> o_jobs THEN",
+                "IF window_end - window_start <> o_jobs AND o_jobs > 0 THEN",
+            ),
+        ),
+        test_claim_and_move.test_locked_job_stays_pending_when_the_head_of_an_idle_lane_is_renewed,
+    ),
+    Mutation(
+        "a claim locks the lane before reading its head",
+        (
+            Rewrite("lanes/claim_lane", TRY_LANE, ""),
+            Rewrite(
+                "lanes/claim_lane",
+                AFTER_SNAPSHOT,
+                f"{AFTER_SNAPSHOT} {TRY_LANE}",
+            ),
+        ),
+        test_claim_heads.test_claim_skips_a_lane_that_another_claim_has_locked,
+    ),
+    Mutation(
+        "a claim reads the head in a new statement after locking the lane",
+        (
+            Rewrite("lanes/claim_lane", TRY_LANE, ""),
+            Rewrite("lanes/claim_lane", READ_HIGH, ""),
+            Rewrite("lanes/claim_lane", "alone boolean;", "alone boolean; is_free boolean;"),
+            Rewrite("lanes/claim_lane", READ_HEAD, READ_HEAD.replace("\n", ", free.lane\n")),
+            Rewrite(
+                "lanes/claim_lane",
+                HEAD_INTO,
+                "had_id, snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
+                " length(awa.pause_point('claim.before_snapshot')::text),"
+                " awa.take_lock(awa.lane_lock(), p_lane) AS lane OFFSET 0) free\n",
+            ),
+            Rewrite(
+                "lanes/claim_lane",
+                AFTER_SNAPSHOT,
+                "IF NOT is_free THEN o_jobs := 0; RETURN; END IF;",
+            ),
+        ),
+        test_claim_heads.test_head_is_read_in_a_later_statement_than_the_lanes_lock,
+    ),
+    Mutation(
+        "a claim keeps its lane's kind of lock from being switched",
+        (Rewrite("claiming/claim", "awa.rules, awa.bypassed_locks IN", "awa.rules IN"),),
+        test_claim_heads.test_lanes_lock_is_not_taken_for_a_foreign_one,
+    ),
+    Mutation(
+        "a claim notices a tombstone at its first position",
+        (
+            Rewrite(
+                "lanes/claim_lane",
+                "OR (SELECT t.last_seq >= window_start",
+                "OR (SELECT t.last_seq > window_start",
+            ),
+        ),
+        test_claim_and_move.test_move_of_the_job_at_the_cursor_wins_against_a_claim,
+    ),
+    Mutation(
+        "a prune locks the lane before copying its head",
+        (
+            Rewrite(
+                "lanes/prune",
+                "PERFORM awa.take_lock(awa.lane_lock(), u.lane_id, true) "
+                "FROM unnest(lanes[:heads_limit]) u(lane_id);",
+                "",
+            ),
+        ),
+        test_claim_heads.test_prune_does_not_carry_the_head_of_a_lane_during_a_claim,
+    ),
+)

@@ -1,0 +1,104 @@
+"""Guards of schedules."""
+
+from tests.concurrency import test_backfill_races, test_created_races, test_cron_races
+from tests.concurrency.mutations.base import Mutation
+from tests.concurrency.stage import Rewrite
+
+MUTATIONS = (
+    Mutation(
+        "only a leader that still sees a tick as the next one fires it",
+        (Rewrite("cron/cron", "AND c.next_fire_at = p_seen ", ""),),
+        test_cron_races.test_two_leaders_fire_a_tick_only_once,
+    ),
+    Mutation(
+        "a paused schedule doesn't fire",
+        (Rewrite("cron/cron", "AND c.paused_at IS NULL ", ""),),
+        test_cron_races.test_schedule_paused_before_its_tick_fires_does_not_fire,
+    ),
+    Mutation(
+        "a retired schedule doesn't fire",
+        (Rewrite("cron/cron", "AND c.retired_at IS NULL ", ""),),
+        test_cron_races.test_retired_schedule_does_not_fire,
+    ),
+    Mutation(
+        "a schedule is locked while it fires",
+        (Rewrite("cron/cron", "c.retired_at IS NULL FOR UPDATE;", "c.retired_at IS NULL;"),),
+        test_cron_races.test_two_leaders_fire_a_tick_only_once,
+    ),
+    Mutation(
+        "a backfill locks its schedule before it reads the times and the ticks",
+        (Rewrite("cron/lock", "FOR UPDATE", ""),),
+        test_backfill_races.test_backfill_during_a_change_of_the_times_enqueues_nothing,
+    ),
+    Mutation(
+        "a tick is recorded together with its job",
+        (
+            Rewrite(
+                "cron/cron", "SELECT e.name, e.tick,", "SELECT e.name, e.tick - interval '1 s',"
+            ),
+        ),
+        test_backfill_races.test_backfill_leaves_out_the_tick_that_the_leader_is_firing,
+    ),
+    Mutation(
+        "a backfilled tick doesn't fire",
+        (Rewrite("cron/cron", "AND t.backfilled_at IS NOT NULL", "AND false"),),
+        test_backfill_races.test_leader_leaves_out_the_ticks_that_were_backfilled,
+    ),
+    Mutation(
+        "a schedule is locked while its queued ticks are enqueued",
+        (Rewrite("cron/late_ticks", "IS NULL FOR UPDATE;", "IS NULL;"),),
+        test_backfill_races.test_two_leaders_enqueue_the_ticks_of_an_interrupted_backfill_once,
+    ),
+    Mutation(
+        "a leader locks the created schedules that it fires",
+        (Rewrite("cron/due_created", "FOR UPDATE SKIP LOCKED", ""),),
+        test_created_races.test_two_leaders_fire_a_created_schedule_once,
+    ),
+    Mutation(
+        "a paused created schedule doesn't fire",
+        (Rewrite("cron/due_created", "AND c.paused_at IS NULL", ""),),
+        test_created_races.test_other_schedules_tick_while_many_are_paused,
+    ),
+    Mutation(
+        "a change of many schedules checks each again when it locks it",
+        (Rewrite("cron/created", "ORDER BY c.name FOR UPDATE", ""),),
+        test_created_races.test_change_of_many_leaves_a_schedule_that_no_longer_matches,
+    ),
+    Mutation(
+        "a confirmed change of many schedules compares the locked ones with its preview",
+        (Rewrite("cron/created", "checksum <> p_checksum", "false"),),
+        test_created_races.test_confirmed_change_compares_its_schedules_again_under_their_locks,
+    ),
+    Mutation(
+        "a schedule is resumed only with a tick of its present times",
+        (Rewrite("cron/created", "AND nexts ? awa.times_key(c)", ""),),
+        test_created_races.test_resume_leaves_a_schedule_whose_times_have_just_changed,
+    ),
+    Mutation(
+        "new times enqueue the due ticks only if the leader hasn't",
+        (
+            Rewrite(
+                "cron/created",
+                "(p_seen_next, p_seen_declared)",
+                "(stored.next_fire_at, stored.declared_at)",
+            ),
+        ),
+        test_created_races.test_new_times_do_not_repeat_the_tick_that_the_leader_fires,
+    ),
+    Mutation(
+        "no tick is before the start",
+        (Rewrite("cron/cron", "greatest(g.due, g.start_at)", "g.due"),),
+        test_created_races.test_older_leader_fires_no_tick_outside_the_bounds,
+    ),
+    Mutation(
+        "no tick is after the end",
+        (
+            Rewrite(
+                "cron/cron",
+                "c.start_at, c.end_at, i.every",
+                "c.start_at, NULL::timestamptz AS end_at, i.every",
+            ),
+        ),
+        test_created_races.test_older_leader_fires_no_tick_outside_the_bounds,
+    ),
+)

@@ -1,0 +1,132 @@
+"""The head of a lane is written by one claim at a time, which has locked the lane."""
+
+import pytest
+
+from awa.queues import service as queues
+from tests.concurrency.scenes import cursor_of, make_pending
+from tests.concurrency.stage import Stage
+
+pytestmark = pytest.mark.lanes
+
+
+async def test_claim_skips_a_lane_that_another_claim_has_locked(stage: Stage) -> None:
+    first, second = await stage.actors(2)
+    (job,) = await first.enqueue()
+    async with first.stopped_at("claim.after_snapshot", first.claim_ids()) as claiming:
+        assert await second.claim_ids() == []
+    assert claiming.result() == [job]
+    assert await second.claim_ids() == []
+    await stage.audit()
+
+
+async def test_lanes_lock_is_not_taken_for_a_foreign_one(stage: Stage) -> None:
+    """The leader would switch the lane to a row lock, which a second claim could take."""
+    first, second = await stage.actors(2)
+    (job,) = await first.enqueue()
+    async with first.stopped_at("claim.after_snapshot", first.claim_ids()) as claiming:
+        await second.fetch("SELECT awa.bypass_foreign_locks()")
+        assert await second.claim_ids() == []
+    assert claiming.result() == [job]
+    await stage.audit()
+
+
+async def test_head_is_read_in_a_later_statement_than_the_lanes_lock(stage: Stage) -> None:
+    """A statement that took its snapshot before the lock would read an outdated head."""
+    first, second = await stage.actors(2)
+    (job,) = await first.enqueue()
+    async with first.stopped_at("claim.before_snapshot", first.claim_ids()) as claiming:
+        assert await second.claim_ids() == []
+    assert claiming.result() == [job]
+    assert await second.claim_ids() == []
+    await stage.audit()
+
+
+async def test_claim_locks_its_lane_until_it_commits(stage: Stage) -> None:
+    """The next head is based on this one, so no other claim may use the previous one."""
+    first, second = await stage.actors(2)
+    one, two = await first.enqueue(2)
+    async with first.conn.transaction():
+        assert await first.claim_ids(limit=1) == [one]
+        assert await second.claim_ids() == []
+    assert await second.claim_ids() == [two]
+    await stage.audit()
+
+
+async def test_claim_takes_jobs_from_other_lanes_if_one_is_locked(stage: Stage) -> None:
+    first, second = await stage.actors(2)
+    (urgent,) = await first.enqueue(priority=1)
+    (normal,) = await first.enqueue(priority=2)
+    async with first.rolled_back():
+        assert await first.claim_ids(limit=1) == [urgent]
+        assert await second.claim_ids() == [normal]
+    assert await second.claim_ids() == [urgent]
+    await stage.audit()
+
+
+async def test_claims_of_the_same_lanes_in_opposite_order_do_not_deadlock(stage: Stage) -> None:
+    """Each claim has locked one lane and tries the other's.
+
+    Claims skip locked lanes instead of waiting.
+    """
+    first, second = await stage.actors(2)
+    (here,) = await first.enqueue(queue="here")
+    (there,) = await first.enqueue(queue="there")
+    async with first.conn.transaction(), second.conn.transaction():
+        assert await first.claim_ids(queue="here") == [here]
+        assert await second.claim_ids(queue="there") == [there]
+        assert await first.claim_ids(queue="there") == []
+        assert await second.claim_ids(queue="here") == []
+    await stage.audit()
+
+
+async def test_prune_does_not_carry_the_head_of_a_lane_during_a_claim(stage: Stage) -> None:
+    claimer, leader = await stage.actors(2)
+    await claimer.enqueue()
+    await claimer.finish(await claimer.claim())
+    assert await leader.rotate() == "rotated"
+    async with claimer.stopped_at("claim.before_snapshot", claimer.claim_ids()):
+        assert await leader.prune() == "busy"
+    assert await leader.prune() == "pruned"
+    (job,) = await claimer.enqueue()
+    assert await claimer.claim_ids() == [job]
+    assert await claimer.claim_ids() == []
+    await stage.audit()
+
+
+async def test_cursor_never_passes_positions_that_are_not_yet_assigned(stage: Stage) -> None:
+    (claimer,) = await stage.actors(1)
+    (job,) = await claimer.enqueue()
+    assert await claimer.claim_ids() == [job]
+    drawn, cursor = job, await cursor_of(claimer)
+    assert cursor == drawn + 1
+
+
+async def test_pause_does_not_affect_a_claim_that_has_begun(stage: Stage) -> None:
+    claimer, operator = await stage.actors(2)
+    (job,) = await claimer.enqueue()
+    async with claimer.stopped_at("claim.after_snapshot", claimer.claim_ids()) as claiming:
+        await operator.pause()
+        (next_job,) = await operator.enqueue()
+    assert claiming.result() == [job]
+    assert await claimer.claim_ids() == []
+    await queues.resume(operator.conn, "default")
+    assert await claimer.claim_ids() == [next_job]
+    await stage.audit()
+
+
+async def test_claim_returns_the_jobs_of_two_slots(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    jobs = await worker.enqueue()
+    await worker.rotate()
+    jobs += await worker.enqueue()
+    assert await worker.claim_ids() == jobs
+    await stage.audit()
+
+
+async def test_claim_returns_a_pending_job_and_a_new_one_of_another_slot(stage: Stage) -> None:
+    worker, mover = await stage.actors(2)
+    jobs = await make_pending(worker, mover)
+    await worker.rotate()
+    jobs += await worker.enqueue()
+    assert await worker.claim_ids() == jobs
+    await stage.audit()
