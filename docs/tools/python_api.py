@@ -48,6 +48,29 @@ OTHER_NAMES = {
 }
 
 
+def public_objects() -> dict[str, Any]:
+    """Return every public function, class and method, by its full name."""
+    paths = ["awa", *(path for paths in MODULES.values() for path in paths)]
+    objects = {
+        f"{module.__name__}.{name}": getattr(module, name)
+        for module in map(importlib.import_module, paths)
+        for name in _public_names(module)
+    }
+    methods = {
+        f"{path}.{name}": method
+        for path, kind in objects.items()
+        if inspect.isclass(kind) and not issubclass(kind, DESCRIBED_ELSEWHERE)
+        for name, method in inspect.getmembers(kind, inspect.isroutine)
+        if not name.startswith("_") and name not in INTERNAL_MEMBERS
+    }
+    return {
+        path: thing
+        for path, thing in (objects | methods).items()
+        if inspect.isclass(thing) or inspect.isroutine(thing)
+        if (getattr(thing, "__module__", None) or "").startswith("awa.")
+    }
+
+
 def names_of_awa(page: str, full: bool) -> str:
     """Return the names of the package `awa` that belong on this page."""
     names = [name for name in awa.__all__ if _page_of(name) == page]

@@ -21,6 +21,13 @@ LOGO = ROOT / "src/awa/toolkit/console/static/awa.svg"
 ENTRY = re.compile(r"^- \[([^\]]+)\]\(([^)]+)\)", re.M)
 DIRECTIVE = re.compile(r"^<!-- run: .* -->\n", re.M)
 DOCSTRINGS = {
+    # "Args" also lists the keys of `**options`. tests/docs/test_docstrings.py checks the names.
+    "docstring_options": {
+        "warn_unknown_params": False,
+        "warn_missing_types": False,
+        "returns_multiple_items": False,
+        "returns_named_value": False,
+    },
     "heading_level": 3,
     "inherited_members": True,
     "merge_init_into_class": True,

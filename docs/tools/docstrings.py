@@ -1,0 +1,29 @@
+"""Read Google-style docstrings."""
+
+import inspect
+import re
+import textwrap
+from typing import Any
+
+HEADING = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Example):\n", re.M)
+ENTRY = re.compile(r"^(\*{0,2}[\w.]+):(.*(?:\n+ .*)*)", re.M)
+
+
+def docstring_of(thing: Any) -> str:
+    """Return the docstring of a function, or the docstrings of a class and its constructor."""
+    parts = [inspect.getdoc(thing)]
+    if inspect.isclass(thing) and getattr(thing.__init__, "__module__", "").startswith("awa."):
+        parts.append(inspect.cleandoc(thing.__init__.__doc__ or ""))
+    return "\n\n".join(filter(None, parts))
+
+
+def sections(docstring: str) -> dict[str, str]:
+    """Return the text under each heading. The description has the heading ""."""
+    description, *rest = HEADING.split(docstring)
+    bodies = [textwrap.dedent(body).strip() for body in rest[1::2]]
+    return {"": description.strip(), **dict(zip(rest[::2], bodies, strict=True))}
+
+
+def entries(section: str) -> list[tuple[str, str]]:
+    """Return the names and descriptions in a section such as "Args"."""
+    return [(name, " ".join(text.split())) for name, text in ENTRY.findall(section)]
