@@ -82,6 +82,7 @@ async def test_every_interface_keeps_the_options(conn, begun, *, client, api, co
     for submitting in (
         lambda: client.continue_batch_operation(begun["id"], reason=None),
         lambda: api.post(f"/api/batch-ops/{begun['id']}/continue"),
+        lambda: command(f"bulk continue {begun['id']} --yes"),
         lambda: command(f"bulk rest {begun['id']} --yes"),
         by_console,
     ):
@@ -92,7 +93,7 @@ async def test_every_interface_keeps_the_options(conn, begun, *, client, api, co
 
 
 async def test_preview_ends_with_the_command_that_has_its_options(conn, begun, command):
-    shown = (await command(f"bulk rest {begun['id']} --preview --max-rows-per-second 7")).out
+    shown = (await command(f"bulk continue {begun['id']} --preview --max-rows-per-second 7")).out
     assert "7 jobs per second" in shown
     await command(shown.splitlines()[-1].removeprefix("awa ") + " --yes")
     assert (await newest(conn))["max_rows_per_second"] == 7

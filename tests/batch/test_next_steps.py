@@ -115,7 +115,7 @@ async def test_undo_warns_about_ordering_keys_only_if_a_job_has_one(conn, client
     ("kind", "spec", "offer"),
     [
         ("set_priority", {"priority": 1}, "To change the rest"),
-        ("cancel", {"reason": "outage"}, "To cancel the rest: awa bulk rest"),
+        ("cancel", {"reason": "outage"}, "To cancel the rest: awa bulk continue"),
     ],
 )
 async def test_report_has_one_offer_and_no_json(conn, runner, command, *, kind, spec, offer):

@@ -69,7 +69,7 @@ async def test_limit_warns_about_the_sequential_jobs_that_it_leaves(conn, runner
     assert "later job" not in await command("bulk cancel queue:default --preview")
     assert "4 later jobs" in await command("bulk cancel queue:default --preview --max-jobs 2")
     first = await operate(conn, runner, "cancel", {}, DEFAULT, max_jobs=1)
-    assert "3 later jobs" in await command(f"bulk rest {first['id']} --preview --max-jobs 2")
+    assert "3 later jobs" in await command(f"bulk continue {first['id']} --preview --max-jobs 2")
     assert "2 later jobs" in await command("bulk cancel queue:default --yes --max-jobs 3")
 
 

@@ -235,7 +235,7 @@ async def test_equivalent_command_keeps_a_future_start(conn, console, printed):
     assert all(start.isoformat() in text for text in others)
 
 
-@pytest.mark.parametrize(("step", "nth"), [("undo", 1), ("rest", 4)])
+@pytest.mark.parametrize(("step", "nth"), [("undo", 1), ("continue", 4)])
 async def test_equivalent_command_of_a_later_step_keeps_its_limit(
     *, conn, runner, console, printed, follow, step, nth
 ):

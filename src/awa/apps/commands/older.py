@@ -12,6 +12,8 @@ COMMANDS: Final = {
     "batch-ops hold": "bulk freeze",
     "batch-ops release": "bulk unfreeze",
     "batch-ops move-back": "bulk undo OPERATION_ID --also-ran",
+    "batch-ops rest": "bulk continue",
+    "bulk rest": "bulk continue",
     "bulk move-back": "bulk undo OPERATION_ID --also-ran",
     "bulk retry-from-dlq": "bulk retry SEARCH --dead-letters only",
     "bulk purge-dlq": "bulk discard SEARCH --dead-letters only",

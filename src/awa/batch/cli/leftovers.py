@@ -50,7 +50,7 @@ AlsoRan = Annotated[
 
 
 @with_flags
-def rest(
+def continue_operation(
     context: typer.Context,
     operation_id: OperationId,
     *,
@@ -68,7 +68,7 @@ def rest(
     async def work(session: Session) -> None:
         preview = bound(session, preview_rest, operation_id, options)
         if only_preview:
-            again = ["bulk", "rest", operation_id, *_spelled(context)]
+            again = ["bulk", "continue", operation_id, *_spelled(context)]
             show_preview(session.out, with_fixed_search(await preview()), again, flags.max_jobs)
         else:
             submit = bound(session, submit_rest, operation_id, **options)

@@ -155,7 +155,8 @@ PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
         "resume": control.resume,
         "change": control.change,
         "stop": control.stop,
-        "rest": leftovers.rest,
+        "continue": leftovers.continue_operation,
+        "rest": leftovers.continue_operation,
         "undo": leftovers.undo,
         "move-back": leftovers.undo,
         "approve": approvals.approve,
@@ -176,4 +177,5 @@ older_app.command("preview")(cli.preview)
 older_app.command("submit")(cli.submit)
 for _commands in PANELS.values():
     for _name, _function in _commands.items():
-        older_app.command(_OLDER_NAMES.get(_name, _name))(_function)
+        if _name != "continue":  # the older group gets no new spellings
+            older_app.command(_OLDER_NAMES.get(_name, _name))(_function)

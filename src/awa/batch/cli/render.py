@@ -214,7 +214,7 @@ async def show_remaining(session: Session, row: Operation) -> None:
         keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
         if keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
             out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
-        out.literally(f"To {title.lower()}: awa bulk rest {short(row['id'])}")
+        out.literally(f"To {title.lower()}: awa bulk continue {short(row['id'])}")
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:

@@ -272,7 +272,7 @@ def rest_commands(
     wanted, options = str(operation_id), _changed_options(like)
     arguments = ", ".join([repr(wanted), *_keywords(options)])
     python = f"rest = await {_client(request, like)}.continue_batch_operation({arguments})"
-    line = _cli(["bulk", "rest", wanted], options)
+    line = _cli(["bulk", "continue", wanted], options)
     return _commands(request, like, line, f"/{wanted}/continue", body=options, python=python)
 
 
