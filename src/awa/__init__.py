@@ -1,12 +1,37 @@
 """Awa, a PostgreSQL-native job queue for Python.
 
-client = awa.AsyncClient("postgresql://…")
+A task is a function that you register with a client. Enqueueing a call stores a job in your
+database, and a worker runs it. A job can run more than once, so handlers should be idempotent.
 
-@client.task(queue="email")
-async def send_email(to: str) -> None: ...
+Call `help()` on these names to learn more:
 
-await send_email.enqueue("ada@example.org")
-await client.start([("email", 50)])
+- Connect: `AsyncClient`, `Client` (the same methods without `await`), `Fleet` (several databases).
+- Define and enqueue tasks: `AsyncClient.task`, `FunctionTask`, `JobOptions`.
+- Commit jobs together with your data: `AsyncClient.transaction`, `bridge`.
+- Run jobs: `AsyncClient.start`, or the command `awa worker run`.
+- Write handlers: `Job`, `RetryAfter`, `Snooze`, `Cancel`, `TerminalError`.
+- Run schedules and workflows: `AsyncClient.periodic`, `AsyncClient.workflow`.
+- Find jobs: `AsyncClient.list_jobs`, `JobFilter`.
+- Change many jobs: `AsyncClient.preview_batch_operation`, `AsyncClient.submit_batch_operation`,
+  `AsyncClient.undo_batch_operation`.
+- Test your tasks: `testing`.
+- Handle errors: `AwaError`.
+
+The examples in these docstrings use top-level `await`, so try them in `python -m asyncio`. They
+assume `import awa` and a `client` like the one below.
+
+Example:
+    >>> import awa
+    >>> client = awa.AsyncClient()  # reads AWA_DATABASE_URL, or pass "postgresql://…"
+    >>> applied = await client.migrate()
+    >>> @client.task(queue="email")
+    ... async def send_email(to: str) -> str:
+    ...     return f"Sent to {to}"
+    >>> job = await send_email.enqueue("ada@example.org")
+    >>> await client.start([("email", 50)])  # runs up to 50 jobs at once
+    >>> await client.result(job)
+    'Sent to ada@example.org'
+    >>> await client.close()
 """
 
 from typing import TYPE_CHECKING

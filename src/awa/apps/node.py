@@ -35,7 +35,7 @@ SLOW_HEARTBEAT_MAX_S: Final = 60.0
 
 
 class Node:
-    """The roles that a client has started."""
+    """The worker and maintenance that a client runs. `AsyncClient.start` creates it for you."""
 
     def __init__(
         self,
@@ -45,7 +45,19 @@ class Node:
         max_workers: int | None = None,
         new_worker: Callable[..., Worker] = Worker,
     ) -> None:
-        """Raises ValidationError for invalid queues or roles."""
+        """Create a node without starting it.
+
+        Args:
+            client: The client whose tasks, settings and connections to use.
+            queues: The queues to work on, as for `AsyncClient.start`.
+            roles: "worker", "maintenance" or both. None means both if there are queues, and only
+                maintenance otherwise.
+            max_workers: The number of slots that all queues share.
+            new_worker: The factory that creates the worker.
+
+        Raises:
+            ValidationError: If a queue is invalid, or the queues don't fit the roles.
+        """
         options = queue_options(queues, max_workers)
         self.roles = roles or frozenset({"worker", "maintenance"} if options else {"maintenance"})
         if "worker" in self.roles and not options:
@@ -78,7 +90,7 @@ class Node:
         self._maintenance: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Register and start."""
+        """Register the process in the database, and start its roles in the background."""
         async with self._client.connection() as conn:
             await check_schema(conn)
             if "worker" in self.roles:
@@ -106,7 +118,14 @@ class Node:
             self._maintenance = asyncio.create_task(run, name="awa maintenance")
 
     async def shutdown(self, timeout_s: float) -> int:
-        """Stop, and return how many attempts were handed back."""
+        """Stop the worker and maintenance.
+
+        Args:
+            timeout_s: How many seconds to wait for running handlers.
+
+        Returns:
+            The number of unfinished jobs that went back to their queue.
+        """
         self._stop_maintenance.set()
         return await self.worker.shutdown(timeout_s, self._hand_over)
 
@@ -118,7 +137,7 @@ class Node:
             await end_tasks([updating], min(HAND_OVER_MAX_S, self.worker.end_s - monotonic()))
 
     def hurry(self) -> None:
-        """End the time that a shutdown gives to running handlers."""
+        """Make a shutdown in progress stop waiting for running handlers."""
         self.worker.hurry()
 
     async def _update_schedules(self, update: Callable[[Connection], Awaitable[object]]) -> None:

@@ -34,12 +34,33 @@ T = TypeVar("T")
 async def insert_job(
     connection: Any, args: A, *, tasks: Tasks | None = None, **options: Unpack[JobOptions]
 ) -> Job[A]:
-    """Insert a job through an async connection, in its transaction. The options are those of
-    `AsyncClient.insert`.
+    """Insert a job in the transaction of your own async connection.
 
-    `connection` is a psycopg AsyncConnection (or a cursor of one), an asyncpg Connection, or an
-    AsyncSession or AsyncConnection of SQLAlchemy. With `tasks=client.tasks`, the defaults of the
-    task apply. Raises ValidationError.
+    Args:
+        connection: A psycopg `AsyncConnection` or its cursor, an asyncpg `Connection`, or a
+            SQLAlchemy `AsyncSession` or `AsyncConnection`.
+        args: The job's arguments: an instance of an argument class, a dict (which requires `kind`),
+            or a draft such as `send_email.draft(…)`.
+        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
+            A draft from `task.draft` already includes them.
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
+
+    Returns:
+        The new job. Workers see it once the transaction commits.
+
+    Raises:
+        ValidationError: If the arguments or options are invalid.
+        UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+
+    Example:
+        >>> import os, psycopg
+        >>> url = os.environ["AWA_DATABASE_URL"]
+        >>> async with await psycopg.AsyncConnection.connect(url) as conn, conn.transaction():
+        ...     job = await awa.bridge.insert_job(conn, {"order": 7}, kind="ship_order")
+        >>> (await client.get_job(job.id)).args
+        {'order': 7}
     """
     return await _insert(_target(connection, blocking=False), args, check_options(options), tasks)
 
@@ -47,11 +68,25 @@ async def insert_job(
 def insert_job_sync(
     connection: Any, args: A, *, tasks: Tasks | None = None, **options: Unpack[JobOptions]
 ) -> Job[A]:
-    """As `insert_job`, for blocking connections.
+    """Insert a job in the transaction of your own synchronous connection.
 
-    `connection` is a Connection of psycopg or psycopg2 (or a cursor of one), a Session or
-    Connection of SQLAlchemy, or a Django connection: `django.db.connection`,
-    `connections["other"]`.
+    Args:
+        connection: A psycopg or psycopg2 connection or its cursor, a SQLAlchemy `Session` or
+            `Connection`, or a Django connection such as `django.db.connection`.
+        args: The job's arguments: an instance of an argument class, a dict (which requires `kind`),
+            or a draft such as `send_email.draft(…)`.
+        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
+            A draft from `task.draft` already includes them.
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
+
+    Returns:
+        The new job. Workers see it once the transaction commits.
+
+    Raises:
+        ValidationError: If the arguments or options are invalid.
+        UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
     """
     return at_once(_insert(_target(connection, blocking=True), args, check_options(options), tasks))
 
@@ -63,9 +98,25 @@ async def insert_many_jobs(
     tasks: Tasks | None = None,
     **options: Unpack[JobOptions],
 ) -> list[Job[Any]]:
-    """Insert several jobs in the open transaction. As `AsyncClient.insert_many`.
+    """Insert several jobs in the open transaction of your own async connection.
 
-    Raises an error without a transaction, because many jobs need several statements.
+    Args:
+        connection: A psycopg `AsyncConnection` or its cursor, an asyncpg `Connection`, or a
+            SQLAlchemy `AsyncSession` or `AsyncConnection`.
+        jobs: The arguments of each job, or drafts for jobs that have their own options.
+        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
+            A draft from `task.draft` already includes them.
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
+
+    Returns:
+        The jobs, in the order given.
+
+    Raises:
+        ValidationError: If a job is invalid, or the connection has no open transaction. The insert
+            can take several statements, so it needs a transaction to be atomic.
+        UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
     """
     return await _insert_set(_target(connection, blocking=False), jobs, options, tasks)
 
@@ -77,7 +128,26 @@ def insert_many_jobs_sync(
     tasks: Tasks | None = None,
     **options: Unpack[JobOptions],
 ) -> list[Job[Any]]:
-    """As `insert_many_jobs`, for the connections of `insert_job_sync`."""
+    """Insert several jobs in the open transaction of your own synchronous connection.
+
+    Args:
+        connection: A psycopg or psycopg2 connection or its cursor, a SQLAlchemy `Session` or
+            `Connection`, or a Django connection such as `django.db.connection`.
+        jobs: The arguments of each job, or drafts for jobs that have their own options.
+        tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
+            A draft from `task.draft` already includes them.
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
+
+    Returns:
+        The jobs, in the order given.
+
+    Raises:
+        ValidationError: If a job is invalid, or the connection has no open transaction. The insert
+            can take several statements, so it needs a transaction to be atomic.
+        UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+    """
     return at_once(_insert_set(_target(connection, blocking=True), jobs, options, tasks))
 
 

@@ -26,7 +26,12 @@ from awa.core.telemetry import tracing
 def instrument(
     client: AsyncClient | Client, *, tracer_provider: trace.TracerProvider | None = None
 ) -> None:
-    """Trace the handlers of this client, and all inserts of this process."""
+    """Create OpenTelemetry spans for a client's handlers, and for all inserts in this process.
+
+    Args:
+        client: The client whose handlers to trace.
+        tracer_provider: The provider to use. Defaults to the global tracer provider.
+    """
     uninstrument(client)
     tracer = _Tracer(trace.get_tracer("awa", tracer_provider=tracer_provider))
     _middleware(client).insert(0, tracer)
@@ -35,7 +40,11 @@ def instrument(
 
 
 def uninstrument(client: AsyncClient | Client) -> None:
-    """Undo `instrument`."""
+    """Stop creating spans for a client's handlers, and for inserts in this process.
+
+    Args:
+        client: The client that was passed to `instrument`.
+    """
     middleware = _middleware(client)
     middleware[:] = [one for one in middleware if not isinstance(one, _Tracer)]
     tracing.use_spans(tracing.untraced)

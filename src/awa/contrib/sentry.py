@@ -50,11 +50,19 @@ _FROM_PROCESS: Final = (
 def instrument(
     client: AsyncClient | Client, *, retries: bool = True, arguments: bool = False
 ) -> None:
-    """Trace jobs, and report the failed attempts of this client's worker.
+    """Trace jobs in Sentry, and report the failed attempts of a client's worker.
 
-    Call it in producers too, and before the worker starts.
-    With `retries=False`, only jobs that fail for good are reported. `arguments` includes the
-    job's arguments, masked as in the console.
+    Call it in producers too, so that jobs continue their traces. A second call for the same client
+    does nothing.
+
+    Args:
+        client: The client to instrument.
+        retries: Whether to report attempts that will be retried. With False, only permanent
+            failures are reported.
+        arguments: Whether to include the job's arguments, masked as in the console.
+
+    Raises:
+        Conflict: If the client has already been started.
     """
     aio = client.aio if isinstance(client, Client) else client
     if any(isinstance(one, _Reporter) for one in aio.tasks.middleware):

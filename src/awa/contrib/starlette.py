@@ -29,12 +29,25 @@ def lifespan(
     migrate: bool = False,
     inner: Inner | None = None,
 ) -> Lifespan:
-    """Return a lifespan that opens the client, runs jobs of `queues` if given, and shuts down at
-    the end.
+    """Open a client when a Starlette or FastAPI application starts, and close it at shutdown.
 
-    `client` may be a function that creates one at each start. `roles` are those of
-    `AsyncClient.start`. `migrate` migrates the schema first. `inner` is your own lifespan, which
-    runs inside this one. Requests find the client as `request.state.awa`, or with `client_of`.
+    Request handlers get the client from `request.state.awa` or `client_of`.
+
+    Args:
+        client: The client, or a function that creates one each time the application starts.
+        queues: The queues to work on in the web process, as for `AsyncClient.start`. Without queues
+            or roles, no worker starts.
+        roles: "worker", "maintenance" or both, as for `AsyncClient.start`.
+        migrate: Whether to migrate the schema at startup.
+        inner: Your own lifespan, which runs while the client is open.
+
+    Returns:
+        The value for the application's `lifespan` argument.
+
+    Example:
+        >>> from fastapi import FastAPI
+        >>> from awa.contrib.starlette import lifespan
+        >>> app = FastAPI(lifespan=lifespan(client, [("email", 10)]))
     """
 
     @asynccontextmanager
@@ -56,9 +69,16 @@ def lifespan(
 
 
 def client_of(connection: HTTPConnection) -> AsyncClient:
-    """Return the application's client, for FastAPI's Depends.
+    """Return the application's client. In FastAPI, use it as `Depends(client_of)`.
 
-    Raises Conflict without `lifespan`.
+    Args:
+        connection: The current request or WebSocket.
+
+    Returns:
+        The client that `lifespan` opened.
+
+    Raises:
+        Conflict: If the application doesn't use `lifespan`.
     """
     found = getattr(connection.state, "awa", None)
     if not isinstance(found, AsyncClient):

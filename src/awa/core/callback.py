@@ -54,9 +54,12 @@ class CallbackRetried(AwaError):
 
 
 class CallbackFailed(TerminalError):
-    """The response to a callback that a handler waits for was a failure.
+    """The other system reported a failure for the callback that a handler was waiting for.
 
-    If the handler doesn't catch this error, the job fails.
+    Unless the handler catches this error, the job fails permanently.
+
+    Attributes:
+        error: The reported error, as a dict.
     """
 
     def __init__(self, error: Mapping[str, Any]) -> None:
@@ -65,7 +68,11 @@ class CallbackFailed(TerminalError):
 
 
 class CallbackToken(str):
-    """The id of a registered callback as text, which can also create signed URLs."""
+    """The ID of a registered callback, as a string that can also create signed URLs.
+
+    Attributes:
+        expires_at: When the callback times out.
+    """
 
     expires_at: datetime
     _signer: Signer | None
@@ -88,16 +95,37 @@ class CallbackToken(str):
     def url(
         self, action: Action | str = Action.COMPLETE, *, valid_seconds: float | None = None
     ) -> str:
-        """Return a signed URL that accepts this response by POST, until a day after the timeout by
-        default.
+        """Create a signed URL to which another system can POST its response.
 
-        Raises ValidationError if AWA_CALLBACK_SECRET or AWA_CALLBACK_URL isn't set.
+        Args:
+            action: The response to allow: "complete", "fail", "retry", "resume" or "heartbeat".
+            valid_seconds: How long the signature is valid from now. By default, it expires one day
+                after the callback's timeout.
+
+        Returns:
+            The URL. Anyone who has it can respond, so treat it like a password.
+
+        Raises:
+            ValidationError: If an argument is invalid, or AWA_CALLBACK_SECRET or AWA_CALLBACK_URL
+                isn't set.
         """
         signer = self._needed_signer()
         return signer.url(self.id, check_action(action), self._until_s(valid_seconds))
 
     def signature(self, action: Action | str, *, valid_seconds: float | None = None) -> str:
-        """Return the value of the header X-Awa-Signature, as an alternative to the signed URL."""
+        """Create a signature to send in a header, as an alternative to a signed URL.
+
+        Args:
+            action: The response to allow: "complete", "fail", "retry", "resume" or "heartbeat".
+            valid_seconds: How long the signature is valid from now. By default, it expires one day
+                after the callback's timeout.
+
+        Returns:
+            The value for the `X-Awa-Signature` header.
+
+        Raises:
+            ValidationError: If an argument is invalid, or AWA_CALLBACK_SECRET isn't set.
+        """
         signer = self._needed_signer()
         until_s = self._until_s(valid_seconds)
         return f"{until_s}.{signer.signature(self.id, check_action(action), until_s)}"

@@ -25,10 +25,20 @@ CURRENT_REPLAY: Final[ContextVar[Any]] = ContextVar("awa_replay", default=None)
 
 
 def before_enqueue(hook: H) -> H:
-    """Register a function whose dict becomes `job.context` of the jobs that this process enqueues.
+    """Register a hook that attaches context, such as a request ID, to every new job.
 
-    It has no parameters, and runs in the caller's thread. It may return None. If it raises an
-    error, nothing is enqueued.
+    The hook applies to all jobs that this process enqueues. Handlers read the values from
+    `job.context`.
+
+    Args:
+        hook: A synchronous function without parameters that returns a dict or None. It runs in the
+            caller's thread. If it raises an exception, nothing is enqueued.
+
+    Returns:
+        The hook, so that this function works as a decorator.
+
+    Raises:
+        ValidationError: If the hook is async or isn't callable.
     """
     if inspect.iscoroutinefunction(hook) or not callable(cast("object", hook)):
         raise invalid_field("hook", f"expected a plain function, got {hook!r}")

@@ -12,7 +12,12 @@ from typing import Any, ClassVar, Final
 
 @dataclass(frozen=True, slots=True)
 class FieldProblem:
-    """An invalid field, and what is wrong with it."""
+    """An invalid field, as listed in `ValidationError.fields`.
+
+    Attributes:
+        field: The name or path of the field, such as "unique_opts.key".
+        message: What is wrong with its value.
+    """
 
     field: str
     message: str
@@ -28,10 +33,14 @@ def respelled(text: str) -> str:
 
 
 class AwaError(Exception):
-    """Base class of all errors.
+    """The base class of the errors that a client raises.
 
-    `hint` says what to do next. `fields` lists the invalid fields. `details` contains JSON values
-    for programs, such as the current state.
+    Attributes:
+        code: An identifier for the type of error, such as "not_found".
+        message: What happened.
+        hint: What to do next, or None.
+        fields: A `FieldProblem` for each invalid field.
+        details: JSON values for programs, such as the object's current state, or None.
     """
 
     code: ClassVar[str] = "error"
@@ -73,7 +82,11 @@ class Conflict(AwaError):
 
 
 class UniqueConflict(Conflict):
-    """Another job holds the unique key. `job_id` is None if both jobs are from the same call."""
+    """A unique job was rejected because it duplicates another job.
+
+    Attributes:
+        job_id: The ID of the existing job, or None if both jobs are from the same call.
+    """
 
     code = "unique_conflict"
 

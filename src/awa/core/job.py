@@ -38,7 +38,40 @@ _ADDED_KEYS: Final = frozenset({CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY})
 
 @dataclass(frozen=True, slots=True)
 class Job(Generic[A]):
-    """A job. `attempt` is the number of attempts that have started."""
+    """A job, as the client returns it or a handler receives it.
+
+    A job from the client is a snapshot: call `client.get_job` to see later changes. The methods for
+    progress, metadata, follow-ups and callbacks work only on the job that a handler receives, and
+    raise `Conflict` on a snapshot.
+
+    Attributes:
+        id: The job's ID.
+        kind: The name that selects the handler.
+        queue: The name of the job's queue.
+        state: The job's `awa.JobState`.
+        priority: From 1 (runs first) to 4 (runs last).
+        attempt: The number of attempts that have started. It is 1 during the first attempt.
+        max_attempts: The number of attempts after which the job fails permanently.
+        args: The arguments. A handler gets the declared types, while a job that the client reads
+            from the database has decoded JSON.
+        tags: The labels for searches and filters.
+        metadata: The JSON object stored with the job.
+        errors: The recorded errors, oldest first. In each dict, `kind` names the exception and
+            `error` is its message.
+        run_at: The earliest time to run the job.
+        created_at: When the job was enqueued.
+        ready_at: When the job became available, or was moved.
+        attempted_at: When the latest attempt started.
+        finalized_at: When the job completed, failed permanently or was cancelled.
+        deadline_at: When the running attempt times out, if it has a deadline.
+        runtime_id: The ID of the worker process that claimed the job.
+        enqueue_shard: The shard of the queue that holds the job.
+        progress: The `percent` and `message` from `set_progress`, or None.
+        insertion: What the insert that returned this job did: "inserted", or "ignored" or
+            "replaced" for a duplicate of a unique job. None if the job didn't come from an insert.
+        result: The return value of a completed job, as decoded JSON. None once it has expired.
+        parent_id: The ID of the job whose handler enqueued this job, or of its workflow.
+    """
 
     id: int
     kind: str
@@ -61,47 +94,80 @@ class Job(Generic[A]):
     enqueue_shard: int | None = None
     progress: dict[str, Any] | None = None
     insertion: str | None = field(default=None, compare=False)
-    """What an insert did: inserted, or, if this job held the unique key, ignored or replaced.
-    Otherwise None.
-    """
     result: Any = field(default=None, compare=False)
-    """The return value of a completed job, as JSON values. None once it has expired."""
     parent_id: int | None = field(default=None, compare=False)
-    """The id of the job whose handler enqueued this one, or of its workflow."""
 
     def is_cancelled(self) -> bool:
-        """Return whether a running attempt should stop: it was cancelled, reached its deadline, or
-        was lost.
+        """Check whether the running attempt should be abandoned.
+
+        Returns:
+            True if the job was cancelled, the attempt reached its deadline, or this worker no
+            longer owns the attempt.
         """
         return self.state is JobState.CANCELLED
 
     def should_stop(self) -> bool:
-        """Return whether the handler should end soon: `is_cancelled()`, or the worker is shutting
-        down.
+        """Check whether a long-running handler should return soon.
 
-        To continue later, save the progress and return `awa.Snooze(0)`. The attempt doesn't count.
+        To continue later, save your progress and return `awa.Snooze(0)`, which doesn't use up an
+        attempt.
+
+        Returns:
+            True if the worker is shutting down, or `is_cancelled()` is true.
         """
         return self.is_cancelled()
 
     def set_progress(self, percent: float, message: str | None = None) -> None:
-        """Report the progress, 0 to 100. Numbers outside this range are clamped. The
-        next attempt finds it in `job.progress`.
+        """Report how far the handler has got.
 
-        Stored like changes of the metadata.
+        The worker stores the progress with its next heartbeat, and when the attempt ends. The next
+        attempt finds it in `job.progress`.
+
+        Args:
+            percent: A number from 0 to 100. Numbers outside this range are clamped.
+            message: A description of the current work. It is truncated to 2,000 characters.
+
+        Raises:
+            ValidationError: If `percent` isn't a number, or `message` isn't a string.
+
+        Example:
+            >>> @client.task
+            ... async def export(job: awa.Job, pages: int) -> None:
+            ...     for page in range(1, pages + 1):
+            ...         job.set_progress(100 * page / pages, f"Page {page}")
+            >>> (await awa.testing.run_job(client, export.draft(4))).job.progress
+            {'percent': 100.0, 'message': 'Page 4'}
         """
         raise self._not_running()
 
     def update_metadata(self, changes: Mapping[str, Any]) -> None:
-        """Merge `changes` into the job's metadata.
+        """Merge values into the job's metadata, for example to save a checkpoint.
 
-        They are stored with the next heartbeat and at the end of the attempt, and then survive a
-        crash of the worker. Raises ValidationError if the metadata would be larger than 1 MiB.
+        The worker stores them with its next heartbeat, and when the attempt ends. Only stored
+        values survive a crash, so call `flush_progress` to store them immediately.
+
+        Args:
+            changes: The top-level keys to add or replace, with JSON-serializable values.
+
+        Raises:
+            ValidationError: If a value can't be stored, or the metadata would exceed 1 MiB.
         """
         raise self._not_running()
 
     def follow_up(self, args: object, **options: Unpack[JobOptions]) -> None:
-        """Insert another job in the transaction that completes this one. The options are those of
-        `insert`.
+        """Enqueue another job in the transaction that completes this job.
+
+        If the attempt fails, the follow-up isn't enqueued.
+
+        Args:
+            args: The job's arguments: an instance of an argument class, a dict (which requires
+                `kind`), or a draft such as `send_email.draft(…)`.
+            **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
         """
         raise self._not_running()
 
@@ -110,36 +176,78 @@ class Job(Generic[A]):
         raise self._not_running()
 
     def flush_progress_sync(self) -> None:
-        """As `flush_progress`, for plain handlers."""
+        """Store the progress and the changed metadata now, from a synchronous handler."""
         raise self._not_running()
 
     async def register_callback(
         self, *, timeout_seconds: float = TIMEOUT_DEFAULT_S
     ) -> CallbackToken:
-        """Return a token with which another system can respond to this attempt, once.
+        """Register a callback, through which another system can respond to this attempt once.
 
-        Pass it on, then return `awa.WaitForCallback(token)` or await `wait_for_callback(token)`.
-        Raises Conflict if this worker no longer owns the attempt.
+        After sending the token, return `awa.WaitForCallback(token)` to free the worker slot, or
+        await `wait_for_callback(token)` to continue in the handler.
+
+        Args:
+            timeout_seconds: How long the other system has to respond. Defaults to one hour.
+
+        Returns:
+            The token to send to the other system. Its `url` method creates a signed URL.
+
+        Raises:
+            ValidationError: If the timeout is invalid.
+            Conflict: If this worker no longer owns the attempt.
         """
         raise self._not_running()
 
     def register_callback_sync(
         self, *, timeout_seconds: float = TIMEOUT_DEFAULT_S
     ) -> CallbackToken:
-        """As `register_callback`, for plain handlers."""
+        """Register a callback from a synchronous handler. See `register_callback`.
+
+        Args:
+            timeout_seconds: How long the other system has to respond. Defaults to one hour.
+
+        Returns:
+            The token to send to the other system. Its `url` method creates a signed URL.
+
+        Raises:
+            ValidationError: If the timeout is invalid.
+            Conflict: If this worker no longer owns the attempt.
+        """
         raise self._not_running()
 
     async def wait_for_callback(self, token: str | UUID) -> Any:
-        """Wait for the response inside the handler, and return its payload. The attempt keeps its
-        slot.
+        """Wait for a callback's response inside the handler, which keeps its worker slot.
 
-        Raises awa.CallbackTimedOut, awa.CallbackRetried, and awa.CallbackFailed, which fails the
-        job if it isn't caught.
+        Args:
+            token: The token of a callback that this attempt has registered.
+
+        Returns:
+            The payload of the response.
+
+        Raises:
+            CallbackTimedOut: If no response arrives in time.
+            CallbackRetried: If the other system asks for a retry.
+            CallbackFailed: If the other system reports a failure. Unless you catch this error, the
+                job fails permanently.
         """
         raise self._not_running()
 
     def wait_for_callback_sync(self, token: str | UUID) -> Any:
-        """As `wait_for_callback`, for plain handlers."""
+        """Wait for a callback's response in a synchronous handler, which keeps its worker slot.
+
+        Args:
+            token: The token of a callback that this attempt has registered.
+
+        Returns:
+            The payload of the response.
+
+        Raises:
+            CallbackTimedOut: If no response arrives in time.
+            CallbackRetried: If the other system asks for a retry.
+            CallbackFailed: If the other system reports a failure. Unless you catch this error, the
+                job fails permanently.
+        """
         raise self._not_running()
 
     @property
@@ -162,7 +270,12 @@ class Job(Generic[A]):
 
 
 class JobFailed(AwaError):
-    """The awaited `job` has failed or was cancelled. `error` is its last error, if it has one."""
+    """The job that you waited for failed permanently or was cancelled.
+
+    Attributes:
+        job: The job in its final state.
+        error: The job's last recorded error, or None.
+    """
 
     code = "job_failed"
     job: Job[Any]
@@ -190,7 +303,14 @@ CURRENT_JOB: Final[ContextVar[Job[Any]]] = ContextVar("awa_current_job")
 
 
 def current_job() -> Job[Any]:
-    """Return the job whose handler is running. Raises Conflict outside of a handler."""
+    """Get the running job from any code that its handler calls.
+
+    Returns:
+        The job whose handler is running.
+
+    Raises:
+        Conflict: If no handler is running, for example because the task was called directly.
+    """
     job = CURRENT_JOB.get(None)
     if job is None:
         raise Conflict(

@@ -52,7 +52,32 @@ RUN_AT_LAST: Final = datetime(9999, 12, 29, tzinfo=UTC)
 
 
 class JobOptions(TypedDict, total=False):
-    """The options of a job. None means the same as leaving an option out."""
+    """The keyword arguments that configure a job, in `task.options`, `client.insert` and others.
+
+    They override the task's defaults. The defaults below apply if the task has none. Passing None
+    is the same as leaving an option out.
+
+    Attributes:
+        kind: The name that selects the handler. It defaults to the kind of the task, or is derived
+            from the name of the argument class.
+        queue: The queue to put the job in. Defaults to "default".
+        priority: From 1 (runs first) to 4 (runs last). Defaults to 2.
+        run_at: The earliest time to run the job, as a timezone-aware datetime. Defaults to now.
+        expires: When to cancel the job instead of starting it: seconds or a timedelta after it was
+            enqueued, or a timezone-aware datetime. By default, jobs don't expire.
+        max_attempts: How many times to try the job, including the first attempt. From 1 to 1,000,
+            and 25 by default.
+        tags: Up to 100 labels for searches and filters.
+        metadata: A JSON object of at most 1 MiB to store with the job.
+        unique_opts: Which jobs count as duplicates, and what happens to them. See `awa.UniqueOpts`.
+        ordering_key: Jobs with the same ordering key are claimed in order, but may still run at the
+            same time. Use `sequential` to run them one after another.
+        concurrency_key: Jobs with the same concurrency key share a limit across all workers.
+        concurrency_limit: How many jobs with the same concurrency key may run at once. From 1 (the
+            default) to 1,000.
+        sequential: Run the jobs of a concurrency key one at a time, in order. With True, a failed
+            job blocks the later jobs. With "continue", the next job starts anyway.
+    """
 
     kind: Annotated[str | None, Option(check_kind, "The kind, which selects the handler.")]
     queue: Annotated[str | None, Option(check_queue, "The queue.", QUEUE_DEFAULT)]
@@ -107,7 +132,29 @@ class JobOptions(TypedDict, total=False):
 
 
 class UniqueOpts(TypedDict, total=False):
-    """Which jobs are duplicates, and what happens to them: `{"by_args": ["order"]}`."""
+    """The value of `unique_opts`: which jobs count as duplicates, and what happens to them.
+
+    Attributes:
+        by_args: Which arguments to compare between jobs of the same kind: True for all (the
+            default), False for none, or a list of names.
+        by_queue: Whether only jobs in the same queue count as duplicates. Defaults to False.
+        by_period: Allow one job per period of this many seconds. Periods are fixed windows, counted
+            from 1970.
+        by_states: The states in which a job blocks duplicates. By default, it does so until it
+            ends. With `by_period`, a completed job also blocks them.
+        states: An alias of `by_states`.
+        key: A string of up to 500 characters to compare instead of the kind and arguments.
+        on_conflict: "reject" (the default) raises `UniqueConflict`, "ignore" returns the existing
+            job, and "replace" replaces the existing job if it is still waiting.
+
+    Example:
+        >>> @client.task(unique_opts={"by_args": ["order"], "on_conflict": "ignore"})
+        ... async def send_receipt(order: int) -> None: ...
+        >>> first = await send_receipt.enqueue(7)
+        >>> second = await send_receipt.enqueue(7)
+        >>> second.id == first.id, second.insertion
+        (True, 'ignored')
+    """
 
     by_args: Annotated[
         bool | Sequence[str],

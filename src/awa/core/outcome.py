@@ -55,21 +55,51 @@ class _Reason(Decision):
 
 
 class RetryAfter(_Delay):
-    """Run the job again after these seconds or this timedelta. The attempt counts."""
+    """Return or raise this in a handler to retry the job after a delay.
+
+    The attempt counts towards `max_attempts`. Use `Snooze` if it shouldn't count.
+
+    Args:
+        seconds: The delay, in seconds or as a timedelta.
+
+    Raises:
+        ValidationError: If the delay is negative or longer than ten years.
+
+    Example:
+        >>> @client.task
+        ... async def call_provider() -> None:
+        ...     raise awa.RetryAfter(30)
+        >>> ran = await awa.testing.run_job(client, call_provider.draft())
+        >>> ran.outcome
+        'retried'
+    """
 
 
 class Snooze(_Delay):
-    """Run the job again after these seconds or this timedelta. The attempt doesn't count."""
+    """Return or raise this in a handler to run the job again later, without using up an attempt.
+
+    Args:
+        seconds: The delay, in seconds or as a timedelta.
+
+    Raises:
+        ValidationError: If the delay is negative or longer than ten years.
+    """
 
 
 class Cancel(_Reason):
-    """Cancel the job."""
+    """Return or raise this in a handler to cancel the job.
+
+    Args:
+        reason: An explanation, which is stored with the job.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class WaitForCallback:
-    """End the attempt and wait for the callback with this token, which the attempt has
-    registered.
+    """Return this from a handler to free its worker slot until another system responds.
+
+    Args:
+        token: The token that `job.register_callback` returned in this attempt.
     """
 
     token: str | UUID

@@ -54,7 +54,16 @@ def variables_of(spec: Field[Any]) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """All settings of one process. The names of durations end with their unit."""
+    """The settings of one process.
+
+    Each field corresponds to an environment variable: `pool_max_size` is AWA_POOL_MAX_SIZE. The
+    names of durations end with their unit. The settings reference explains each field.
+
+    `Settings(…)` ignores the environment. Use `Settings.from_env(…)` to override only some of it.
+
+    Raises:
+        ValidationError: If a value is invalid.
+    """
 
     database_url: str | None = field(
         default=None,
@@ -280,8 +289,17 @@ class Settings:
 
     @classmethod
     def from_env(cls, environ: Mapping[str, str] | None = None, **overrides: Any) -> Self:
-        """Read the environment. `overrides` take precedence. Raises ValidationError with all
-        errors.
+        """Read the settings from environment variables.
+
+        Args:
+            environ: The variables to read. Defaults to `os.environ`.
+            **overrides: Values by field name, which take precedence over the variables.
+
+        Returns:
+            The settings, with defaults for the variables that aren't set.
+
+        Raises:
+            ValidationError: If any values are invalid. Its `fields` lists them.
         """
         environ = os.environ if environ is None else environ
         seen: dict[str, Any] = {}

@@ -36,10 +36,19 @@ class ResultMethods(ClientBase):
         job: Job[Any] | int,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> Job[Any]:
-        """Wait until a job has completed, failed for good or been cancelled, and return it.
+        """Wait until a job has completed, failed permanently or been cancelled.
 
-        Raises NotFound, also for a job whose transaction hasn't committed, and TimeoutError after
-        `timeout` seconds. A timeout doesn't affect the job.
+        Args:
+            job: The job, or its ID.
+            timeout: How many seconds to wait. By default, there is no limit.
+
+        Returns:
+            The job in its final state. Unlike `result`, this method also returns if the job failed.
+
+        Raises:
+            NotFound: If the job doesn't exist, or its transaction hasn't committed yet.
+            TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
+            ValidationError: If the ID or the timeout is invalid.
         """
         job_id = _id_of(job)
         if timeout is not None and not (
@@ -63,10 +72,30 @@ class ResultMethods(ClientBase):
         job: Job[Any] | int,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> Any:
-        """Wait like `wait_job`, and return what the handler returned, as JSON values.
+        """Wait for a job to complete, and return its handler's return value.
 
-        Raises JobFailed if the job has failed or was cancelled, and NotFound if its result has
-        expired.
+        Args:
+            job: The job, or its ID.
+            timeout: How many seconds to wait. By default, there is no limit.
+
+        Returns:
+            The return value as decoded JSON. For example, a dataclass comes back as a dict.
+
+        Raises:
+            JobFailed: If the job failed permanently or was cancelled.
+            NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
+                has expired.
+            TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
+            ValidationError: If the ID or the timeout is invalid.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> job = await add.enqueue(2, 3)
+            >>> await client.start(["default"])
+            >>> await client.result(job, timeout=60)
+            5
         """
         try:
             ended = await self.wait_job(job, timeout)

@@ -4,6 +4,7 @@ functions.
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import wraps
@@ -46,6 +47,8 @@ def _blocking(
             )
         return client._portal.run(function(client.aio, *args, **kwargs))
 
+    about = f"The synchronous version of `{function.__name__}`, for `awa.Client` and Django."
+    call.__doc__ = f"{about}\n\n{inspect.getdoc(function)}"
     return call
 
 
@@ -57,9 +60,26 @@ run_job_sync = _blocking(run_job)
 def assert_enqueued_sync(
     where: Any, kind: Kind = None, **expected: Unpack[EnqueuedOptions]
 ) -> list[Job[Any]]:
-    """As `assert_enqueued`.
+    """Assert in a synchronous test that matching jobs have been enqueued.
 
-    `where` can also be a connection that `awa.bridge.insert_job_sync` accepts.
+    Args:
+        where: An `awa.Client`, a Django client, or a connection that `awa.bridge.insert_job_sync`
+            accepts.
+        kind: A task, the name of a kind, or an argument class. By default, any kind matches.
+        queue: The queue that the jobs must be in.
+        args: A mapping with some of the expected arguments, or an instance with all of them.
+        tag: A tag that the jobs must have.
+        priority: The priority that the jobs must have.
+        state: The state that the jobs must be in. By default, available, scheduled and retryable
+            jobs match.
+        count: The exact number of matching jobs. By default, there must be at least one.
+
+    Returns:
+        The matching jobs, oldest first.
+
+    Raises:
+        AssertionError: If the expected jobs aren't found. The message lists the existing jobs.
+        ValidationError: If a condition is invalid.
     """
     if isinstance(where, Client):
         return where._portal.run(assert_enqueued(where.aio, kind, **expected))
@@ -70,7 +90,15 @@ def assert_enqueued_sync(
 
 @contextmanager
 def use_database_sync(client: Client | AsyncClient, url: str) -> Iterator[Client]:
-    """As `use_database`. Yields a blocking client, even for an application with an async one."""
+    """Point the application's client at a test database during a `with` block.
+
+    Args:
+        client: The application's client, synchronous or async.
+        url: The URL of the test database.
+
+    Yields:
+        An `awa.Client` for the test database, even if the application's client is async.
+    """
     if isinstance(client, Client):
         with elsewhere(client.aio, url), client:
             yield client

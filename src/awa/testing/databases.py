@@ -74,7 +74,13 @@ def migrated_template(server_url: str) -> Iterator[str]:
 async def reset(client: AsyncClient) -> None:
     """Delete all jobs, schedules, rules and queue settings, for tests that share a database.
 
-    Stop workers first. Raises Conflict unless the name of each database contains the word test.
+    Stop any workers first.
+
+    Args:
+        client: The client of the test database. For a fleet, every database is emptied.
+
+    Raises:
+        Conflict: If a database's name doesn't contain the word "test". This protects real data.
     """
     members = list(client.databases.values()) if isinstance(client, Fleet) else [client]
     for member in members:
@@ -104,10 +110,16 @@ def _url_of(server_url: str, name: str) -> str:
 
 
 def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
-    """Return a client with the same tasks and settings for another database.
+    """Create a client for another database, with the same tasks and settings.
 
-    The clients share their tasks, so tasks that are registered later are known to both. Function
-    tasks enqueue through the copy until it is closed.
+    Tasks that are registered later are known to both clients.
+
+    Args:
+        client: The client to copy.
+        database: The URL or connection pool of the other database.
+
+    Returns:
+        The copy. Function tasks enqueue through it until it is closed.
     """
     copy = AsyncClient(database, settings=client.settings)
     copy.tasks, client._connector.producer = client.tasks, copy
@@ -116,7 +128,15 @@ def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
 
 @asynccontextmanager
 async def use_database(client: AsyncClient, url: str) -> AsyncIterator[AsyncClient]:
-    """Connect the application's own client to another database for the duration of the block."""
+    """Point the application's client at a test database during an `async with` block.
+
+    Args:
+        client: The application's client.
+        url: The URL of the test database.
+
+    Yields:
+        The same client. After the block, it uses its original database again.
+    """
     with elsewhere(client, url):
         try:
             yield client

@@ -40,7 +40,11 @@ log = Log("awa")
 
 
 class DrainedTooMany(AssertionError):
-    """There are more than `max_jobs` jobs. `ran` contains those that were run."""
+    """`drain` has reached `max_jobs`, and more jobs are due.
+
+    Attributes:
+        ran: The results of the attempts that were run.
+    """
 
     def __init__(self, ran: list[Ran]) -> None:
         super().__init__(
@@ -59,14 +63,33 @@ async def drain(
     max_jobs: int = JOBS_MAX,
     reraise: bool = False,
 ) -> list[Ran]:
-    """Run the jobs of a queue that are due, and those that they insert, until there are no more.
-    Returns each result.
+    """Run due jobs one at a time, including the jobs that they enqueue, until none are left.
 
-    The default queues are those of the client's tasks, and "default". Jobs run by priority, then in
-    order. `now`, an aware datetime, replaces the current time for scheduled jobs, retries and the
-    timers of workflows. So does a clock that the test has frozen. Workflows replay after every
-    step, to find code that isn't deterministic. `reraise` raises a handler's error after storing
-    the result. Raises DrainedTooMany after `max_jobs`.
+    Jobs run by priority, then in order. Workflows are replayed after every step, to reveal code
+    that isn't deterministic.
+
+    Args:
+        client: The client whose tasks and database to use.
+        queue: The queue to drain. By default, it drains the queues of all tasks, and "default".
+        now: A timezone-aware datetime to use as the current time for scheduled jobs, retries and
+            workflow timers. Freezing the clock in your test has the same effect.
+        max_jobs: The maximum number of attempts to run, as a guard against endless loops.
+        reraise: Whether to raise a handler's exception, after storing the outcome.
+
+    Returns:
+        A `Ran` for each attempt, in the order in which they ran.
+
+    Raises:
+        DrainedTooMany: If jobs are still due after `max_jobs` attempts.
+        ValidationError: If `queue` or `now` is invalid.
+
+    Example:
+        >>> @client.task
+        ... async def add(a: int, b: int) -> int:
+        ...     return a + b
+        >>> job = await add.enqueue(2, 3)
+        >>> [ran.returned for ran in await awa.testing.drain(client)]
+        [5]
     """
     queues = (
         sorted(client.tasks.queues() | {QUEUE_DEFAULT}) if queue is None else [check_queue(queue)]

@@ -42,10 +42,25 @@ _STATES: Final = {"retried": "retryable", "snoozed": "scheduled", "waiting": "wa
 
 @contextmanager
 def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[list[Ran]]:
-    """Run each job that the client or its tasks enqueue during the block, at once and in memory.
+    """Run jobs in memory as soon as they are enqueued, during a `with` block.
 
-    Yields a list that gets a `Ran` for each attempt. Follow-ups and retries run without a delay.
-    A handler's error is raised from the enqueue; with `reraise=False`, the job is retried instead.
+    Follow-ups and retries run without a delay.
+
+    Args:
+        client: The client whose inserts and tasks to intercept.
+        reraise: Whether the call that enqueues a job raises the handler's exception. With False,
+            the job is retried instead.
+
+    Yields:
+        A list to which a `Ran` is appended for each attempt.
+
+    Example:
+        >>> @client.task(queue="email")
+        ... async def send_email(to: str) -> None:
+        ...     print(f"Sending to {to}")
+        >>> with awa.testing.eager(client):
+        ...     job = await send_email.enqueue("ada@example.org")
+        Sending to ada@example.org
     """
     aio = client.aio if isinstance(client, Client) else client
     runner = _Eager(aio.tasks, reraise)

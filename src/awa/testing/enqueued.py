@@ -61,12 +61,33 @@ class EnqueuedOptions(TypedDict, total=False):
 async def assert_enqueued(
     where: Any, kind: Kind = None, **expected: Unpack[EnqueuedOptions]
 ) -> list[Job[Any]]:
-    """Assert that matching jobs wait (or are in `state`), at least one or exactly `count`. Returns
-    them, oldest first.
+    """Assert that matching jobs have been enqueued.
 
-    `kind` is a task, a kind or a type of arguments. `args` is a mapping with some of the
-    arguments, or an instance with all. Raises AssertionError that lists the existing jobs, and
-    ValidationError for invalid properties.
+    Args:
+        where: The client, or a connection that `awa.bridge.insert_job` accepts. Pass the connection
+            to see jobs that it hasn't committed yet.
+        kind: A task, the name of a kind, or an argument class. By default, any kind matches.
+        queue: The queue that the jobs must be in.
+        args: A mapping with some of the expected arguments, or an instance with all of them.
+        tag: A tag that the jobs must have.
+        priority: The priority that the jobs must have.
+        state: The state that the jobs must be in. By default, available, scheduled and retryable
+            jobs match.
+        count: The exact number of matching jobs. By default, there must be at least one.
+
+    Returns:
+        The matching jobs, oldest first.
+
+    Raises:
+        AssertionError: If the expected jobs aren't found. The message lists the existing jobs.
+        ValidationError: If a condition is invalid.
+
+    Example:
+        >>> @client.task
+        ... async def add(a: int, b: int) -> int:
+        ...     return a + b
+        >>> job = await add.enqueue(2, 3)
+        >>> jobs = await awa.testing.assert_enqueued(client, add, args={"a": 2}, count=1)
     """
     if not isinstance(where, AsyncClient):
         return await find_enqueued(bridged(where, blocking=False), None, kind, expected)

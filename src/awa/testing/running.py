@@ -36,7 +36,15 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Following:
-    """A follow-up of another job, or a child of a workflow."""
+    """A follow-up of another job, or a child of a workflow.
+
+    Attributes:
+        kind: The name that selects the job's handler.
+        queue: The job's queue.
+        args: The job's arguments, as decoded JSON.
+        priority: From 1 (runs first) to 4 (runs last).
+        run_at: The earliest time to run the job, or None if it has no delay.
+    """
 
     kind: str
     queue: str
@@ -47,21 +55,30 @@ class Following:
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """The result of an attempt.
+    """The result of an attempt that a test helper ran.
 
-    `outcome` is completed, retried, snoozed, cancelled or failed. `job.state` is the job's new
-    state: failed if no attempt is left.
+    Attributes:
+        job: The job. After `drain`, it has its new state, which is "failed" if no attempt is left.
+        outcome: "completed", "retried", "snoozed", "waiting", "cancelled" or "failed".
+        returned: The handler's return value, or the `RetryAfter`, `Snooze` or `Cancel` that it
+            raised.
+        exception: The handler's exception, or None.
+        delay_s: The delay in seconds from `RetryAfter`, `Snooze` or a `backoff` option.
+        error: The error as it is stored with the job, or None.
+        follow_ups: The jobs from `job.follow_up`, `on_completed` or `on_failed`. For a waiting job,
+            these are the jobs that follow if it completes.
+        children: The child jobs that a workflow started in `run_job`.
+        on_cancel: The jobs that a workflow registered with `awa.on_cancel` in `run_job`.
     """
 
     job: Job[Any]
     outcome: str
     returned: object = None
     exception: BaseException | None = None
-    delay_s: float | None = None  # of RetryAfter, Snooze or a backoff
-    error: dict[str, Any] | None = None  # as it is stored with the job
-    # From job.follow_up, on_completed or on_failed. For a waiting job, assumes it completes.
+    delay_s: float | None = None
+    error: dict[str, Any] | None = None
     follow_ups: tuple[Following, ...] = ()
-    children: tuple[Following, ...] = ()  # that a workflow has started in `run_job`
+    children: tuple[Following, ...] = ()
     on_cancel: tuple[Following, ...] = ()  # that it has recorded there, and hasn't withdrawn
 
 
@@ -182,18 +199,41 @@ async def run_job(
     signals: Signals | None = None,
     **options: Unpack[JobOptions],
 ) -> Ran:
-    """Run the handler of a job, and return the result.
+    """Run one attempt of a job in memory, without a database.
 
-    `given` is the arguments of a job, with the options of an insert, or an `awa.Job`. Arguments are
-    converted to JSON and back, as in production. `attempt` is the number of the attempt. With
-    `cancelled`, the job is cancelled from the start. Errors of the handler are raised, unless
-    `reraise=False`. Raises ValidationError, UnknownJobKind.
+    The arguments are converted to JSON and back, as in production. A workflow is replayed after
+    every step, its timers expire immediately, and it can continue as new up to 1,000 times.
 
-    A workflow replays after every step, and its timers expire at once. `children` maps the tasks
-    that it runs to a result, an exception, or a function of the arguments; it can also replace the
-    functions of inline steps. A child whose outcome is an `awa.Snooze` never ends. `signals` has
-    the payloads that were sent to it, by name or as a list of pairs. It continues as new up to
-    1,000 times.
+    Args:
+        client: The client with which the task is registered.
+        given: The job to run: a draft such as `send_email.draft(…)`, an argument object, or an
+            `awa.Job`.
+        attempt: The value of `job.attempt`. Defaults to 1, or to the next attempt of an `awa.Job`.
+        cancelled: Whether the job is cancelled from the start.
+        reraise: Whether to raise the handler's exception. With False, find it in `Ran.exception`.
+        children: For a workflow, maps tasks and step functions to stand-ins: a result, an
+            exception, or a function of the arguments. A child whose result is an `awa.Snooze` never
+            ends.
+        signals: For a workflow, the payloads of its signals, by name or as a list of
+            `(name, payload)` pairs.
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
+
+    Returns:
+        The outcome of the attempt, with the handler's return value and follow-ups.
+
+    Raises:
+        ValidationError: If the arguments or options are invalid.
+        UnknownJobKind: If the client has no task for the job.
+
+    Example:
+        >>> @client.task
+        ... async def add(a: int, b: int) -> int:
+        ...     return a + b
+        >>> ran = await awa.testing.run_job(client, add.draft(2, 3))
+        >>> ran.outcome, ran.returned
+        ('completed', 5)
     """
     if isinstance(given, Job):
         stored = {name: getattr(given, name) for name in JOB_COLUMNS if name in JOB_OPTIONS}

@@ -57,16 +57,31 @@ class ClientBase:
         backoff: Backoff | None = None,
         unknown_args: UnknownArgs = "warn",
     ) -> None:
-        """`database` is a URL, a plain or async function that returns the URL for each new
-        connection, or a pool of autocommit connections.
+        """Create a client, without connecting or reading the environment yet.
 
-        The default is AWA_DATABASE_URL or DATABASE_URL. The client reads the environment and
-        connects at the first call. `listen_url` is a direct URL for notifications, if `database`
-        uses a pooler; with `listen=False`, the worker only polls. Frequent statements are prepared
-        unless there is a pooler; `prepare=True` prepares all statements on pooled connections, and
-        `prepare=False` none. `app` identifies the program that declares schedules, see `periodic`.
-        `max_attempts` is the default for this client's tasks and inserts, and `backoff` and
-        `unknown_args` are the defaults for its tasks. Raises ValidationError.
+        Args:
+            database: A PostgreSQL URL, a synchronous or async function that returns the URL for
+                each new connection, or a psycopg pool of async autocommit connections. Defaults to
+                AWA_DATABASE_URL or DATABASE_URL.
+            settings: The settings to use instead of the `AWA_*` environment variables.
+            pool_max_size: The maximum number of pooled connections. Defaults to AWA_POOL_MAX_SIZE,
+                or 10.
+            listen_url: A direct URL for notifications, if `database` goes through a connection
+                pooler such as PgBouncer.
+            listen: Whether to listen for notifications. With False, the worker only polls for jobs.
+            prepare: Whether to use prepared statements. By default, frequent statements are
+                prepared unless there is a connection pooler. True prepares all statements on the
+                pool's connections, and False prepares none.
+            app: The name of the application that declares schedules, so that several applications
+                can share a database. See `periodic`.
+            max_attempts: The default number of attempts for this client's tasks and inserts.
+                Defaults to 25.
+            backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            unknown_args: What tasks do by default if a job has an argument that they don't accept.
+                "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
+
+        Raises:
+            ValidationError: If an option is invalid.
         """
         self._connector = Connector(
             database,
@@ -109,7 +124,8 @@ class ClientBase:
     async def open(self) -> None:
         """Connect now instead of at the first call.
 
-        Raises DatabaseError with the server's reason.
+        Raises:
+            DatabaseError: If the connection fails. The message includes the server's reason.
         """
         await self._connector.open()
 
@@ -131,16 +147,29 @@ class ClientBase:
         await self.close()
 
     async def migrate(self, *, storage: Storage | None = None) -> list[str]:
-        """Migrate the schema to this version. Returns the names of applied migrations.
+        """Create Awa's schema, or upgrade it to this release.
 
-        `storage` selects the engine of a new schema: "lanes" (default) or "canonical". Raises
-        ValidationError if the schema has the other one.
+        It is safe to call this again: an up-to-date schema stays as it is.
+
+        Args:
+            storage: The storage engine of a new schema: "lanes" (the default) or "canonical".
+
+        Returns:
+            The names of the migrations that were applied.
+
+        Raises:
+            ValidationError: If an existing schema uses the other storage engine.
         """
         async with self.connection() as conn:
             return await migrate.migrate(conn, storage)
 
     def connection(self) -> AbstractAsyncContextManager[psycopg.AsyncConnection[Any]]:
-        """Borrow a connection of the pool in autocommit mode. Its errors are AwaErrors."""
+        """Borrow a connection from the pool for an `async with` block.
+
+        Returns:
+            A context manager that yields a psycopg connection in autocommit mode. It raises the
+            driver's errors as `AwaError` subclasses.
+        """
         return self._connector.connection()
 
     def _warn_if_started(self, what: str) -> None:

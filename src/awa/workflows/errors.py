@@ -13,7 +13,15 @@ from awa.core.tasks.prepare import NewJob
 
 @dataclass(frozen=True, slots=True)
 class ChildFailure:
-    """A child that has failed or was cancelled. `error_kind` is the name of its exception."""
+    """A child job that failed permanently or was cancelled.
+
+    Attributes:
+        step: The key of the call in the workflow's journal.
+        job_id: The ID of the child job.
+        state: "failed" or "cancelled".
+        error_kind: The name of the child's exception, or None.
+        error: The error message, or None.
+    """
 
     step: str
     job_id: int
@@ -35,10 +43,12 @@ class WaitFailed(TerminalError):
 
 
 class ChildFailed(WaitFailed):
-    """Children of a workflow have failed for good, or were cancelled.
+    """Child jobs of a workflow failed permanently or were cancelled.
 
-    `failures` describes each. After `awa.gather`, `results` has the results in the order of the
-    calls, with a `ChildFailed` in place of each that failed.
+    Attributes:
+        failures: A `ChildFailure` for each of these jobs.
+        results: After `awa.gather`, the results in the order of the calls, with a `ChildFailed` in
+            place of each call that failed.
     """
 
     def __init__(self, failures: Sequence[ChildFailure], results: Sequence[Any] = ()) -> None:
@@ -56,7 +66,14 @@ class SignalTimedOut(WaitFailed):
 
 
 class StepFailed(WaitFailed):
-    """A step has used up its own `max_attempts`. `error_kind` is the name of its last exception."""
+    """A step has used up its own `max_attempts`.
+
+    Attributes:
+        step: The key of the step in the workflow's journal.
+        attempts: The number of attempts that were made.
+        error_kind: The name of the last exception.
+        error: The message of the last exception.
+    """
 
     def __init__(self, step: str, attempts: int, error_kind: str, error: str) -> None:
         super().__init__(f"step {step} failed in attempt {attempts}: {error_kind}: {error}")

@@ -2,7 +2,7 @@
 imported.
 
 Type checkers and editors read `blocking.pyi` instead of this file. Run `python -m
-awa.apps.client.generate` to update it after changing the signature of a public method.
+awa.apps.client.generate` to update it after changing a public signature or docstring.
 """
 
 from __future__ import annotations
@@ -76,10 +76,13 @@ class Transaction:
 
 @_blocking(AsyncClient)
 class Client:
-    """`AsyncClient` for programs without an event loop: the same methods, without `await`.
+    """The client for synchronous code, with the methods of `AsyncClient` but without `await`.
 
-    It connects at the first call, and a `with` block closes it. `aio` is the async client behind
-    it.
+    It connects at the first call. Close it with `close`, or use it in a `with` block. Enqueue its
+    tasks with `enqueue_sync`. The attribute `aio` is the underlying `AsyncClient`.
+
+    The methods share their documentation with `AsyncClient`, so leave out `await` when you follow
+    their examples.
     """
 
     @wraps(AsyncClient.__init__)
@@ -98,8 +101,16 @@ class Client:
 
     @contextmanager
     def transaction(self) -> Iterator[Transaction]:
-        """Open a transaction for rows and jobs: committed after the block, rolled back on an
-        error.
+        """Open a transaction in which your own SQL and new jobs commit together.
+
+        It commits when the `with` block ends, and rolls back if the block raises an exception.
+
+        Yields:
+            A transaction with the methods of `awa.Transaction`, without `await`.
+
+        Example:
+            >>> with awa.Client() as client, client.transaction() as tx:
+            ...     job = tx.insert({"order": 7}, kind="ship_order")
         """
         with self._portal.entered(self.aio.transaction()) as entered:
             yield Transaction(self._portal, entered)

@@ -54,13 +54,31 @@ class Transaction:
     aio: AsyncTransaction
     _portal: Portal
     def __init__(self, portal: Portal, transaction: AsyncTransaction) -> None: ...
-    def execute(self, query: str, *params: Any) -> int: ...
-    def fetch_all(self, query: str, *params: Any) -> list[dict[str, Any]]: ...
-    def fetch_one(self, query: str, *params: Any) -> dict[str, Any] | None: ...
-    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]: ...
-    def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]: ...
+    def execute(self, query: str, *params: Any) -> int:
+        """Run a statement. Returns how many rows it changed.
+
+        Placeholders are psycopg's (`%s`, or `%(name)s` with one mapping) or `$1`, `$2`, ….
+        A list is an array for `$1`, unless the statement needs its items as separate values.
+        """
+    def fetch_all(self, query: str, *params: Any) -> list[dict[str, Any]]:
+        """Return all rows as dicts."""
+    def fetch_one(self, query: str, *params: Any) -> dict[str, Any] | None:
+        """Return the first row as a dict, or None."""
+    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+        """Insert a job, which workers see after the commit. As `AsyncClient.insert`."""
+    def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]:
+        """Insert several jobs. As `AsyncClient.insert_many`."""
 
 class Client:
+    """The client for synchronous code, with the methods of `AsyncClient` but without `await`.
+
+    It connects at the first call. Close it with `close`, or use it in a `with` block. Enqueue its
+    tasks with `enqueue_sync`. The attribute `aio` is the underlying `AsyncClient`.
+
+    The methods share their documentation with `AsyncClient`, so leave out `await` when you follow
+    their examples.
+    """
+
     aio: AsyncClient
     _portal: Portal
     def __init__(
@@ -76,13 +94,55 @@ class Client:
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
         unknown_args: UnknownArgs = "warn",
-    ) -> None: ...
+    ) -> None:
+        """Create a client, without connecting or reading the environment yet.
+
+        Args:
+            database: A PostgreSQL URL, a synchronous or async function that returns the URL for
+                each new connection, or a psycopg pool of async autocommit connections. Defaults to
+                AWA_DATABASE_URL or DATABASE_URL.
+            settings: The settings to use instead of the `AWA_*` environment variables.
+            pool_max_size: The maximum number of pooled connections. Defaults to AWA_POOL_MAX_SIZE,
+                or 10.
+            listen_url: A direct URL for notifications, if `database` goes through a connection
+                pooler such as PgBouncer.
+            listen: Whether to listen for notifications. With False, the worker only polls for jobs.
+            prepare: Whether to use prepared statements. By default, frequent statements are
+                prepared unless there is a connection pooler. True prepares all statements on the
+                pool's connections, and False prepares none.
+            app: The name of the application that declares schedules, so that several applications
+                can share a database. See `periodic`.
+            max_attempts: The default number of attempts for this client's tasks and inserts.
+                Defaults to 25.
+            backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            unknown_args: What tasks do by default if a job has an argument that they don't accept.
+                "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
+
+        Raises:
+            ValidationError: If an option is invalid.
+        """
     def approve_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Operation: ...
-    def autodiscover_tasks(
-        self, packages: Iterable[str] = (), related_name: str = "tasks"
-    ) -> None: ...
+    ) -> Operation:
+        """Approve an operation that another database user has submitted, so that it starts.
+
+        Raises NotFound, and Conflict if it doesn't wait for an approval, is your own, has expired,
+        or matches many more jobs than its preview.
+        """
+    def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
+        """Import the task modules of packages, and register every `awa.shared_task`.
+
+        Shared tasks that are declared later are registered too. They enqueue through the client
+        that called this method last.
+
+        Args:
+            packages: The names of the packages to search. Packages without the module are skipped.
+            related_name: The name of the module to import from each package.
+
+        Raises:
+            ValidationError: If `packages` is a single string instead of a list.
+            Conflict: If a shared task has the same kind as another task.
+        """
     def backfill_cron_job(
         self,
         name: str,
@@ -90,7 +150,13 @@ class Client:
         until: datetime | timedelta | str | None = None,
         *,
         reason: str | None = None,
-    ) -> Backfill: ...
+    ) -> Backfill:
+        """Enqueue a job for each tick that a schedule has missed, even while it is paused.
+
+        The range includes both ends, and `until` is now by default. A timedelta or a text such as
+        "3d" counts back from now. No tick is enqueued twice, so the call can be repeated. Raises
+        NotFound, ValidationError, and Conflict for a retired schedule.
+        """
     def batch_operation_items_page(
         self,
         operation_id: UUID | str,
@@ -99,15 +165,28 @@ class Client:
         reason: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
         cursor: str | None = None,
-    ) -> tuple[list[Item], str | None]: ...
-    def batch_operations_held(self) -> Hold: ...
+    ) -> tuple[list[Item], str | None]:
+        """Return items by job id, and the cursor of the next page (None: the last page). Raises
+        NotFound.
+        """
+    def batch_operations_held(self) -> Hold:
+        """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
     def batch_operations_page(
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
-    ) -> tuple[list[Operation], str | None]: ...
-    def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]: ...
+    ) -> tuple[list[Operation], str | None]:
+        """Return operations, newest first, and the cursor of the next page (None: the last
+        page).
+        """
+    def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
+        """Cancel a waiting or running job. Raises NotFound, and Conflict if it has ended.
+
+        A running attempt ends at once. Its handler sees `job.is_cancelled()`, and its result is
+        ignored.
+        """
     def cancel_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Operation: ...
+    ) -> Operation:
+        """Cancel an operation. Changed jobs stay changed. Raises NotFound, Conflict."""
     def cancel_by_unique_key(
         self,
         args: object = None,
@@ -118,7 +197,13 @@ class Client:
         unique_opts: UniqueOpts | None = None,
         run_at: datetime | None = None,
         reason: str | None = None,
-    ) -> Job[Any]: ...
+    ) -> Job[Any]:
+        """Cancel the job that holds a unique key, given by `args` and options as for the insert, or
+        by `key`.
+
+        Raises NotFound if there is none, and Conflict if it has ended. A fleet finds only jobs that
+        were inserted without its `key` or `database`.
+        """
     def change_batch_operation(
         self,
         operation_id: UUID | str,
@@ -126,7 +211,12 @@ class Client:
         max_rows_per_second: Rate = UNCHANGED,
         priority: int | None = None,
         reason: str | None = None,
-    ) -> Operation: ...
+    ) -> Operation:
+        """Change the rate (None: no limit) or the priority of an active operation.
+
+        A higher rate applies at once, a lower one after the current chunk. Raises NotFound,
+        Conflict, ValidationError.
+        """
     def change_cron_jobs(
         self,
         *,
@@ -137,7 +227,25 @@ class Client:
         reason: str | None = None,
         preview: bool = False,
         plan_token: str | None = None,
-    ) -> CronChange: ...
+    ) -> CronChange:
+        """Give created schedules another kind or queue.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            to_kind: The new kind of their jobs.
+            to_queue: The new queue of their jobs.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
     def change_rule(
         self,
         rule_id: UUID | str,
@@ -145,13 +253,24 @@ class Client:
         spec: Mapping[str, Any] | None = None,
         expires_at: Expiry = None,
         reason: str | None = None,
-    ) -> StoredRule: ...
+    ) -> StoredRule:
+        """Change the expiry of an active rule, or replace the spec of a limit, a fair rule or a
+        breaker. `per` stays as it is.
+
+        Raises NotFound, ValidationError, and Conflict if the rule has ended.
+        """
     def complete_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
-    ) -> CallbackResult: ...
+    ) -> CallbackResult:
+        """Complete the waiting job. Its metadata keeps the payload, which can be any JSON value."""
     def continue_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
-    ) -> Operation: ...
+    ) -> Operation:
+        """Submit an operation that changes the jobs that an ended one has left, and return it.
+
+        It keeps the filter, spec, reason, rate, priority, trial and `hold_jobs`, unless an option
+        replaces them. Raises NotFound, and Conflict if the operation or its rest is still active.
+        """
     def count_jobs(
         self,
         filter: Mapping[str, Any] | None = None,
@@ -159,7 +278,15 @@ class Client:
         *,
         limit: int | None = None,
         exact: bool = False,
-    ) -> list[Group]: ...
+    ) -> list[Group]:
+        """Count the matching jobs by a value. Returns each `value` with its `jobs`, largest first.
+
+        `by` is "state", "kind", "queue", "release", "cause", "tag:tenant" (the rest of the tags
+        that start with "tenant:"), "arg:customer.id", or "tags" (every tag). Jobs without such a
+        value are counted as None. Large numbers are estimated, and their `exact` is false. With
+        `exact`, all jobs are read. A group with `is_partial` has only the start of a long value, or
+        a URL without its password. Raises ValidationError and TooSlow.
+        """
     def create_rule(
         self,
         action: str,
@@ -169,7 +296,15 @@ class Client:
         reason: str | None = None,
         expires_at: Expiry = None,
         allow_all: bool = False,
-    ) -> StoredRule: ...
+    ) -> StoredRule:
+        """Create a rule: hold, limit, fair, breaker, move_queue, set_priority or cancel.
+
+        When the call returns, no matching job starts against the rule, except on the workers that
+        it lists as `unconfirmed`. `expires_at` is a time, a timedelta or "never"; the default is in
+        24 hours, and never for a breaker or with `per`.
+
+        Raises ValidationError, and Conflict if 50 rules are active.
+        """
     def cron_jobs_page(
         self,
         *,
@@ -178,7 +313,8 @@ class Client:
         cursor: str | None = None,
         search: str | None = None,
         kind: str | None = None,
-    ) -> tuple[list[CronJob], str | None]: ...
+    ) -> tuple[list[CronJob], str | None]:
+        """As `list_cron_jobs`, with the cursor of the next page (None: the last page)."""
     def declare_rule(
         self,
         name: str,
@@ -187,8 +323,15 @@ class Client:
         filter: JobFilter | Mapping[str, Any] | None = None,
         *,
         allow_all: bool = False,
-    ) -> None: ...
-    def dlq_depth(self) -> list[Depth]: ...
+    ) -> None:
+        """Keep a rule in the code: `declare_rule("payments", "breaker", {}, {"kind": "charge"})`.
+
+        Like a schedule, it is stored when a worker of this client starts, and ends when no running
+        worker of this `app` declares it. It never expires. Raises ValidationError, and Conflict for
+        a duplicate name.
+        """
+    def dlq_depth(self) -> list[Depth]:
+        """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
     def dlq_page(
         self,
         *,
@@ -199,8 +342,13 @@ class Client:
         before: datetime | None = None,
         limit: int = 50,
         cursor: str | None = None,
-    ) -> tuple[list[DeadLetter], str | None]: ...
-    def drain_queue(self, queue: str, *, reason: str | None = None) -> int: ...
+    ) -> tuple[list[DeadLetter], str | None]:
+        """As `list_dlq`, with the cursor of the next page (None: the last page)."""
+    def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
+        """Cancel all waiting jobs of a queue. Returns how many. Running jobs finish.
+
+        This is a batch operation, which can be undone.
+        """
     def edit_job_args(
         self,
         job_id: int,
@@ -208,53 +356,139 @@ class Client:
         set: Mapping[str, Any] | None = None,
         remove: Sequence[str] | None = None,
         rename: Mapping[str, str] | None = None,
-    ) -> Job[Any]: ...
+    ) -> Job[Any]:
+        """Rename, remove and set arguments of a waiting, failed or cancelled job, in this order.
+
+        A name such as "a.b" is a path. Raises NotFound, Conflict, UniqueConflict.
+        """
     def end_rule(
         self,
         rule_id: UUID | str,
         *,
         spread_seconds: float | timedelta | None = None,
         reason: str | None = None,
-    ) -> StoredRule: ...
+    ) -> StoredRule:
+        """End a rule. The jobs that it holds run again, optionally spread over a period.
+
+        Jobs that it has changed stay changed; `undo_batch_operation(rule_id)` then restores them.
+        Raises NotFound and ValidationError.
+        """
     def explain_failures(
         self,
         filter: Mapping[str, Any] | None = None,
         *,
         since: datetime | timedelta | str | None = None,
-    ) -> Explanation: ...
+    ) -> Explanation:
+        """Compare recent failed attempts of the matching jobs with successful ones, as `awa why`.
+
+        Each of the `findings` has a `sentence`, its `traits`, and the searches to `hold` and to
+        `retry`. `since` is a time, or a duration before now such as "6h"; the default is an hour.
+        Raises ValidationError and TooSlow.
+        """
     def export_jobs(
         self,
         file: str | PathLike[str] | IO[bytes],
         filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         format: str = "ndjson",
-    ) -> int: ...
+    ) -> int:
+        """Write the jobs of a filter or a search, oldest first, and return their number.
+
+        `format` is `ndjson`, which `awa enqueue --file` loads, or `csv`. A path appears only when
+        the export is complete. No value is hidden.
+        """
     def fail_external(
         self, callback_id: UUID | str, error: str | Mapping[str, Any], *, by: str | None = None
-    ) -> CallbackResult: ...
-    def get_batch_operation(self, operation_id: UUID | str) -> Operation: ...
-    def get_callback(self, callback_id: UUID | str) -> Callback: ...
+    ) -> CallbackResult:
+        """Fail the waiting job permanently. `error` is a text, or a mapping with `error` and
+        more.
+        """
+    def get_batch_operation(self, operation_id: UUID | str) -> Operation:
+        """Return an operation with `pending` and its `totals` by outcome and reason. Raises
+        NotFound.
+        """
+    def get_callback(self, callback_id: UUID | str) -> Callback:
+        """Return a callback and the state of its job. Raises NotFound."""
     def get_cron_job(
         self, name: str, *, ticks: int = 10, before: datetime | timedelta | str | None = None
-    ) -> CronHistory: ...
-    def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]: ...
-    def get_rule(self, rule_id: UUID | str) -> StoredRule: ...
-    def get_unmatched_values(self, operation_id: UUID | str) -> Unmatched: ...
+    ) -> CronHistory:
+        """Return a schedule with its last `ticks`, or those `before` a time. Raises NotFound.
+
+        The `state` of a tick says whether it has run, has failed or was missed.
+        """
+    def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+        """Return the job with this id. Raises NotFound.
+
+        Arguments above 16 MiB are replaced by `{"_awa_omitted": …}`, unless `large_args` is set.
+        """
+    def get_rule(self, rule_id: UUID | str) -> StoredRule:
+        """Return a rule with the numbers of jobs that it has `affected` and has `held` now, the
+        `values` that it is in force for, and its `events`. Raises NotFound.
+        """
+    def get_unmatched_values(self, operation_id: UUID | str) -> Unmatched:
+        """Return the values or ids of an operation's list that matched nothing.
+
+        `no_job` has those without any job, and `not_eligible` those whose jobs the operation
+        doesn't change. Raises Conflict without a list, and before the end of the scan.
+        """
     def get_workflow(
         self, job_id: int, *, limit: int = 100, cursor: str | None = None
-    ) -> WorkflowDetail: ...
-    def health_check(self) -> Health: ...
+    ) -> WorkflowDetail:
+        """Return the latest steps of a workflow, and what it waits for.
+
+        For earlier steps, pass its `next_cursor`. Values above 256 KiB are left out. Raises
+        ValidationError, and NotFound also for a job that isn't a workflow.
+        """
+    def health_check(self) -> Health:
+        """Return whether jobs can run (`healthy`), the `problems` and some facts.
+
+        Never raises AwaError.
+        """
     def heartbeat_callback(
         self,
         callback_id: UUID | str,
         timeout_seconds: float | None = None,
         *,
         by: str | None = None,
-    ) -> CallbackResult: ...
-    def hold_batch_operations(self, *, reason: str | None = None) -> Hold: ...
-    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]: ...
-    def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]: ...
-    def lifespan(self, function: L) -> L: ...
+    ) -> CallbackResult:
+        """Restart the timeout, with the same duration by default."""
+    def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
+        """Hold all operations after their current chunks, until they are released.
+
+        Raises Conflict.
+        """
+    def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
+        """Insert a job, and return it with its id.
+
+        Options are `queue`, `kind`, `priority` 1 (first) to 4, `max_attempts`, `tags`, `metadata`,
+        `run_at` (an aware datetime), `ordering_key` (jobs with the same key are claimed in order),
+        `concurrency_key` and `concurrency_limit` (how many jobs with the same key run at once, 1 by
+        default) and `unique_opts` (see `awa.UniqueOpts`). `insertion` of the result is inserted,
+        ignored or replaced. Raises ValidationError with all invalid fields, and UniqueConflict with
+        the `job_id` of the duplicate.
+        """
+    def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]:
+        """Insert several jobs, all or none, and return them in order.
+
+        Each is the arguments of a job, or an `awa.Draft` with options of its own. More than 10,000
+        jobs or 16 MiB need several statements in one transaction. Raises the same errors as
+        `insert`, with the job's position.
+        """
+    def lifespan(self, function: L) -> L:
+        """Open and close resources once in each process that runs handlers.
+
+        Args:
+            function: A synchronous or async generator function without parameters. It runs up to
+                its `yield` before the first job, and finishes after the last job. If the setup
+                fails, the worker doesn't start.
+
+        Returns:
+            The function, so that this method works as a decorator.
+
+        Raises:
+            ValidationError: If the function requires arguments or has no `yield`.
+            Conflict: If the client has already been started.
+        """
     def list_batch_operation_items(
         self,
         operation_id: UUID | str,
@@ -262,10 +496,16 @@ class Client:
         outcome: str | None = None,
         reason: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
-    ) -> list[Item]: ...
+    ) -> list[Item]:
+        """Return the items of an operation by job id: pending, processed, skipped or errored, with
+        the reason.
+
+        `batch_operation_items_page` returns more than `limit`.
+        """
     def list_batch_operations(
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS
-    ) -> list[Operation]: ...
+    ) -> list[Operation]:
+        """Return operations, newest first. `batch_operations_page` returns more than `limit`."""
     def list_cron_jobs(
         self,
         *,
@@ -274,7 +514,11 @@ class Client:
         cursor: str | None = None,
         search: str | None = None,
         kind: str | None = None,
-    ) -> list[CronJob]: ...
+    ) -> list[CronJob]:
+        """Return schedules by name. `retired` includes those that no program declares any more.
+
+        `search` is a part of the name, and `kind` is the kind of their jobs.
+        """
     def list_dlq(
         self,
         *,
@@ -285,7 +529,13 @@ class Client:
         before: datetime | None = None,
         limit: int = 50,
         cursor: str | None = None,
-    ) -> list[DeadLetter]: ...
+    ) -> list[DeadLetter]:
+        """Return dead letters, newest first: the columns of the job, `dlq_at`, `reason` and the
+        last `error`.
+
+        Reasons are `attempts_exhausted`, `terminal_error`, `callback_failed`, and those given to
+        `move_to_dlq`. Similar errors have the same `fingerprint`.
+        """
     def list_events(
         self,
         *,
@@ -296,7 +546,13 @@ class Client:
         action: str | None = None,
         subject: object = None,
         limit: int = PAGE_DEFAULT_ROWS,
-    ) -> list[Event]: ...
+    ) -> list[Event]:
+        """Return who changed what, when and why, newest first.
+
+        `since` and `until` are times, or durations before now such as "2h". `action` is an action
+        such as "queue.paused", or its first part. `subject` is the name or id of a queue, schedule,
+        operation, rule or job. Raises ValidationError.
+        """
     def list_jobs(
         self,
         filter: JobFilter | Mapping[str, Any] | str | None = None,
@@ -307,14 +563,58 @@ class Client:
         tag: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
         before_id: int | None = None,
-    ) -> list[Job[Any]]: ...
-    def list_releases(self, *, limit: int = PAGE_DEFAULT_ROWS) -> list[Release]: ...
+    ) -> list[Job[Any]]:
+        """Return jobs, newest first. Pass the last id as `before_id` for the next page.
+
+        `filter` is a filter or a search, such as "kind:send_invoice release:1.5.0".
+        Large arguments are replaced by `{"_awa_omitted": …}`. Use `get_job` to read them.
+        """
+    def list_releases(self, *, limit: int = PAGE_DEFAULT_ROWS) -> list[Release]:
+        """Return the releases that workers have reported with `AWA_RELEASE`, current ones first."""
     def list_rules(
         self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
-    ) -> list[StoredRule]: ...
-    def middleware(self, function: M) -> M: ...
-    def migrate(self, *, storage: Storage | None = None) -> list[str]: ...
-    def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]: ...
+    ) -> list[StoredRule]:
+        """Return the rules in force, newest first. `ended` includes the others."""
+    def middleware(self, function: M) -> M:
+        """Register a function that wraps every handler.
+
+        The middleware that you register first is the outermost. Its return value or exception
+        decides how the attempt ends.
+
+        Args:
+            function: An `async def` that takes `(job, call_next)`. `await call_next(job)` runs the
+                handler, and returns its result or raises its exception. A synchronous function
+                wraps only synchronous handlers. It runs in their thread or process, inside all
+                async middleware.
+
+        Returns:
+            The function, so that this method works as a decorator.
+
+        Raises:
+            ValidationError: If the function can't be used as middleware.
+
+        Example:
+            >>> @client.middleware
+            ... async def log_start(job: awa.Job, call_next: awa.CallNext) -> object:
+            ...     print(f"Starting {job.kind}")
+            ...     return await call_next(job)
+        """
+    def migrate(self, *, storage: Storage | None = None) -> list[str]:
+        """Create Awa's schema, or upgrade it to this release.
+
+        It is safe to call this again: an up-to-date schema stays as it is.
+
+        Args:
+            storage: The storage engine of a new schema: "lanes" (the default) or "canonical".
+
+        Returns:
+            The names of the migrations that were applied.
+
+        Raises:
+            ValidationError: If an existing schema uses the other storage engine.
+        """
+    def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
+        """Move a waiting job to another queue. Raises NotFound, Conflict, UniqueConflict."""
     def move_queue(
         self,
         queue: str,
@@ -323,15 +623,47 @@ class Client:
         *,
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
-    ) -> Operation: ...
-    def on(self, event: Event | str) -> Callable[[H], H]: ...
-    def open(self) -> None: ...
+    ) -> Operation:
+        """Submit an operation that moves waiting jobs to another queue, and return it."""
+    def on(self, event: Event | str) -> Callable[[H], H]:
+        """Register a hook that this client's worker calls when a job event occurs.
+
+        The hook receives an `awa.JobEvent`. For "started", that happens when the handler is about
+        to run. For other events, it happens after the outcome is committed. A hook may be async,
+        and a synchronous hook runs in a thread. Its exceptions are logged, and don't affect the
+        job.
+
+        Args:
+            event: "started", "completed", "retried" (failed, with attempts left), "failed"
+                (permanently), "cancelled", "snoozed", "waiting" or "returned" (unfinished at
+                shutdown).
+
+        Returns:
+            A decorator that registers the hook and returns it unchanged.
+
+        Raises:
+            ValidationError: If the event is unknown, or the hook isn't callable.
+            Conflict: If the client has already been started.
+
+        Example:
+            >>> @client.on("failed")
+            ... async def report(event: awa.JobEvent) -> None:
+            ...     print(f"Job {event.job.id} failed: {event.exception}")
+        """
+    def open(self) -> None:
+        """Connect now instead of at the first call.
+
+        Raises:
+            DatabaseError: If the connection fails. The message includes the server's reason.
+        """
     def pause_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Operation: ...
+    ) -> Operation:
+        """Pause an operation after its current chunk. Raises NotFound, Conflict."""
     def pause_cron_job(
         self, name: str, paused_by: str | None = None, *, reason: str | None = None
-    ) -> CronJob: ...
+    ) -> CronJob:
+        """Pause a schedule. Raises NotFound."""
     def pause_cron_jobs(
         self,
         *,
@@ -340,10 +672,28 @@ class Client:
         reason: str | None = None,
         preview: bool = False,
         plan_token: str | None = None,
-    ) -> CronChange: ...
+    ) -> CronChange:
+        """Pause the schedules with this `kind` of job, and this `search` in their name.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`. If any were paused, `paused_since` has the time
+            to pass to `resume_cron_jobs`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
     def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
-    ) -> QueueSettings: ...
+    ) -> QueueSettings:
+        """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
     def pause_release(
         self,
         release: str,
@@ -351,7 +701,11 @@ class Client:
         reason: str | None = None,
         *,
         allow_unknown: bool = False,
-    ) -> Release: ...
+    ) -> Release:
+        """Stop the workers of a release from claiming jobs. Jobs that they have claimed finish.
+
+        Raises NotFound if no worker has reported the release, unless you `allow_unknown`.
+        """
     def periodic(
         self,
         name: str,
@@ -364,31 +718,69 @@ class Client:
         start: datetime | str | None = None,
         end: datetime | str | None = None,
         **options: Unpack[JobOptions],
-    ) -> None: ...
+    ) -> None:
+        """Declare a schedule: `periodic("report", "0 9 * * 1-5", Report(…),
+        timezone="Europe/Berlin")`.
+
+        The expression has five fields (minute, hour, day, month, weekday), or six with seconds
+        first. It may also be a shorthand such as `@daily`, or a timedelta for an interval. One that
+        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning. There is no
+        tick before `start` or after `end`, and an interval counts from `start`.
+
+        The arguments may be preceded by their type. If runs are missed because there is no
+        maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one for
+        each ("catch_up"). The options are those of `insert`, without `run_at`.
+
+        Schedules are stored when a worker of this client starts, and retired when no running worker
+        of this `app` declares them. Programs that share a database need different `app` names.
+        Raises ValidationError, and Conflict for a duplicate name.
+        """
     def preview_batch_operation(
         self, op_kind: str, spec: Mapping[str, Any], filter: Filter = None
-    ) -> Preview: ...
-    def preview_continue_batch_operation(self, operation_id: UUID | str) -> Preview: ...
+    ) -> Preview:
+        """Return what an operation would change now: `total_matched`, a `sample`, a breakdown, and
+        the expected duration.
+
+        Its `plan_token` binds a submission to these jobs. Changes and locks nothing. Raises
+        ValidationError as `submit_batch_operation` does, and TooSlow.
+        """
+    def preview_continue_batch_operation(self, operation_id: UUID | str) -> Preview:
+        """Return what `continue_batch_operation` would change now. As `preview_batch_operation`."""
     def preview_cron_backfill(
         self,
         name: str,
         since: datetime | timedelta | str,
         until: datetime | timedelta | str | None = None,
-    ) -> Backfill: ...
+    ) -> Backfill:
+        """Return the `ticks` that `backfill_cron_job` would enqueue, and change nothing."""
     def preview_move_queue(
         self, queue: str, priority: int | None = None, filter: Filter = None
-    ) -> Preview: ...
+    ) -> Preview:
+        """Preview `move_queue`."""
     def preview_rule(
         self,
         action: str,
         spec: Mapping[str, Any] | None,
         filter: JobFilter | Mapping[str, Any] | None = None,
-    ) -> RulePreview: ...
-    def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview: ...
+    ) -> RulePreview:
+        """Return the waiting jobs that a rule would apply to now (`total_matched`, `sample`,
+        `breakdown`), and the number of matching jobs that are `running` and would continue.
+
+        Raises ValidationError and TooSlow.
+        """
+    def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
+        """Preview `set_priority`."""
     def preview_undo_batch_operation(
         self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
-    ) -> Preview: ...
-    def purge_batch_operations(self, before: datetime) -> int: ...
+    ) -> Preview:
+        """Return how many jobs an undo would restore, and why it can't restore others. As
+        `preview_batch_operation`.
+
+        Changes and locks nothing. Raises NotFound, Conflict as `undo_batch_operation` does, and
+        TooSlow.
+        """
+    def purge_batch_operations(self, before: datetime) -> int:
+        """Delete operations that ended before a time. Returns how many."""
     def purge_dlq(
         self,
         *,
@@ -398,15 +790,27 @@ class Client:
         reason: str | None = None,
         before: datetime | None = None,
         allow_all: bool = False,
-    ) -> int: ...
-    def queue_stats(self, queue: str | None = None) -> list[QueueStats]: ...
+    ) -> int:
+        """Delete all matching dead letters in a batch operation. Returns how many. `allow_all` is
+        required without a filter.
+        """
+    def queue_stats(self, queue: str | None = None) -> list[QueueStats]:
+        """Return each queue with its jobs by state, its pause, and the age of the oldest waiting
+        job in seconds.
+        """
     def reject_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Operation: ...
-    def release_batch_operations(self, *, reason: str | None = None) -> Hold: ...
+    ) -> Operation:
+        """Reject and cancel an operation that waits for an approval. Raises NotFound, Conflict."""
+    def release_batch_operations(self, *, reason: str | None = None) -> Hold:
+        """Release all operations. Raises Conflict if they aren't held."""
     def remove_cron_job(
         self, name: str, *, reason: str | None = None, connection: object = None
-    ) -> CronJob: ...
+    ) -> CronJob:
+        """Delete a created or a retired schedule with its arguments. Raises NotFound, Conflict.
+
+        `connection` is as for `set_cron_job`.
+        """
     def remove_cron_jobs(
         self,
         *,
@@ -415,13 +819,60 @@ class Client:
         reason: str | None = None,
         preview: bool = False,
         plan_token: str | None = None,
-    ) -> CronChange: ...
-    def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]: ...
-    def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any: ...
+    ) -> CronChange:
+        """Delete created schedules with their arguments.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
+    def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
+        """Change when a waiting job is due. Raises NotFound, Conflict, UniqueConflict."""
+    def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any:
+        """Wait for a job to complete, and return its handler's return value.
+
+        Args:
+            job: The job, or its ID.
+            timeout: How many seconds to wait. By default, there is no limit.
+
+        Returns:
+            The return value as decoded JSON. For example, a dataclass comes back as a dict.
+
+        Raises:
+            JobFailed: If the job failed permanently or was cancelled.
+            NotFound: If the job doesn't exist, its transaction hasn't committed yet, or its result
+                has expired.
+            TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
+            ValidationError: If the ID or the timeout is invalid.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> job = await add.enqueue(2, 3)
+            >>> await client.start(["default"])
+            >>> await client.result(job, timeout=60)
+            5
+        """
     def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
-    ) -> Operation: ...
-    def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob: ...
+    ) -> Operation:
+        """Resume a paused operation where it stopped. After a failed trial, it changes all jobs.
+
+        Raises NotFound, Conflict.
+        """
+    def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob:
+        """Resume a schedule from its next due time. Raises NotFound."""
     def resume_cron_jobs(
         self,
         *,
@@ -431,13 +882,41 @@ class Client:
         reason: str | None = None,
         preview: bool = False,
         plan_token: str | None = None,
-    ) -> CronChange: ...
+    ) -> CronChange:
+        """Resume schedules from their next due times.
+
+        Args:
+            kind: Select the schedules whose jobs have this kind.
+            search: Select the schedules with this text in their name, ignoring case.
+            paused_since: Select the schedules that were paused at or after this time. A timedelta
+                or a text such as "2h" counts back from now. By default, earlier pauses end too.
+            reason: Why you make this change. The timeline shows this text.
+            preview: Change nothing, and also return a `plan_token`.
+            plan_token: The token of a preview. Only the schedules of that preview change.
+
+        Returns:
+            The `count` of schedules and a `sample`. A preview's `warnings` say who paused them and
+            when.
+
+        Raises:
+            ValidationError: If the selection is missing, or the token is for another change.
+            PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
+        """
     def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
-    ) -> CallbackResult: ...
-    def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings: ...
-    def resume_release(self, release: str, *, reason: str | None = None) -> Release: ...
-    def retry(self, job_id: int) -> Job[Any]: ...
+    ) -> CallbackResult:
+        """Run the waiting job's handler again at once, with the payload in `job.callback_result`.
+        This doesn't count as an attempt.
+        """
+    def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings:
+        """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
+    def resume_release(self, release: str, *, reason: str | None = None) -> Release:
+        """Let the workers of a release claim jobs again. Raises NotFound."""
+    def retry(self, job_id: int) -> Job[Any]:
+        """Run a failed, cancelled, retryable or scheduled job now.
+
+        Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
+        """
     def retry_all_from_dlq(
         self,
         *,
@@ -451,14 +930,21 @@ class Client:
         run_at: datetime | None = None,
         allow_all: bool = False,
         kept: list[int] | None = None,
-    ) -> int: ...
+    ) -> int:
+        """Retry all matching dead letters in a batch operation. Returns how many. `allow_all` is
+        required without a filter.
+
+        The ids of those that stay because another job has their unique key are added to the list
+        `kept`.
+        """
     def retry_external(
         self,
         callback_id: UUID | str,
         error: str | Mapping[str, Any] | None = None,
         *,
         by: str | None = None,
-    ) -> CallbackResult: ...
+    ) -> CallbackResult:
+        """Retry the waiting job after a backoff. Without attempts left, it fails."""
     def retry_from_dlq(
         self,
         job_id: int,
@@ -466,10 +952,17 @@ class Client:
         queue: str | None = None,
         priority: int | None = None,
         run_at: datetime | None = None,
-    ) -> Job[Any]: ...
+    ) -> Job[Any]:
+        """Give a dead letter all its attempts again, optionally in another queue or later.
+
+        Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
+        """
     def rule_jobs_page(
         self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
-    ) -> tuple[list[RuleJob], str | None]: ...
+    ) -> tuple[list[RuleJob], str | None]:
+        """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
+        the next page (None: the last page). Raises NotFound.
+        """
     def set_approval_policy(
         self,
         *,
@@ -479,7 +972,13 @@ class Client:
         expiry_seconds: float = APPROVAL_EXPIRY_S,
         trusted_roles: Sequence[str] = (),
         reason: str | None = None,
-    ) -> None: ...
+    ) -> None:
+        """Require an approval for operations that are `irreversible`, have the effect of one of
+        these `kinds`, or select `more_than` so many jobs. Without a condition, the policy is off.
+
+        `trusted_roles` may name their callers, as `awa serve` does. Raises ValidationError, and
+        Forbidden unless the role owns the schema.
+        """
     def set_cron_job(
         self,
         name: str,
@@ -495,10 +994,29 @@ class Client:
         key: Key | None = None,
         database: str | None = None,
         **options: Unpack[JobOptions],
-    ) -> CronJob: ...
-    def set_dlq(self, queue: str, enabled: bool) -> DlqSetting: ...
-    def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings: ...
-    def set_job_priority(self, job_id: int, priority: int) -> Job[Any]: ...
+    ) -> CronJob:
+        """Create or replace a schedule, which stays until `remove_cron_job`.
+
+        The times and options are those of `periodic`. With `jitter`, it runs later by a part of
+        that many seconds, which depends only on its name. With `connection`, the change is part of
+        its transaction. It is an `awa.Transaction`, or a connection or session that `awa.bridge`
+        accepts. In a fleet, `key` or `database` places a schedule that has no `connection`. Raises
+        ValidationError, and Conflict for a name that a program declares.
+        """
+    def set_dlq(self, queue: str, enabled: bool) -> DlqSetting:
+        """Set whether failed jobs of a queue become dead letters from now on.
+
+        The default is off.
+        """
+    def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings:
+        """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
+        lane.
+
+        With more lanes, more workers can claim at the same time. Jobs with the same ordering key
+        stay in one. Raises Conflict while the queue has unfinished jobs with an ordering key.
+        """
+    def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
+        """Change the priority of a waiting job, 1 (first) to 4. Raises NotFound, Conflict."""
     def set_priority(
         self,
         priority: int,
@@ -506,7 +1024,8 @@ class Client:
         *,
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
-    ) -> Operation: ...
+    ) -> Operation:
+        """Submit an operation that changes the priority of waiting jobs, and return it."""
     def set_queue_limits(
         self,
         queue: str,
@@ -515,8 +1034,27 @@ class Client:
         rate_limit: Limit = UNCHANGED,
         rate_period_seconds: float | None = None,
         reason: str | None = None,
-    ) -> QueueSettings: ...
-    def shutdown(self, timeout: float | None = None) -> int: ...
+    ) -> QueueSettings:
+        """Limit for all workers together how many jobs of a queue run at once, and how many start
+        within a period (1 second).
+
+        None removes a limit; missing ones don't change. Running jobs finish. Raises
+        ValidationError.
+        """
+    def shutdown(self, timeout: float | None = None) -> int:
+        """Stop claiming jobs, and wait for running handlers to finish.
+
+        Jobs that don't finish in time go back to their queue without using up an attempt. The
+        client stays open. Under `awa worker run`, this only asks the command to stop, and returns
+        0.
+
+        Args:
+            timeout: How many seconds to wait. Defaults to AWA_SHUTDOWN_TIMEOUT_S, or 25. During a
+                shutdown, a second call with 0 ends the wait.
+
+        Returns:
+            The number of unfinished jobs that went back to their queue.
+        """
     def signal(
         self,
         job: Job[Any] | int,
@@ -526,14 +1064,81 @@ class Client:
         connection: object = None,
         by: str | None = None,
         idempotency_key: str | None = None,
-    ) -> int: ...
+    ) -> int:
+        """Send a signal to a workflow, which reads it with `awa.receive`.
+
+        The signal is stored, so you can send it before the workflow starts waiting.
+
+        Args:
+            job: The workflow's job, or its ID.
+            name: The name that the workflow passes to `awa.receive`.
+            payload: The value that `awa.receive` returns. It is stored as JSON.
+            connection: Send the signal in the transaction of this `awa.Transaction`, or of a
+                connection or session that `awa.bridge` accepts.
+            by: The name of the sender, which is recorded with the signal.
+            idempotency_key: Makes it safe to repeat the call. A workflow receives only the first
+                signal with the same name and key.
+
+        Returns:
+            The signal's ID. A repeated call with an idempotency key returns the first signal's ID.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the workflow has ended.
+
+        Example:
+            >>> @client.workflow
+            ... async def review(order: int) -> bool:
+            ...     return await awa.receive("approved", bool)
+            >>> job = await review.enqueue(7)
+            >>> signal_id = await client.signal(job, "approved", True, by="ada")
+            >>> attempts = await awa.testing.drain(client)  # or start a worker
+            >>> await client.result(job)
+            True
+        """
     def start(
         self,
         queues: Iterable[Any] = (),
         *,
         max_workers: int | None = None,
         roles: Iterable[str] | None = None,
-    ) -> None: ...
+    ) -> None:
+        """Start a worker, which runs jobs in the background until `shutdown`.
+
+        The call returns once the worker has registered, so your program has to keep running. To
+        configure a queue, pass a mapping with these keys:
+
+        - `queue`: The name of the queue (required).
+        - `max_workers`: How many of its jobs run at once. Defaults to 10, or to all shared slots.
+        - `deadline_seconds`: The time limit of each attempt. There is none by default.
+        - `rate_limit`: The most jobs that this worker starts per second. Unlimited by default.
+        - `weight`: The queue's relative share of the shared slots. Defaults to 1.
+        - `min_workers`: How many shared slots the queue is guaranteed. Defaults to 0.
+
+        Args:
+            queues: The queues to work on. Each item is a name, a pair `(name, max_workers)`, or a
+                mapping. Without queues, the client runs only maintenance.
+            max_workers: The number of slots that all queues share. A slot runs one job at a time.
+                By default, each queue has its own slots.
+            roles: "worker", "maintenance", or both (the default). Maintenance makes scheduled jobs
+                available, rescues the jobs of crashed workers, removes old jobs and runs bulk
+                operations. At least one process needs that role.
+
+        Raises:
+            ValidationError: If a queue or role is invalid.
+            SchemaNotMigrated: If the schema is missing or incompatible.
+            DatabaseError: If the database is unreachable.
+            Conflict: If the client has already been started.
+
+        Example:
+            >>> @client.task(queue="email")
+            ... async def send_email(to: str) -> None:
+            ...     print(f"Sending to {to}")
+            >>> await client.start([{"queue": "email", "max_workers": 50, "rate_limit": 100}])
+            >>> await client.shutdown()
+            0
+        """
     def submit_batch_operation(
         self,
         op_kind: str,
@@ -542,18 +1147,243 @@ class Client:
         *,
         allow_all: bool = False,
         **options: Unpack[SubmitOptions],
-    ) -> Operation: ...
+    ) -> Operation:
+        """Submit an operation, which the maintenance leader runs, and return it.
+
+        An empty filter needs `allow_all=True`. Raises ValidationError with the invalid fields, and
+        Conflict if the idempotency key belongs to another request. With a plan token, jobs that
+        arrive after the preview are left out, and counted in `arrived_later`. It then also raises
+        PlanDrifted if many older jobs have begun to match, and PlanExpired.
+        """
     @overload
     def task(
         self, args: type[A], **options: Unpack[TaskOptions[A]]
-    ) -> Callable[[Handler[A]], Handler[A]]: ...
+    ) -> Callable[[Handler[A]], Handler[A]]:
+        """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
+
+        An async function runs on the worker's event loop, and a synchronous function in a thread.
+        Arguments are validated against the type annotations and stored as JSON. To access the
+        running job, add a first parameter `job: awa.Job`. The return value becomes the job's
+        result, and an exception causes a retry.
+
+        Packages that have no client use `@awa.shared_task`, which takes the same options. See
+        `autodiscover_tasks`.
+
+        Args:
+            args: An optional argument class: a dataclass, a pydantic model, a TypedDict or `dict`.
+                The function then receives only the job, and you enqueue with
+                `client.insert(SendEmail(…))`. Giving the function a single parameter
+                `job: awa.Job[SendEmail]` has the same effect.
+            kind: The name stored with each job, by which workers find the task. It defaults to the
+                function's name, or is derived from the name of the argument class.
+            aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
+            queue: The default queue of the jobs. Defaults to "default".
+            priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
+            tags: The default labels of the jobs, for searches and filters.
+            max_attempts: How many times to try a job, including the first attempt. Defaults to the
+                client's `max_attempts`, or 25.
+            backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
+                last item repeats, or a function `(attempt, error)` that returns a delay. Defaults
+                to the client's `backoff`, or to exponential backoff.
+            autoretry_for: Retry only these exception types and their subclasses. Any other
+                exception fails the job immediately. By default, all except `awa.TerminalError` are
+                retried.
+            timeout: Seconds after which an async handler is cancelled, or the handler's process is
+                killed. A synchronous handler needs `executor="process"` for this, because a thread
+                can't be stopped. There is no timeout by default.
+            expires: When to cancel a job instead of starting it: seconds or a timedelta after it
+                was enqueued, or a timezone-aware datetime.
+            executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
+                task must be defined when its module is imported.
+            unique_opts: Which jobs count as duplicates, and what happens to them. See
+                `awa.UniqueOpts`.
+            concurrency_key: Groups jobs under a shared limit. Pass a template that is filled from
+                the arguments, such as "tenant-{tenant}", or a function that receives the arguments
+                as one object and returns the key.
+            concurrency_limit: How many jobs with the same concurrency key may run at once. Defaults
+                to 1.
+            sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
+                failed job blocks the later jobs. With "continue", the next job starts anyway.
+            debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            on_completed: A synchronous function that receives the job and returns follow-up jobs
+                (argument objects or drafts). They are inserted in the transaction that completes
+                the job.
+            on_failed: Like `on_completed`, for a job that fails permanently.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
+                runs the job without it, and "wait" leaves the job for a worker that accepts it.
+                Defaults to the client's `unknown_args`.
+            keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
+                It can extend the default retention, but not shorten it.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one. A function that uses an argument
+            class is returned unchanged.
+
+        Raises:
+            ValidationError: If an option is invalid, or the function can't be a task.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task(queue="email", max_attempts=5, backoff=[10, 60, 600])
+            ... async def send_email(to: str, subject: str = "Welcome") -> None:
+            ...     print(f"Sending {subject} to {to}")
+            >>> job = await send_email.enqueue("ada@example.org")
+            >>> job.max_attempts
+            5
+        """
     @overload
-    def task(
-        self, args: Function[P, R], **options: Unpack[TaskOptions[Any]]
-    ) -> FunctionTask[P, R]: ...
+    def task(self, args: Function[P, R], **options: Unpack[TaskOptions[Any]]) -> FunctionTask[P, R]:
+        """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
+
+        An async function runs on the worker's event loop, and a synchronous function in a thread.
+        Arguments are validated against the type annotations and stored as JSON. To access the
+        running job, add a first parameter `job: awa.Job`. The return value becomes the job's
+        result, and an exception causes a retry.
+
+        Packages that have no client use `@awa.shared_task`, which takes the same options. See
+        `autodiscover_tasks`.
+
+        Args:
+            args: An optional argument class: a dataclass, a pydantic model, a TypedDict or `dict`.
+                The function then receives only the job, and you enqueue with
+                `client.insert(SendEmail(…))`. Giving the function a single parameter
+                `job: awa.Job[SendEmail]` has the same effect.
+            kind: The name stored with each job, by which workers find the task. It defaults to the
+                function's name, or is derived from the name of the argument class.
+            aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
+            queue: The default queue of the jobs. Defaults to "default".
+            priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
+            tags: The default labels of the jobs, for searches and filters.
+            max_attempts: How many times to try a job, including the first attempt. Defaults to the
+                client's `max_attempts`, or 25.
+            backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
+                last item repeats, or a function `(attempt, error)` that returns a delay. Defaults
+                to the client's `backoff`, or to exponential backoff.
+            autoretry_for: Retry only these exception types and their subclasses. Any other
+                exception fails the job immediately. By default, all except `awa.TerminalError` are
+                retried.
+            timeout: Seconds after which an async handler is cancelled, or the handler's process is
+                killed. A synchronous handler needs `executor="process"` for this, because a thread
+                can't be stopped. There is no timeout by default.
+            expires: When to cancel a job instead of starting it: seconds or a timedelta after it
+                was enqueued, or a timezone-aware datetime.
+            executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
+                task must be defined when its module is imported.
+            unique_opts: Which jobs count as duplicates, and what happens to them. See
+                `awa.UniqueOpts`.
+            concurrency_key: Groups jobs under a shared limit. Pass a template that is filled from
+                the arguments, such as "tenant-{tenant}", or a function that receives the arguments
+                as one object and returns the key.
+            concurrency_limit: How many jobs with the same concurrency key may run at once. Defaults
+                to 1.
+            sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
+                failed job blocks the later jobs. With "continue", the next job starts anyway.
+            debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            on_completed: A synchronous function that receives the job and returns follow-up jobs
+                (argument objects or drafts). They are inserted in the transaction that completes
+                the job.
+            on_failed: Like `on_completed`, for a job that fails permanently.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
+                runs the job without it, and "wait" leaves the job for a worker that accepts it.
+                Defaults to the client's `unknown_args`.
+            keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
+                It can extend the default retention, but not shorten it.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one. A function that uses an argument
+            class is returned unchanged.
+
+        Raises:
+            ValidationError: If an option is invalid, or the function can't be a task.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task(queue="email", max_attempts=5, backoff=[10, 60, 600])
+            ... async def send_email(to: str, subject: str = "Welcome") -> None:
+            ...     print(f"Sending {subject} to {to}")
+            >>> job = await send_email.enqueue("ada@example.org")
+            >>> job.max_attempts
+            5
+        """
     @overload
-    def task(self, **options: Unpack[TaskOptions[Any]]) -> TaskDecorator: ...
-    def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]: ...
+    def task(self, **options: Unpack[TaskOptions[Any]]) -> TaskDecorator:
+        """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
+
+        An async function runs on the worker's event loop, and a synchronous function in a thread.
+        Arguments are validated against the type annotations and stored as JSON. To access the
+        running job, add a first parameter `job: awa.Job`. The return value becomes the job's
+        result, and an exception causes a retry.
+
+        Packages that have no client use `@awa.shared_task`, which takes the same options. See
+        `autodiscover_tasks`.
+
+        Args:
+            args: An optional argument class: a dataclass, a pydantic model, a TypedDict or `dict`.
+                The function then receives only the job, and you enqueue with
+                `client.insert(SendEmail(…))`. Giving the function a single parameter
+                `job: awa.Job[SendEmail]` has the same effect.
+            kind: The name stored with each job, by which workers find the task. It defaults to the
+                function's name, or is derived from the name of the argument class.
+            aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
+            queue: The default queue of the jobs. Defaults to "default".
+            priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
+            tags: The default labels of the jobs, for searches and filters.
+            max_attempts: How many times to try a job, including the first attempt. Defaults to the
+                client's `max_attempts`, or 25.
+            backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
+                last item repeats, or a function `(attempt, error)` that returns a delay. Defaults
+                to the client's `backoff`, or to exponential backoff.
+            autoretry_for: Retry only these exception types and their subclasses. Any other
+                exception fails the job immediately. By default, all except `awa.TerminalError` are
+                retried.
+            timeout: Seconds after which an async handler is cancelled, or the handler's process is
+                killed. A synchronous handler needs `executor="process"` for this, because a thread
+                can't be stopped. There is no timeout by default.
+            expires: When to cancel a job instead of starting it: seconds or a timedelta after it
+                was enqueued, or a timezone-aware datetime.
+            executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
+                task must be defined when its module is imported.
+            unique_opts: Which jobs count as duplicates, and what happens to them. See
+                `awa.UniqueOpts`.
+            concurrency_key: Groups jobs under a shared limit. Pass a template that is filled from
+                the arguments, such as "tenant-{tenant}", or a function that receives the arguments
+                as one object and returns the key.
+            concurrency_limit: How many jobs with the same concurrency key may run at once. Defaults
+                to 1.
+            sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
+                failed job blocks the later jobs. With "continue", the next job starts anyway.
+            debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            on_completed: A synchronous function that receives the job and returns follow-up jobs
+                (argument objects or drafts). They are inserted in the transaction that completes
+                the job.
+            on_failed: Like `on_completed`, for a job that fails permanently.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
+                runs the job without it, and "wait" leaves the job for a worker that accepts it.
+                Defaults to the client's `unknown_args`.
+            keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
+                It can extend the default retention, but not shorten it.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one. A function that uses an argument
+            class is returned unchanged.
+
+        Raises:
+            ValidationError: If an option is invalid, or the function can't be a task.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task(queue="email", max_attempts=5, backoff=[10, 60, 600])
+            ... async def send_email(to: str, subject: str = "Welcome") -> None:
+            ...     print(f"Sending {subject} to {to}")
+            >>> job = await send_email.enqueue("ada@example.org")
+            >>> job.max_attempts
+            5
+        """
+    def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]:
+        """Enqueue a schedule's job now, even while it is paused.
+
+        Raises NotFound, UniqueConflict.
+        """
     def undo_batch_operation(
         self,
         operation_id: UUID | str,
@@ -561,15 +1391,81 @@ class Client:
         *,
         also_ran: bool = False,
         **options: Unpack[SubmitOptions],
-    ) -> Operation: ...
+    ) -> Operation:
+        """Submit an operation that restores what another one changed, and return it.
+
+        A filter selects some of its jobs by their current values. Jobs that have been changed since
+        are skipped, but `also_ran` returns those of a move that have run and wait again. An undo
+        can be undone. Raises NotFound, and Conflict with the present state if the operation is
+        active, changed nothing, or was undone.
+        """
     def wait_batch_operation(
         self, operation_id: UUID | str, *, timeout: float | None = None
-    ) -> Operation: ...
-    def wait_job(self, job: Job[Any] | int, timeout: float | None = None) -> Job[Any]: ...
+    ) -> Operation:
+        """Wait until an operation has ended, and return it, whatever its final state.
+
+        It outlasts a failover. Raises NotFound, and TimeoutError after `timeout` seconds.
+        """
+    def wait_job(self, job: Job[Any] | int, timeout: float | None = None) -> Job[Any]:
+        """Wait until a job has completed, failed permanently or been cancelled.
+
+        Args:
+            job: The job, or its ID.
+            timeout: How many seconds to wait. By default, there is no limit.
+
+        Returns:
+            The job in its final state. Unlike `result`, this method also returns if the job failed.
+
+        Raises:
+            NotFound: If the job doesn't exist, or its transaction hasn't committed yet.
+            TimeoutError: If the job hasn't ended in time. This doesn't affect the job.
+            ValidationError: If the ID or the timeout is invalid.
+        """
     @overload
     def workflow(
         self, function: Callable[P, Coroutine[Any, Any, R]]
-    ) -> FunctionTask[P, Coroutine[None, None, R]]: ...
+    ) -> FunctionTask[P, Coroutine[None, None, R]]:
+        """Register an async function as a durable workflow, which you enqueue like a task.
+
+        A workflow can await `task.run`, `awa.step`, `awa.gather`, `awa.first`, `awa.sleep` and
+        `awa.receive`. Their results are recorded in its journal. After a wait, the function is
+        replayed from the top, and finished calls return their recorded results. The function must
+        therefore be deterministic: put side effects in tasks or steps.
+
+        Args:
+            function: The function, when you use the decorator without parentheses.
+            max_steps: The maximum number of steps in the journal. Defaults to 10,000.
+            max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
+            removed: The names of calls that you have removed from the code, but that unfinished
+                workflows have already recorded.
+            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
+                default) runs it, and "stop" raises `WorkflowChanged`.
+            **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
+                `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
+                `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
+                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
+                `executor` or `debounce`.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one.
+
+        Raises:
+            ValidationError: If the function isn't async, or an option is invalid.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> @client.workflow
+            ... async def add_three(a: int, b: int, c: int) -> int:
+            ...     subtotal = await add.run(a, b)
+            ...     return await add.run(subtotal, c)
+            >>> job = await add_three.enqueue(1, 2, 3)
+            >>> attempts = await awa.testing.drain(client)  # or start a worker
+            >>> await client.result(job)
+            6
+        """
     @overload
     def workflow(
         self,
@@ -579,11 +1475,65 @@ class Client:
         removed: Sequence[str] = ...,
         new_calls: NewCalls = ...,
         **options: Unpack[TaskOptions[Any]],
-    ) -> WorkflowDecorator: ...
+    ) -> WorkflowDecorator:
+        """Register an async function as a durable workflow, which you enqueue like a task.
+
+        A workflow can await `task.run`, `awa.step`, `awa.gather`, `awa.first`, `awa.sleep` and
+        `awa.receive`. Their results are recorded in its journal. After a wait, the function is
+        replayed from the top, and finished calls return their recorded results. The function must
+        therefore be deterministic: put side effects in tasks or steps.
+
+        Args:
+            function: The function, when you use the decorator without parentheses.
+            max_steps: The maximum number of steps in the journal. Defaults to 10,000.
+            max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
+            removed: The names of calls that you have removed from the code, but that unfinished
+                workflows have already recorded.
+            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
+                default) runs it, and "stop" raises `WorkflowChanged`.
+            **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
+                `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
+                `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
+                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
+                `executor` or `debounce`.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one.
+
+        Raises:
+            ValidationError: If the function isn't async, or an option is invalid.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> @client.workflow
+            ... async def add_three(a: int, b: int, c: int) -> int:
+            ...     subtotal = await add.run(a, b)
+            ...     return await add.run(subtotal, c)
+            >>> job = await add_three.enqueue(1, 2, 3)
+            >>> attempts = await awa.testing.drain(client)  # or start a worker
+            >>> await client.result(job)
+            6
+        """
     @property
-    def bulk(self) -> Shorthands[dict[str, Any]]: ...
-    def transaction(self) -> AbstractContextManager[Transaction]: ...
-    def close(self) -> None: ...
+    def bulk(self) -> Shorthands[dict[str, Any]]:
+        """A method for each operation kind, such as `bulk.cancel(filter)`."""
+    def transaction(self) -> AbstractContextManager[Transaction]:
+        """Open a transaction in which your own SQL and new jobs commit together.
+
+        It commits when the `with` block ends, and rolls back if the block raises an exception.
+
+        Yields:
+            A transaction with the methods of `awa.Transaction`, without `await`.
+
+        Example:
+            >>> with awa.Client() as client, client.transaction() as tx:
+            ...     job = tx.insert({"order": 7}, kind="ship_order")
+        """
+    def close(self) -> None:
+        """Stop the worker if it runs, then close the pool and the thread."""
     def __enter__(self) -> Self: ...
     def __exit__(
         self,

@@ -57,10 +57,21 @@ class ChildCalls(Generic[P, R]):
     @overload
     def run(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[None, None, R]: ...
     def run(self, /, *args: Any, **kwargs: Any) -> Any:
-        """Call the task from a workflow, as a child job, and return its result.
+        """Run the task as a child job of the current workflow.
 
-        The job starts at the first `await`, and the workflow frees its slot until the job has
-        ended. The return annotation decodes the result. Raises ChildFailed.
+        The job starts when you await the call. The workflow frees its worker slot until the job has
+        ended.
+
+        Args:
+            *args: The positional arguments for the task's function, without its `job` parameter.
+            **kwargs: The keyword arguments for the task's function.
+
+        Returns:
+            An awaitable for the task's result, which is decoded according to its return annotation.
+
+        Raises:
+            ChildFailed: If the child job fails permanently or is cancelled.
+            WorkflowError: If it is called outside a workflow.
         """
 
         def new_job() -> NewJob:

@@ -97,12 +97,29 @@ class RunMethods(ScheduleMethods, RuleMethods):
     _request_stop: Callable[[], object] | None = None
 
     def on(self, event: Event | str) -> Callable[[H], H]:
-        """Register a hook for an event: `@client.on("failed")`.
+        """Register a hook that this client's worker calls when a job event occurs.
 
-        Events are started, completed, retried, failed, cancelled, snoozed, waiting and returned.
-        The hook receives an `awa.JobEvent` after the end of the attempt is committed. It may be
-        async; a plain function runs in a thread. Its errors are logged. Raises ValidationError, and
-        Conflict after the client was started.
+        The hook receives an `awa.JobEvent`. For "started", that happens when the handler is about
+        to run. For other events, it happens after the outcome is committed. A hook may be async,
+        and a synchronous hook runs in a thread. Its exceptions are logged, and don't affect the
+        job.
+
+        Args:
+            event: "started", "completed", "retried" (failed, with attempts left), "failed"
+                (permanently), "cancelled", "snoozed", "waiting" or "returned" (unfinished at
+                shutdown).
+
+        Returns:
+            A decorator that registers the hook and returns it unchanged.
+
+        Raises:
+            ValidationError: If the event is unknown, or the hook isn't callable.
+            Conflict: If the client has already been started.
+
+        Example:
+            >>> @client.on("failed")
+            ... async def report(event: awa.JobEvent) -> None:
+            ...     print(f"Job {event.job.id} failed: {event.exception}")
         """
         known = check_event(event)
         if self._node is not None:
@@ -119,9 +136,17 @@ class RunMethods(ScheduleMethods, RuleMethods):
     def lifespan(self, function: L) -> L:
         """Open and close resources once in each process that runs handlers.
 
-        The function is an async or plain generator without parameters. It runs up to its `yield`
-        before the first job, and to its end after the last job. If it fails, the worker doesn't
-        start. Raises ValidationError, and Conflict after the client was started.
+        Args:
+            function: A synchronous or async generator function without parameters. It runs up to
+                its `yield` before the first job, and finishes after the last job. If the setup
+                fails, the worker doesn't start.
+
+        Returns:
+            The function, so that this method works as a decorator.
+
+        Raises:
+            ValidationError: If the function requires arguments or has no `yield`.
+            Conflict: If the client has already been started.
         """
         if self._node is not None:
             raise Conflict("register lifespans before starting the client")
@@ -135,14 +160,40 @@ class RunMethods(ScheduleMethods, RuleMethods):
         max_workers: int | None = None,
         roles: Iterable[str] | None = None,
     ) -> None:
-        """Start running jobs of these queues: `[("email", 50)]`, or mappings with queue,
-        max_workers and more.
+        """Start a worker, which runs jobs in the background until `shutdown`.
 
-        With `max_workers`, the queues share that many slots by their `weight` (1), with at least
-        `min_workers` (0) each. Roles are "worker" and "maintenance" (promotion, rescue, retention,
-        batch operations); the default is both. Returns when the runtime is registered, and runs
-        jobs in the background until `shutdown`. Raises ValidationError, SchemaNotMigrated,
-        DatabaseError, and Conflict if it was started before.
+        The call returns once the worker has registered, so your program has to keep running. To
+        configure a queue, pass a mapping with these keys:
+
+        - `queue`: The name of the queue (required).
+        - `max_workers`: How many of its jobs run at once. Defaults to 10, or to all shared slots.
+        - `deadline_seconds`: The time limit of each attempt. There is none by default.
+        - `rate_limit`: The most jobs that this worker starts per second. Unlimited by default.
+        - `weight`: The queue's relative share of the shared slots. Defaults to 1.
+        - `min_workers`: How many shared slots the queue is guaranteed. Defaults to 0.
+
+        Args:
+            queues: The queues to work on. Each item is a name, a pair `(name, max_workers)`, or a
+                mapping. Without queues, the client runs only maintenance.
+            max_workers: The number of slots that all queues share. A slot runs one job at a time.
+                By default, each queue has its own slots.
+            roles: "worker", "maintenance", or both (the default). Maintenance makes scheduled jobs
+                available, rescues the jobs of crashed workers, removes old jobs and runs bulk
+                operations. At least one process needs that role.
+
+        Raises:
+            ValidationError: If a queue or role is invalid.
+            SchemaNotMigrated: If the schema is missing or incompatible.
+            DatabaseError: If the database is unreachable.
+            Conflict: If the client has already been started.
+
+        Example:
+            >>> @client.task(queue="email")
+            ... async def send_email(to: str) -> None:
+            ...     print(f"Sending to {to}")
+            >>> await client.start([{"queue": "email", "max_workers": 50, "rate_limit": 100}])
+            >>> await client.shutdown()
+            0
         """
         if self._node is not None:
             raise Conflict("this client has already been started", hint="shut it down first")
@@ -163,10 +214,18 @@ class RunMethods(ScheduleMethods, RuleMethods):
             raise
 
     async def shutdown(self, timeout: float | None = None) -> int:  # noqa: ASYNC109
-        """Claim no more jobs, and wait up to `timeout` seconds (default 25) for running handlers.
+        """Stop claiming jobs, and wait for running handlers to finish.
 
-        Unfinished jobs are handed back, which doesn't count as an attempt. Returns how many. During
-        a shutdown, a second call with `timeout=0` ends the wait for handlers.
+        Jobs that don't finish in time go back to their queue without using up an attempt. The
+        client stays open. Under `awa worker run`, this only asks the command to stop, and returns
+        0.
+
+        Args:
+            timeout: How many seconds to wait. Defaults to AWA_SHUTDOWN_TIMEOUT_S, or 25. During a
+                shutdown, a second call with 0 ends the wait.
+
+        Returns:
+            The number of unfinished jobs that went back to their queue.
         """
         if self._request_stop is not None:
             self._request_stop()
@@ -184,7 +243,11 @@ class RunMethods(ScheduleMethods, RuleMethods):
             self._stopping_node = self._connector.worker_loop = None
 
     async def close(self) -> None:
-        """Shut down the worker, then close the pool. Does nothing in a handler of that worker."""
+        """Shut down the worker if it is running, then close the connections.
+
+        A pool that you opened yourself stays open. If one of the worker's own handlers calls this
+        method, it does nothing.
+        """
         if not self._must_stay_open():
             await self.shutdown()
             await super().close()
@@ -225,7 +288,15 @@ class AsyncClient(
     TimelineMethods,
     ReleaseMethods,
 ):
-    """The client. It connects at the first call, and `async with` closes it."""
+    """The client that defines tasks, enqueues and manages jobs, and runs workers.
+
+    It connects at the first call. Close it with `close`, or use it in an `async with` block.
+    Programs without an event loop use `awa.Client`.
+
+    Besides the errors that it lists, any method that queries the database can raise
+    `DatabaseError`, `SchemaNotMigrated` if `migrate` hasn't run, or `Forbidden` if the database
+    role lacks a privilege.
+    """
 
 
 def on_selector_loop(function: F) -> F:

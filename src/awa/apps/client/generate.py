@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, get_overloads
 
-from awa.apps.client.blocking import public_methods
+from awa.apps.client.blocking import Client, public_methods
 from awa.apps.client.client import AsyncClient
 from awa.jobs.client import Transaction
 
@@ -36,16 +36,20 @@ class Transaction:
     aio: AsyncTransaction
     _portal: Portal
     def __init__(self, portal: Portal, transaction: AsyncTransaction) -> None: ...
-    {transaction}
+{transaction}
 
 class Client:
+    """{Client.__doc__}"""
     aio: AsyncClient
     _portal: Portal
-    {client}
+{client}
     @property
-    def bulk(self) -> Shorthands[dict[str, Any]]: ...
-    def transaction(self) -> AbstractContextManager[Transaction]: ...
-    def close(self) -> None: ...
+    def bulk(self) -> Shorthands[dict[str, Any]]:
+        """{Client.bulk.__doc__}"""
+    def transaction(self) -> AbstractContextManager[Transaction]:
+        """{Client.transaction.__doc__}"""
+    def close(self) -> None:
+        """{Client.close.__doc__}"""
     def __enter__(self) -> Self: ...
     def __exit__(
         self,
@@ -62,24 +66,26 @@ def stub() -> str:
     client = [
         line for m in methods if m.__name__ not in {"transaction", "close"} for line in _lines(m)
     ]
-    transaction = [_signature(m) for m in public_methods(Transaction).values()]
+    transaction = [line for m in public_methods(Transaction).values() for line in _lines(m)]
     tree = ast.parse("\n".join([*client, *transaction]))
     used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
     origins = _origins({m.__module__ for m in methods})
     text = TEMPLATE.format(
         imports="\n".join(f"from {origins[name]} import {name}" for name in used & set(origins)),
-        client="\n    ".join(client),
-        transaction="\n    ".join(transaction),
+        Client=Client,
+        client=textwrap.indent("\n".join(client), "    "),
+        transaction=textwrap.indent("\n".join(transaction), "    "),
     )
     return _ruff("format", text=_ruff("check", "--select=I", "--fix", text=text.lstrip()))
 
 
 def _lines(method: Callable[..., Any]) -> list[str]:
     """Return the declaration of a method, or those of its overloads."""
-    overloads = [
-        line for overload in get_overloads(method) for line in ("@overload", _signature(overload))
-    ]
-    return overloads or [_signature(method)]
+    # Editors read only the stub, and show the docstring of the overload that a call matches.
+    docstring = (inspect.getdoc(method) or "").replace("\\", "\\\\")
+    body = textwrap.indent(f'"""{docstring}\n"""', "    ")
+    overloads = [f"@overload\n{_signature(overload)}\n{body}" for overload in get_overloads(method)]
+    return overloads or [f"{_signature(method)}\n{body}"]
 
 
 def _signature(method: Callable[..., Any]) -> str:
@@ -87,7 +93,7 @@ def _signature(method: Callable[..., Any]) -> str:
     parsed = ast.parse(textwrap.dedent(inspect.getsource(method))).body[0]
     assert isinstance(parsed, ast.FunctionDef | ast.AsyncFunctionDef)
     returns = f" -> {ast.unparse(parsed.returns)}" if parsed.returns else ""
-    return f"def {parsed.name}({ast.unparse(parsed.args)}){returns}: ..."
+    return f"def {parsed.name}({ast.unparse(parsed.args)}){returns}:"
 
 
 def _origins(modules: set[str]) -> dict[str, str]:

@@ -69,7 +69,14 @@ log = Log("awa.node")
 
 
 class FunctionTask(Draftable, ChildCalls[P, R]):
-    """A function whose calls can be enqueued. Calling it directly runs it here and now."""
+    """A function whose calls can be enqueued as jobs.
+
+    `@client.task` and `@client.workflow` create these objects. Calling a task directly runs the
+    function immediately, without creating a job.
+
+    Attributes:
+        kind: The name stored with each job, by which workers find the task.
+    """
 
     def __init__(self, client: TaskMethods, task: Task[Any], signature: Signature) -> None:
         update_wrapper(self, signature.function)
@@ -113,13 +120,58 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         step: str | None = None,
         **options: Unpack[JobOptions],
     ) -> Self:
-        """Return a copy of the task that enqueues with these options of `insert`.
+        """Return a copy of the task that enqueues jobs with different options.
 
-        With `connection`, jobs become part of its transaction. It is an `awa.Transaction`, or a
-        connection or session that `awa.bridge` accepts. `delay` sets `run_at` to that many seconds
-        after each enqueue. In a fleet, `key` or `database` places the jobs, and a `connection` must
-        lead to the key's database. In a workflow, `step` names the call, whose arguments a replay
-        then doesn't compare. Raises ValidationError.
+        The options override the task's defaults. The defaults below apply if the task has none.
+
+        Args:
+            connection: Enqueue in the transaction of this connection. Pass an `awa.Transaction`, or
+                a psycopg, asyncpg, psycopg2, SQLAlchemy or Django connection or session. Use
+                `enqueue_sync` with a synchronous connection.
+            delay: How long after each enqueue the job becomes due, in seconds or as a timedelta. It
+                can't be combined with `run_at`.
+            key: In a fleet, enqueue in the database that holds this key, such as a tenant ID. A
+                `connection` must lead to that database.
+            database: In a fleet, enqueue in the database with this name. It can't be combined with
+                `key` or `connection`.
+            step: In a workflow, a name that identifies this call. A replay then doesn't compare the
+                call's arguments with the recorded arguments.
+            kind: The name that selects the handler. It defaults to the kind of the task, or is
+                derived from the name of the argument class.
+            queue: The queue to put the job in. Defaults to "default".
+            priority: From 1 (runs first) to 4 (runs last). Defaults to 2.
+            run_at: The earliest time to run the job, as a timezone-aware datetime. Defaults to now.
+            expires: When to cancel the job instead of starting it: seconds or a timedelta after it
+                was enqueued, or a timezone-aware datetime. By default, jobs don't expire.
+            max_attempts: How many times to try the job, including the first attempt. From 1 to
+                1,000, and 25 by default.
+            tags: Up to 100 labels for searches and filters.
+            metadata: A JSON object of at most 1 MiB to store with the job.
+            unique_opts: Which jobs count as duplicates, and what happens to them. See
+                `awa.UniqueOpts`.
+            ordering_key: Jobs with the same ordering key are claimed in order, but may still run at
+                the same time. Use `sequential` to run them one after another.
+            concurrency_key: Jobs with the same concurrency key share a limit across all workers.
+            concurrency_limit: How many jobs with the same concurrency key may run at once. From 1
+                (the default) to 1,000.
+            sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
+                failed job blocks the later jobs. With "continue", the next job starts anyway.
+
+        Returns:
+            The copy. The original task is unchanged.
+
+        Raises:
+            ValidationError: If an option is unknown or invalid, or conflicts with another option.
+
+        Example:
+            >>> @client.task(queue="email")
+            ... async def send_email(to: str) -> None:
+            ...     print(f"Sending to {to}")
+            >>> job = await send_email.options(delay=3600, priority=1).enqueue("ada@example.org")
+            >>> print(job.state)
+            scheduled
+            >>> async with client.transaction() as tx:
+            ...     job = await send_email.options(connection=tx).enqueue("grace@example.org")
         """
         for name in options.keys() - JOB_OPTIONS.keys():
             instead = suggestion(_CELERY_OPTIONS.get(name, name), _OPTIONS)
@@ -151,7 +203,26 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
     @overload
     def draft(self, /, *args: P.args, **kwargs: P.kwargs) -> Draft[Arguments]: ...
     def draft(self, /, *args: Any, **kwargs: Any) -> Draft[Arguments]:
-        """Return a call without enqueueing it, for schedules, follow-ups and `insert_many`."""
+        """Prepare a call without enqueueing it.
+
+        Args:
+            *args: The positional arguments for the task's function, without its `job` parameter.
+            **kwargs: The keyword arguments for the task's function.
+
+        Returns:
+            A draft to pass to `client.insert_many`, `client.periodic`, `job.follow_up` or
+            `awa.testing.run_job`.
+
+        Raises:
+            ValidationError: If the arguments don't fit the function, or the option `key` or
+                `database` is set.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> jobs = await client.insert_many([add.draft(1, 2), add.draft(3, 4)])
+        """
         if self._place:
             field = "database" if self._place["key"] is None else "key"
             raise invalid_field(field, "can't be part of a draft", hint="pass it to insert_many")
@@ -164,7 +235,30 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
     @overload
     async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[Arguments]: ...
     async def enqueue(self, /, *args: Any, **kwargs: Any) -> Job[Arguments]:
-        """Enqueue a call, and return its job. Raises ValidationError and UniqueConflict."""
+        """Enqueue a job that calls the function with these arguments.
+
+        All arguments go to the function. To set the queue, a delay or a transaction, call `options`
+        first.
+
+        Args:
+            *args: The positional arguments for the task's function, without its `job` parameter.
+            **kwargs: The keyword arguments for the task's function.
+
+        Returns:
+            The new job. If a unique job was ignored or replaced, `job.insertion` says so.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+
+        Example:
+            >>> @client.task(queue="email")
+            ... async def send_email(to: str) -> None:
+            ...     print(f"Sending to {to}")
+            >>> job = await send_email.enqueue("ada@example.org")
+            >>> job.kind, job.queue, job.args
+            ('send_email', 'email', {'to': 'ada@example.org'})
+        """
         call: Any = draft_call(self._task, self._signature, args, kwargs, self._options_now())
         return await self._insert(call, "insert", bridge.insert_job)
 
@@ -175,21 +269,70 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
     @overload
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[Arguments]: ...
     def enqueue_sync(self, /, *args: Any, **kwargs: Any) -> Job[Arguments]:
-        """As `enqueue`, for blocking code."""
+        """Enqueue a job from synchronous code.
+
+        All arguments go to the function. To set the queue, a delay or a transaction, call `options`
+        first.
+
+        Args:
+            *args: The positional arguments for the task's function, without its `job` parameter.
+            **kwargs: The keyword arguments for the task's function.
+
+        Returns:
+            The new job. If a unique job was ignored or replaced, `job.insertion` says so.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+
+        Example:
+            >>> @client.task(queue="email")
+            ... async def send_email(to: str) -> None:
+            ...     print(f"Sending to {to}")
+            >>> job = send_email.enqueue_sync("ada@example.org")
+        """
         call: Any = draft_call(self._task, self._signature, args, kwargs, self._options_now())
         return self._insert_sync(call, "insert", bridge.insert_job_sync)
 
     async def enqueue_many(self, calls: Calls) -> list[Job[Arguments]]:
-        """Enqueue several calls, all or none, and return their jobs in order.
+        """Enqueue several calls atomically: either all jobs are stored, or none.
 
-        Each is a tuple of positional arguments, a mapping of keyword arguments, or a `draft(…)`,
-        which type checkers can check.
+        Args:
+            calls: One item per job: a tuple of positional arguments, a mapping of keyword
+                arguments, or the result of `draft`. Type checkers can only check drafts.
+
+        Returns:
+            The jobs, in the order of the calls.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> jobs = await add.enqueue_many([(1, 2), {"a": 3, "b": 4}])
+            >>> [job.args for job in jobs]
+            [{'a': 1, 'b': 2}, {'a': 3, 'b': 4}]
         """
         drafts = self._calls(calls)
         return await self._insert(drafts, "insert_many", bridge.insert_many_jobs)
 
     def enqueue_many_sync(self, calls: Calls) -> list[Job[Arguments]]:
-        """As `enqueue_many`, for blocking code."""
+        """Enqueue several calls atomically from synchronous code.
+
+        Args:
+            calls: One item per job: a tuple of positional arguments, a mapping of keyword
+                arguments, or the result of `draft`. Type checkers can only check drafts.
+
+        Returns:
+            The jobs, in the order of the calls.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+        """
         drafts = self._calls(calls)
         return self._insert_sync(drafts, "insert_many", bridge.insert_many_jobs_sync)
 
@@ -318,13 +461,77 @@ class TaskMethods(JobMethods):
     @overload
     def task(self, **options: Unpack[TaskOptions[Any]]) -> TaskDecorator: ...
     def task(self, args: Any = None, **options: Unpack[TaskOptions[Any]]) -> Any:
-        """Turn the decorated function into a task: `await send_email.enqueue("ada@example.org")`.
+        """Register a function as a task, with `@client.task` or `@client.task(queue=…)`.
 
-        The kind of its jobs is the function's name. An async function runs on the event loop, a
-        plain one in a thread. See `awa.TaskOptions` for the options.
+        An async function runs on the worker's event loop, and a synchronous function in a thread.
+        Arguments are validated against the type annotations and stored as JSON. To access the
+        running job, add a first parameter `job: awa.Job`. The return value becomes the job's
+        result, and an exception causes a retry.
 
-        With `args` (a dataclass, a pydantic model, a TypedDict or dict), or if its only parameter
-        is a `job: awa.Job[SendEmail]`, the function handles jobs of `insert(SendEmail(…))` instead.
+        Packages that have no client use `@awa.shared_task`, which takes the same options. See
+        `autodiscover_tasks`.
+
+        Args:
+            args: An optional argument class: a dataclass, a pydantic model, a TypedDict or `dict`.
+                The function then receives only the job, and you enqueue with
+                `client.insert(SendEmail(…))`. Giving the function a single parameter
+                `job: awa.Job[SendEmail]` has the same effect.
+            kind: The name stored with each job, by which workers find the task. It defaults to the
+                function's name, or is derived from the name of the argument class.
+            aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
+            queue: The default queue of the jobs. Defaults to "default".
+            priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
+            tags: The default labels of the jobs, for searches and filters.
+            max_attempts: How many times to try a job, including the first attempt. Defaults to the
+                client's `max_attempts`, or 25.
+            backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose
+                last item repeats, or a function `(attempt, error)` that returns a delay. Defaults
+                to the client's `backoff`, or to exponential backoff.
+            autoretry_for: Retry only these exception types and their subclasses. Any other
+                exception fails the job immediately. By default, all except `awa.TerminalError` are
+                retried.
+            timeout: Seconds after which an async handler is cancelled, or the handler's process is
+                killed. A synchronous handler needs `executor="process"` for this, because a thread
+                can't be stopped. There is no timeout by default.
+            expires: When to cancel a job instead of starting it: seconds or a timedelta after it
+                was enqueued, or a timezone-aware datetime.
+            executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
+                task must be defined when its module is imported.
+            unique_opts: Which jobs count as duplicates, and what happens to them. See
+                `awa.UniqueOpts`.
+            concurrency_key: Groups jobs under a shared limit. Pass a template that is filled from
+                the arguments, such as "tenant-{tenant}", or a function that receives the arguments
+                as one object and returns the key.
+            concurrency_limit: How many jobs with the same concurrency key may run at once. Defaults
+                to 1.
+            sequential: Run the jobs of a concurrency key one at a time, in order. With True, a
+                failed job blocks the later jobs. With "continue", the next job starts anyway.
+            debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+            on_completed: A synchronous function that receives the job and returns follow-up jobs
+                (argument objects or drafts). They are inserted in the transaction that completes
+                the job.
+            on_failed: Like `on_completed`, for a job that fails permanently.
+            unknown_args: What to do if a job has an argument that the task doesn't accept. "warn"
+                runs the job without it, and "wait" leaves the job for a worker that accepts it.
+                Defaults to the client's `unknown_args`.
+            keep: How long to keep completed jobs and their results, in seconds or as a timedelta.
+                It can extend the default retention, but not shorten it.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one. A function that uses an argument
+            class is returned unchanged.
+
+        Raises:
+            ValidationError: If an option is invalid, or the function can't be a task.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task(queue="email", max_attempts=5, backoff=[10, 60, 600])
+            ... async def send_email(to: str, subject: str = "Welcome") -> None:
+            ...     print(f"Sending {subject} to {to}")
+            >>> job = await send_email.enqueue("ada@example.org")
+            >>> job.max_attempts
+            5
         """
         is_function = callable(args) or isinstance(args, classmethod)
         if is_function and not isinstance(args, type) and get_origin(args) is None:
@@ -350,10 +557,18 @@ class TaskMethods(JobMethods):
         return register
 
     def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
-        """Import `tasks.py` of those packages that have one, and take on all `awa.shared_task`s.
+        """Import the task modules of packages, and register every `awa.shared_task`.
 
-        That includes shared tasks which are declared later. They enqueue through the last client
-        that has called this method. Raises ValidationError, and Conflict for a taken kind.
+        Shared tasks that are declared later are registered too. They enqueue through the client
+        that called this method last.
+
+        Args:
+            packages: The names of the packages to search. Packages without the module are skipped.
+            related_name: The name of the module to import from each package.
+
+        Raises:
+            ValidationError: If `packages` is a single string instead of a list.
+            Conflict: If a shared task has the same kind as another task.
         """
         if isinstance(packages, str):
             raise invalid_field("packages", f"expected a list, got the string {packages!r}")
@@ -365,11 +580,28 @@ class TaskMethods(JobMethods):
         """Import tasks that only a worker needs. A framework's client overrides it."""
 
     def middleware(self, function: M) -> M:
-        """Wrap every handler in `async def function(job, call_next)`, the first one outermost.
+        """Register a function that wraps every handler.
 
-        `await call_next(job)` returns or raises what the handler does, and the middleware's own
-        result or error decides how the attempt ends. A plain `def` wraps only plain handlers. It
-        runs in their thread or process, inside all async middleware.
+        The middleware that you register first is the outermost. Its return value or exception
+        decides how the attempt ends.
+
+        Args:
+            function: An `async def` that takes `(job, call_next)`. `await call_next(job)` runs the
+                handler, and returns its result or raises its exception. A synchronous function
+                wraps only synchronous handlers. It runs in their thread or process, inside all
+                async middleware.
+
+        Returns:
+            The function, so that this method works as a decorator.
+
+        Raises:
+            ValidationError: If the function can't be used as middleware.
+
+        Example:
+            >>> @client.middleware
+            ... async def log_start(job: awa.Job, call_next: awa.CallNext) -> object:
+            ...     print(f"Starting {job.kind}")
+            ...     return await call_next(job)
         """
         self.tasks.add_middleware(function)
         return function

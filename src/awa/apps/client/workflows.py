@@ -69,14 +69,46 @@ class WorkflowMethods(TaskMethods):
         new_calls: NewCalls = "run",
         **options: Unpack[TaskOptions[Any]],
     ) -> Any:
-        """Turn the decorated `async def` into a workflow, which is enqueued like a task.
+        """Register an async function as a durable workflow, which you enqueue like a task.
 
-        It can await `task.run`, `awa.step`, `awa.gather`, `awa.sleep` and `awa.receive`. After each
-        wait it runs again from the top, and finished calls return their recorded values.
-        `max_steps` (10,000) and `max_bytes` (64 MiB) limit its journal. `removed` names the calls
-        that open workflows have recorded, but no longer have to reach. With `new_calls="stop"`, a
-        call that a deploy has put before recorded ones raises WorkflowChanged instead of starting.
-        The other options are those of `task`.
+        A workflow can await `task.run`, `awa.step`, `awa.gather`, `awa.first`, `awa.sleep` and
+        `awa.receive`. Their results are recorded in its journal. After a wait, the function is
+        replayed from the top, and finished calls return their recorded results. The function must
+        therefore be deterministic: put side effects in tasks or steps.
+
+        Args:
+            function: The function, when you use the decorator without parentheses.
+            max_steps: The maximum number of steps in the journal. Defaults to 10,000.
+            max_bytes: The maximum size of the recorded values. Defaults to 64 MiB.
+            removed: The names of calls that you have removed from the code, but that unfinished
+                workflows have already recorded.
+            new_calls: What happens if a deploy adds a call before recorded calls. "run" (the
+                default) runs it, and "stop" raises `WorkflowChanged`.
+            **options: The task options that `awa.TaskOptions` explains: `kind`, `aliases`, `queue`,
+                `priority`, `tags`, `max_attempts`, `backoff`, `autoretry_for`, `timeout`,
+                `expires`, `unique_opts`, `concurrency_key`, `concurrency_limit`, `sequential`,
+                `on_completed`, `on_failed`, `unknown_args` and `keep`. Workflows don't support
+                `executor` or `debounce`.
+
+        Returns:
+            An `awa.FunctionTask`, or a decorator that creates one.
+
+        Raises:
+            ValidationError: If the function isn't async, or an option is invalid.
+            Conflict: If another task already has this kind.
+
+        Example:
+            >>> @client.task
+            ... async def add(a: int, b: int) -> int:
+            ...     return a + b
+            >>> @client.workflow
+            ... async def add_three(a: int, b: int, c: int) -> int:
+            ...     subtotal = await add.run(a, b)
+            ...     return await add.run(subtotal, c)
+            >>> job = await add_three.enqueue(1, 2, 3)
+            >>> attempts = await awa.testing.drain(client)  # or start a worker
+            >>> await client.result(job)
+            6
         """
 
         def register(function: Callable[..., Any]) -> FunctionTask[..., Any]:
@@ -99,12 +131,37 @@ class WorkflowMethods(TaskMethods):
         by: str | None = None,
         idempotency_key: str | None = None,
     ) -> int:
-        """Send a signal to a workflow, which keeps it until `awa.receive`. Returns the signal's id.
+        """Send a signal to a workflow, which reads it with `awa.receive`.
 
-        With `connection`, the signal becomes part of its transaction. It is an `awa.Transaction`,
-        or a connection or session that `awa.bridge` accepts. `by` names the sender. Of the signals
-        with the same name and `idempotency_key`, a workflow gets only the first, whose id is
-        returned. Raises ValidationError, NotFound, and Conflict if the workflow has ended.
+        The signal is stored, so you can send it before the workflow starts waiting.
+
+        Args:
+            job: The workflow's job, or its ID.
+            name: The name that the workflow passes to `awa.receive`.
+            payload: The value that `awa.receive` returns. It is stored as JSON.
+            connection: Send the signal in the transaction of this `awa.Transaction`, or of a
+                connection or session that `awa.bridge` accepts.
+            by: The name of the sender, which is recorded with the signal.
+            idempotency_key: Makes it safe to repeat the call. A workflow receives only the first
+                signal with the same name and key.
+
+        Returns:
+            The signal's ID. A repeated call with an idempotency key returns the first signal's ID.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the workflow has ended.
+
+        Example:
+            >>> @client.workflow
+            ... async def review(order: int) -> bool:
+            ...     return await awa.receive("approved", bool)
+            >>> job = await review.enqueue(7)
+            >>> signal_id = await client.signal(job, "approved", True, by="ada")
+            >>> attempts = await awa.testing.drain(client)  # or start a worker
+            >>> await client.result(job)
+            True
         """
         options = {"by": by, "idempotency_key": idempotency_key}
         if connection is None:

@@ -56,10 +56,11 @@ A = TypeVar("A")
 
 
 class Fleet(AsyncClient):
-    """Several databases as one system: `Fleet({"eu": "postgresql://…", "us": "postgresql://…"})`.
+    """A client for several databases: `Fleet({"eu": "postgresql://…", "us": "postgresql://…"})`.
 
-    Results contain totals, the result of each of the `databases`, and the errors of the
-    `unreachable` ones. `fleet["eu"]` is the client of one database.
+    It has the methods of `AsyncClient`. Combined results contain the totals, each database's own
+    result under `databases`, and connection errors under `unreachable`. `fleet["eu"]` is the client
+    of a single database.
     """
 
     _places_jobs = True
@@ -80,12 +81,35 @@ class Fleet(AsyncClient):
         backoff: Backoff | None = None,
         unknown_args: UnknownArgs = "warn",
     ) -> None:
-        """`databases` has a URL for each name, or a function that returns the URL for each new
-        connection. The default is AWA_DATABASES or the context file.
+        """Create a fleet, without connecting yet.
 
-        `placement(key)` returns the name of a key's database, instead of Citus or the hash.
-        `citus_table` is the table that is distributed by the key, if not all are co-located. The
-        other options are those of `AsyncClient`, and apply to each database.
+        Args:
+            databases: The URL of each database by name. In place of a URL, you can pass a function
+                that returns it for each new connection. Defaults to AWA_DATABASES or the context
+                file.
+            placement: A function that receives a key and returns the name of its database. By
+                default, Citus or a hash of the key decides.
+            citus_table: The Citus table that is distributed by the key, if the tables aren't all
+                co-located. It can't be combined with `placement`.
+            settings: The settings to use instead of the `AWA_*` environment variables.
+            pool_max_size: The maximum number of pooled connections per database. Defaults to
+                AWA_POOL_MAX_SIZE, or 10.
+            listen_urls: Direct URLs for notifications by name, for databases behind a connection
+                pooler.
+            listen: Whether to listen for notifications. With False, the worker only polls for jobs.
+            prepare: Whether to use prepared statements. By default, frequent statements are
+                prepared unless there is a connection pooler. True prepares all statements on the
+                pool's connections, and False prepares none.
+            app: The name of the application that declares schedules, so that several applications
+                can share a database. See `periodic`.
+            max_attempts: The default number of attempts for this client's tasks and inserts.
+                Defaults to 25.
+            backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            unknown_args: What tasks do by default if a job has an argument that they don't accept.
+                "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
+
+        Raises:
+            ValidationError: If an option is invalid.
         """
         self._options: dict[str, Any] = {
             "pool_max_size": pool_max_size,
@@ -113,7 +137,16 @@ class Fleet(AsyncClient):
 
     @classmethod
     def of(cls, client: AsyncClient, databases: Mapping[str, Url]) -> Self:
-        """Return a fleet with the tasks, hooks, schedules and settings of a client."""
+        """Create a fleet from an existing client.
+
+        Args:
+            client: The client whose tasks, hooks, schedules, declared rules and settings to use.
+            databases: The URL of each database by name.
+
+        Returns:
+            The fleet. If the client has no database of its own, its tasks now enqueue through the
+            fleet.
+        """
         fleet = cls(
             databases,
             settings=client.settings,
@@ -142,7 +175,14 @@ class Fleet(AsyncClient):
         return self._only().pool
 
     def connection(self) -> AbstractAsyncContextManager[Connection]:
-        """Borrow a connection of a fleet of one."""
+        """Borrow a connection, if the fleet has only one database.
+
+        Returns:
+            An async context manager that yields a psycopg connection in autocommit mode.
+
+        Raises:
+            ValidationError: If there are several databases. Use `fleet["eu"].connection()` instead.
+        """
         return self._only().connection()
 
     def _only(self) -> AsyncClient:
@@ -154,7 +194,11 @@ class Fleet(AsyncClient):
         )
 
     async def open(self) -> None:
-        """Connect now instead of at the first call. Raises DatabaseError if all are down."""
+        """Connect now instead of at the first call.
+
+        Raises:
+            DatabaseError: If none of the databases is reachable.
+        """
         await self._members.open()
 
     async def close(self) -> None:
@@ -164,11 +208,20 @@ class Fleet(AsyncClient):
             await self._members.close()
 
     async def migrate(self, *, storage: Storage | None = None) -> list[str]:
-        """Migrate one database after the other, then give new ones their node numbers.
+        """Migrate each database in turn, then assign node numbers to new databases.
 
-        Returns the names of applied migrations. The first error ends the call, which can be
-        repeated. Raises Conflict if two databases have the same number. Logs a warning about
-        the keys, schedules and limits that a new database affects.
+        The call stops at the first error, and is safe to repeat. It logs a warning about the keys,
+        schedules and limits that a new database affects.
+
+        Args:
+            storage: The storage engine of a new schema: "lanes" (the default) or "canonical".
+
+        Returns:
+            The names of the migrations that were applied.
+
+        Raises:
+            ValidationError: If an existing schema uses the other storage engine.
+            Conflict: If two databases have the same node number.
         """
         return await self._members.migrate(storage)
 
@@ -180,10 +233,27 @@ class Fleet(AsyncClient):
         database: str | None = None,
         **options: Unpack[JobOptions],
     ) -> Job[A]:
-        """Insert a job into the database of `key`, or into the named one.
+        """Insert a job into one of the fleet's databases.
 
-        Without either, any reachable database gets it. But jobs with a unique, ordering or
-        concurrency key then all go to one database, because these keys hold per database.
+        Without `key` or `database`, the job goes to any reachable database. Jobs with a unique,
+        ordering or concurrency key then all go to the same database, because each database enforces
+        these keys separately.
+
+        Args:
+            args: The job's arguments: an instance of an argument class, a dict (which requires
+                `kind`), or a draft such as `send_email.draft(…)`.
+            key: Use the database that holds this key, such as a tenant ID.
+            database: Use the database with this name. It can't be combined with `key`.
+            **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The new job.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
         """
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert(args, **options)
@@ -198,7 +268,23 @@ class Fleet(AsyncClient):
         database: str | None = None,
         **options: Unpack[JobOptions],
     ) -> list[Job[Any]]:
-        """Insert several jobs into one database, all or none. It is chosen as for `insert`."""
+        """Insert several jobs atomically into one database, which is chosen as for `insert`.
+
+        Args:
+            jobs: The arguments of each job, or drafts for jobs that have their own options.
+            key: Use the database that holds this key, such as a tenant ID.
+            database: Use the database with this name. It can't be combined with `key`.
+            **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The jobs, in the order given.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid.
+            UniqueConflict: If a unique job is a duplicate, and its `on_conflict` is "reject".
+        """
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert_many(jobs, **options)
         jobs, checked = list(jobs), check_options(options)
@@ -213,9 +299,19 @@ class Fleet(AsyncClient):
     async def transaction(
         self, key: Key | None = None, *, database: str | None = None
     ) -> AsyncIterator[Transaction]:
-        """Open a transaction on the database that holds the key's rows, or on the named one.
+        """Open a transaction on one of the fleet's databases.
 
-        Raises KeyMoved and rolls back if Citus has moved the rows before the block ends.
+        Args:
+            key: Use the database that holds this key, such as a tenant ID.
+            database: Use the database with this name. It can't be combined with `key`.
+
+        Yields:
+            A transaction that commits when the block ends, and rolls back on an exception.
+
+        Raises:
+            ValidationError: If there are several databases, and you pass neither argument.
+            KeyMoved: If Citus moved the key's rows during the block. The transaction is rolled
+                back.
         """
         members = self._members
         if key is None or database is not None:
@@ -247,23 +343,53 @@ class Fleet(AsyncClient):
         return connection if route is conn else route
 
     async def database_for(self, key: Key) -> str:
-        """Return the name of the database that holds the key's rows."""
+        """Find the database that holds a key's rows.
+
+        Args:
+            key: A string, integer or UUID, such as a tenant ID.
+
+        Returns:
+            The name of the database.
+        """
         return (await self._members.place(key)).database
 
     async def database_of(self, job: Job[Any] | int) -> str:
-        """Return the name of a job's database.
+        """Find the database that holds a job.
 
-        An id from before the database joined the fleet is searched for. That raises NotFound, and
-        Conflict if several databases have the id.
+        A job's ID normally identifies its database. If the job was created before its database
+        joined the fleet, the databases are searched.
+
+        Args:
+            job: The job, or its ID.
+
+        Returns:
+            The name of the database.
+
+        Raises:
+            NotFound: If the search finds no such job.
+            Conflict: If the search finds the ID in several databases.
         """
         return await self._members.database_of(job)
 
     async def submit_missing_parts(
         self, operation_id: UUID | str, *, plan_token: str | None = None
     ) -> Operation:
-        """Submit an operation to the databases that it lists as `missing`, and return it.
+        """Submit a bulk operation to the databases that it lists as `missing`.
 
-        Raises Conflict if it was paused, cancelled or undone, and DatabaseError if they are down.
+        Call this when databases that were unreachable at submission are back. The new parts cover
+        the jobs that match the filter now.
+
+        Args:
+            operation_id: The ID of the operation.
+            plan_token: The token from a preview, which limits the new parts to the previewed jobs.
+
+        Returns:
+            The updated operation.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation was paused, cancelled or undone.
+            DatabaseError: If all missing databases are still unreachable.
         """
         limits = self.settings.plan_limits
         return await operations.submit_missing(
@@ -271,7 +397,20 @@ class Fleet(AsyncClient):
         )
 
     def periodic(self, name: str, *args: Any, database: str | None = None, **options: Any) -> None:
-        """Declare a schedule. Each database enqueues a job, unless `database` names one."""
+        """Declare a schedule in every database of the fleet, or in just one.
+
+        Args:
+            name: The name of the schedule.
+            *args: The cron expression or interval and the job's arguments, as for
+                `AsyncClient.periodic`.
+            database: The only database that runs the schedule. By default, every database enqueues
+                its own job at each scheduled time.
+            **options: The keyword arguments of `AsyncClient.periodic`: `timezone`, `missed`,
+                `start`, `end` and the job options.
+
+        Raises:
+            ValidationError: If the schedule is invalid.
+        """
         if database is not None and self._urls is not None:
             config.choose(self._urls, database)
         super().periodic(name, *args, **options)
@@ -288,7 +427,12 @@ class Fleet(AsyncClient):
         )
 
     async def health_check(self) -> Health:
-        """Return whether jobs can run in all `databases`, and the `problems` of each."""
+        """Check whether jobs can run in every database.
+
+        Returns:
+            A dict in which `healthy` is True if the list `problems` is empty. `databases` has each
+            database's own report, and `unreachable` names the databases that didn't respond.
+        """
         outcome = await for_each(self.databases, self._health_of)
         log_gaps(self._databases, outcome)
         down = {

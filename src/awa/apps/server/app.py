@@ -104,14 +104,27 @@ def create_app(
     settings: Settings | None = None,
     callbacks_only: bool = False,
 ) -> FastAPI:
-    """Create the app for a pool, or for a URL, for which it opens a pool itself.
+    """Create the HTTP API and the web console as one ASGI application.
 
-    A mapping of names to pools or URLs is a fleet.
+    Users need a token, or must be accepted by `authenticate`. With neither configured, nobody can
+    log in. The deprecated arguments `local_writes` and `session_secret` are ignored.
 
-    `tokens` defaults to those of the environment. `authenticate(request)`, plain or async, returns
-    the name and role of your application's user, or None. Without either, nobody gets in.
-    `allowed_hosts` adds host names to AWA_ALLOWED_HOSTS. `read_only` overrides all roles. With
-    `callbacks_only`, the app serves only callbacks and /healthz.
+    Args:
+        database: A connection pool, or a URL for which the application opens its own pool. For a
+            fleet, pass a mapping of names to pools or URLs.
+        tokens: The accepted API tokens. Defaults to the tokens configured in the environment.
+        authenticate: A synchronous or async function that receives the request, and returns
+            `(name, role)` for a user of your application, or None.
+        read_only: Refuse changes, whatever the user's role.
+        allowed_hosts: Host names to accept in addition to AWA_ALLOWED_HOSTS.
+        settings: The settings to use instead of the `AWA_*` environment variables.
+        callbacks_only: Serve only the callback endpoints and `/healthz`.
+
+    Returns:
+        A FastAPI application, which you can serve directly or mount in your own.
+
+    Raises:
+        ValidationError: If an argument or a setting is invalid.
     """
     if authenticate is not None and not callable(authenticate):
         raise invalid_field(

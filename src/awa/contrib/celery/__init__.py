@@ -16,10 +16,19 @@ __all__ = ["client_for", "publish_through"]
 
 
 def publish_through(connection: Any) -> AbstractContextManager[None]:
-    """Publish the Celery tasks of a `with` block in the transaction of a session or connection.
+    """Publish the Celery tasks of a `with` block in your own database transaction.
 
-    `connection` is one that `awa.bridge.insert_job_sync` accepts, such as a SQLAlchemy `Session`.
-    Raises ValidationError for others. Tasks for another database are published at once.
+    Tasks whose broker is a different database are published immediately.
+
+    Args:
+        connection: A psycopg or psycopg2 connection or its cursor, a SQLAlchemy `Session` or
+            `Connection`, or a Django connection such as `django.db.connection`.
+
+    Returns:
+        The context manager for the block.
+
+    Raises:
+        ValidationError: If the type of connection isn't supported.
     """
     from awa.contrib.celery import database
 
@@ -27,9 +36,17 @@ def publish_through(connection: Any) -> AbstractContextManager[None]:
 
 
 def client_for(app: Any, native: AsyncClient | None = None) -> AsyncClient:
-    """Return a client whose worker runs the tasks and schedules of a Celery application.
+    """Create a client whose worker runs the tasks and schedules of a Celery application.
 
-    It also runs the tasks, hooks and schedules of the client `native`. Raises ValidationError.
+    Args:
+        app: The Celery application.
+        native: An Awa client whose tasks, hooks and schedules the worker also runs.
+
+    Returns:
+        The new client, which hasn't been started.
+
+    Raises:
+        ValidationError: If Awa can't run the application as it is configured.
     """
     from awa.contrib.celery.internals.application import Application
     from awa.contrib.celery.worker import CeleryClient

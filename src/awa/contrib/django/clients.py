@@ -145,7 +145,9 @@ def _for_views(
             return call_on_blocking(method, client, *args, **kwargs)
         return client._connector.call_sync(method(client, *args, **kwargs), scope)
 
-    call_sync.__doc__ = f"As `{method.__name__}`, for blocking code."
+    about = f"The synchronous version of `{method.__name__}`: call it without `await`."
+    call_sync.__doc__ = f"{about}\n\n{inspect.getdoc(method)}"
+    vars(call_sync)["__signature__"] = inspect.signature(method)
     return call, call_sync
 
 
@@ -194,7 +196,24 @@ class DjangoClient(AsyncClient):
         by: str | None = None,
         idempotency_key: str | None = None,
     ) -> int:
-        """As `AsyncClient.signal`. Without `connection`, a view uses Django's connection."""
+        """Send a signal to a workflow. In a view, it joins Django's open transaction.
+
+        Args:
+            job: The workflow's job, or its ID.
+            name: The name that the workflow passes to `awa.receive`.
+            payload: The value that `awa.receive` returns. It is stored as JSON.
+            connection: A transaction or connection to use instead of Django's connection.
+            by: The name of the sender, which is recorded with the signal.
+            idempotency_key: A workflow receives only the first signal with the same name and key.
+
+        Returns:
+            The signal's ID.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the workflow has ended.
+        """
         is_own = connection is not None or CURRENT_REPLAY.get() is not None
         send = super().signal if is_own else self._signal_in_view
         return await send(
@@ -214,7 +233,18 @@ class DjangoClient(AsyncClient):
 
 
 def make_client(alias: str = DEFAULT_DB_ALIAS) -> DjangoClient:
-    """Return a client for one of DATABASES that knows all tasks. Raises ImproperlyConfigured."""
+    """Create a client for one of Django's databases, with the project's tasks.
+
+    Args:
+        alias: The key of the database in the `DATABASES` setting.
+
+    Returns:
+        A client whose methods for single jobs and schedules join Django's open transaction. These
+        methods also have synchronous versions, such as `cancel_sync`.
+
+    Raises:
+        ImproperlyConfigured: If the alias doesn't name a PostgreSQL database.
+    """
     postgresql(alias)
     client = DjangoClient()
     client._connector = _Connector(alias)

@@ -46,12 +46,23 @@ class _Decorator(Protocol):
 
 
 def batched(*, size: int, seconds: float | timedelta) -> _Decorator:
-    """Turn an async function for a list of values into one that handlers await with one value.
+    """Combine calls from concurrent handlers into one call, such as a bulk API request.
 
-    The function is called when `size` values wait, or `seconds` after the first one. It returns a
-    list with a result or an exception for each value, in order, or None if it has no results. An
-    error that it raises is raised in all of these handlers. Raises ValidationError, also for a
-    method that isn't bound to an object.
+    Decorate an async function that takes a list of values. Each handler then awaits it with a
+    single value, and gets its own result. The function returns a list with a result or an exception
+    for each value, in order, or None if it has no results. If it raises an exception, every waiting
+    handler gets that exception.
+
+    Args:
+        size: Call the function as soon as this many values are waiting.
+        seconds: The longest wait after the first value, in seconds or as a timedelta.
+
+    Returns:
+        The decorator.
+
+    Raises:
+        ValidationError: If a limit is invalid, or the function isn't async, needs other arguments
+            or is an unbound method.
     """
     check_whole_number(size, "size", 1, SIZE_MAX_VALUES)
     wait_s: Any = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds

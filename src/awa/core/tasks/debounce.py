@@ -33,11 +33,25 @@ _CONFLICTS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Debounce:
-    """Run the last of many calls: `Debounce(key="product-{product}", seconds=5, max_seconds=60)`.
+    """The task option that collapses a burst of calls into one job, which runs the last call.
 
-    `key` is a template for the arguments, or a function of them that returns None for a call that
-    isn't debounced. A job runs `seconds` after the last call with its key, but no later than
-    `max_seconds` after the first one. Without `max_seconds`, steady calls postpone it indefinitely.
+    Args:
+        key: Identifies the calls that belong together. Pass a template that is filled from the
+            arguments, or a function that receives the arguments as one object. The function can
+            return None to skip debouncing.
+        seconds: How long after the last call the job runs, in seconds or as a timedelta.
+        max_seconds: The longest delay after the first call. Without it, a steady stream of calls
+            postpones the job indefinitely.
+
+    Raises:
+        ValidationError: If the key or a duration is invalid, or `max_seconds` is less than
+            `seconds`.
+
+    Example:
+        >>> @client.task(debounce=awa.Debounce("product-{product}", seconds=60, max_seconds=600))
+        ... async def reindex(product: int) -> None: ...
+        >>> [(await reindex.enqueue(7)).insertion for _ in range(2)]
+        ['inserted', 'replaced']
     """
 
     key: KeyOf

@@ -46,10 +46,17 @@ WORKFLOW_KEY: Final = "_awa_workflow"  # in the metadata of a workflow's job
 
 @dataclass(frozen=True, slots=True, init=False)
 class Draft(Generic[A]):
-    """A job with options of its own: `Draft(Invoice(7), queue="billing", priority=1)`.
+    """A job that hasn't been inserted yet: `Draft(Invoice(7), queue="billing", priority=1)`.
 
-    For jobs that differ from the others of an `insert_many`, and for `on_completed` and
-    `on_failed`.
+    Use it to give one job its own options in `insert_many`, `on_completed` or `on_failed`. For a
+    function task, call `task.draft(…)` instead.
+
+    Args:
+        args: The job's arguments: an instance of an argument class, or a dict (which requires
+            `kind`).
+        **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
+            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
+            `concurrency_key`, `concurrency_limit` and `sequential`.
     """
 
     args: A

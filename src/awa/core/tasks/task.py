@@ -46,11 +46,17 @@ class Event(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class JobEvent:
-    """An event of an attempt.
+    """The argument of a hook that was registered with `client.on`.
 
-    `job` is the job as its handler received it, `state` its state now, `error` the stored error,
-    `exception` what the handler raised (a TimeoutError at the deadline), and `duration_s` how long
-    it ran (0 for started).
+    Attributes:
+        event: What happened, such as "completed" or "failed".
+        job: The job as its handler received it.
+        state: The job's state after the event.
+        error: The error that was stored with the job, or None.
+        duration_s: How many seconds the handler ran. It is 0 for "started".
+        runtime_id: The ID of the worker process.
+        exception: The exception that the handler raised, or None. If the attempt reached its
+            deadline, this is a `TimeoutError`.
     """
 
     event: Event
@@ -111,42 +117,62 @@ class _JobDefaults(TypedDict, total=False):
 
 
 class TaskOptions(_JobDefaults, Generic[A], total=False):
-    """The options of a task.
+    """The keyword arguments of `client.task`, `client.workflow` and `awa.shared_task`.
 
-    `queue`, `priority`, `max_attempts`, `tags`, `unique_opts`, `expires` and `sequential` are
-    defaults for its jobs.
+    Attributes:
+        kind: The name stored with each job, by which workers find the task. It defaults to the
+            function's name, or is derived from the name of the argument class.
+        aliases: Former kinds whose jobs this task also runs. Use it when you rename a task.
+        queue: The default queue of the jobs. Defaults to "default".
+        priority: The default priority, from 1 (runs first) to 4 (runs last). Defaults to 2.
+        tags: The default labels of the jobs, for searches and filters.
+        max_attempts: How many times to try a job, including the first attempt. Defaults to the
+            client's `max_attempts`, or 25.
+        backoff: The delay before a retry. Pass seconds or a timedelta, a list of delays whose last
+            item repeats, or a function `(attempt, error)` that returns a delay. Defaults to the
+            client's `backoff`, or to exponential backoff.
+        autoretry_for: Retry only these exception types and their subclasses. Any other exception
+            fails the job immediately. By default, all except `awa.TerminalError` are retried.
+        timeout: Seconds after which an async handler is cancelled, or the handler's process is
+            killed. A synchronous handler needs `executor="process"` for this, because a thread
+            can't be stopped. There is no timeout by default.
+        expires: When to cancel a job instead of starting it: seconds or a timedelta after it was
+            enqueued, or a timezone-aware datetime.
+        executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The task
+            must be defined when its module is imported.
+        unique_opts: Which jobs count as duplicates, and what happens to them. See `awa.UniqueOpts`.
+        concurrency_key: Groups jobs under a shared limit. Pass a template that is filled from the
+            arguments, such as "tenant-{tenant}", or a function that receives the arguments as one
+            object and returns the key.
+        concurrency_limit: How many jobs with the same concurrency key may run at once. Defaults to
+            1.
+        sequential: Run the jobs of a concurrency key one at a time, in order. With True, a failed
+            job blocks the later jobs. With "continue", the next job starts anyway.
+        debounce: Run only the last of several calls with the same key. See `awa.Debounce`.
+        on_completed: A synchronous function that receives the job and returns follow-up jobs
+            (argument objects or drafts). They are inserted in the transaction that completes the
+            job.
+        on_failed: Like `on_completed`, for a job that fails permanently.
+        unknown_args: What to do if a job has an argument that the task doesn't accept. "warn" runs
+            the job without it, and "wait" leaves the job for a worker that accepts it. Defaults to
+            the client's `unknown_args`.
+        keep: How long to keep completed jobs and their results, in seconds or as a timedelta. It
+            can extend the default retention, but not shorten it.
     """
 
     kind: str | None
     aliases: Sequence[str]
-    """Former kinds, whose jobs this task also runs."""
     on_completed: FollowUps[A] | None
-    """Receives the ended job, and returns the jobs to insert in the same transaction."""
     on_failed: FollowUps[A] | None
     concurrency_key: KeyOf | None
-    """A template for the arguments, such as "tenant-{tenant}", or a function of them."""
     concurrency_limit: int | None
-    """How many jobs with the same key run at once, 1 by default."""
     debounce: Debounce | None
-    """Run only the last of many calls with the same key."""
     executor: Literal["process"] | None
-    """Run the handler in a process pool. Importing a module must define it."""
     timeout: float | None
-    """Seconds after which the handler's process is killed, or an async handler is cancelled."""
     autoretry_for: Sequence[type[BaseException]] | None
-    """Retry only these exceptions and their subclasses. Others fail the job at once."""
     backoff: Backoff | None
-    """The delay before a retry: seconds or a timedelta, a list of them whose last one repeats, or
-    a function `(attempt, error)` that returns one.
-    """
     unknown_args: UnknownArgs | None
-    """If a job has an argument that the task lacks, "warn" (the default) runs the job without it,
-    and "wait" leaves the job for a worker that knows it.
-    """
     keep: float | timedelta | None
-    """Keep completed jobs and their results for this long, or these seconds, if that is longer
-    than the default.
-    """
 
 
 @dataclass(frozen=True, slots=True)

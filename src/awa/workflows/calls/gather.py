@@ -67,11 +67,34 @@ async def gather(
 @overload
 async def gather(*calls: Awaitable[A], return_exceptions: bool) -> tuple[A | Exception, ...]: ...
 def gather(*calls: Any, return_exceptions: bool = False) -> Any:
-    """Run calls of tasks, or coroutines that make such calls, side by side in a workflow.
+    """Run several calls concurrently in a workflow, and wait until all have ended.
 
-    Returns when all have ended, with the results in order: a list for an iterable, a tuple for
-    several arguments. Raises ChildFailed with all failures, or the first other exception of a
-    coroutine. With `return_exceptions`, the exceptions are returned in place of results.
+    Args:
+        *calls: Workflow calls such as `task.run(…)`, or coroutines that make such calls. Pass them
+            as separate arguments, or as one iterable.
+        return_exceptions: Whether to return exceptions in place of results, instead of raising
+            them.
+
+    Returns:
+        An awaitable for the results in order: a tuple for separate arguments, or a list for an
+        iterable.
+
+    Raises:
+        ChildFailed: If child jobs fail. It describes all failures. If a coroutine raises another
+            exception, the first such exception is raised instead.
+        WorkflowError: If it is called outside a workflow.
+
+    Example:
+        >>> @client.task
+        ... async def add(a: int, b: int) -> int:
+        ...     return a + b
+        >>> @client.workflow
+        ... async def double_all(numbers: list[int]) -> list[int]:
+        ...     return await awa.gather(add.run(number, number) for number in numbers)
+        >>> job = await double_all.enqueue([1, 2, 3])
+        >>> attempts = await awa.testing.drain(client)  # or start a worker
+        >>> await client.result(job)
+        [2, 4, 6]
     """
     return _call("gather", calls, partial(_gather, return_exceptions=return_exceptions))
 
@@ -91,11 +114,23 @@ async def first(
 @overload
 async def first(*calls: Awaitable[A], wait: bool = True) -> tuple[int, A]: ...
 def first(*calls: Any, wait: bool = True) -> Any:
-    """Run calls or coroutines side by side in a workflow, until one has ended.
+    """Run several calls concurrently in a workflow, and wait for the first to end.
 
-    Returns its index and its result, or raises its exception. The others are cancelled, with their
-    children and steps. A `receive` that loses consumes no signal. With `wait=False`, the workflow
-    goes on while the threads and handlers of the losers still run.
+    The other calls are cancelled, along with their children and steps. A `receive` that loses the
+    race consumes no signal.
+
+    Args:
+        *calls: Workflow calls such as `task.run(…)`, or coroutines that make such calls. Pass them
+            as separate arguments, or as one iterable.
+        wait: Whether to wait for the cancelled calls to stop. With False, the workflow continues
+            while their threads and handlers are still running.
+
+    Returns:
+        An awaitable for `(index, result)` of the first call to end. If that call failed, awaiting
+        raises its exception.
+
+    Raises:
+        WorkflowError: If it is called outside a workflow.
     """
     return _call("first", calls, partial(_first, wait=wait))
 

@@ -37,9 +37,17 @@ class _Patched(Call[bool]):
 
 
 def patched(name: str) -> Coroutine[None, None, bool]:
-    """Return whether a workflow takes the new path of a change with this name.
+    """Choose between old and new workflow code: `if await awa.patched("add-fraud-check"):`.
 
-    It is false in workflows that had passed this point before the change, and stays as it is.
+    Args:
+        name: A name that identifies the code change.
+
+    Returns:
+        An awaitable for False if the workflow had passed this point before the change was deployed,
+        and True otherwise. Every replay gets the same value.
+
+    Raises:
+        WorkflowError: If the name is invalid, or the call is outside a workflow.
     """
     replay = current_replay("awa.patched")
     try:
@@ -57,7 +65,7 @@ class _Done:
 
 
 class OnCancel:
-    """A job that is enqueued if its workflow is cancelled."""
+    """The handle that `awa.on_cancel` returns for a compensating job."""
 
     def __init__(self, key: str) -> None:
         self._key = key
@@ -66,7 +74,11 @@ class OnCancel:
         return f"<{self._key}>"
 
     def withdraw(self) -> _Done:
-        """Don't enqueue the job any more: `await handle.withdraw()`."""
+        """Withdraw the job, so that cancelling the workflow no longer enqueues it.
+
+        Returns:
+            An awaitable without a result: write `await handle.withdraw()`.
+        """
         replay = current_replay("withdraw")
         replay.enter(self._key)
         if self._key + OUTCOME not in replay.journal.entries:
@@ -117,10 +129,19 @@ def _is_recorded(job: NewJob, entry: Entry) -> bool:
 
 
 def on_cancel(draft: Draft[Any]) -> Coroutine[None, None, OnCancel]:
-    """Record a job, such as `refund.draft(payment)`, that is enqueued if the workflow is cancelled.
+    """Register a compensating job, which is enqueued if the workflow is cancelled.
 
-    After an operation or a rule, that happens when the time for an undo has passed. From then on,
-    the workflow can't be retried. The result can withdraw the job.
+    If a bulk operation or a rule cancels the workflow, the job is enqueued only after the time for
+    an undo has passed. From then on, the workflow can't be retried.
+
+    Args:
+        draft: The job to enqueue, such as `refund.draft(payment)`.
+
+    Returns:
+        An awaitable for a handle, whose `withdraw` method removes the registration.
+
+    Raises:
+        WorkflowError: If it is called outside a workflow.
     """
     return cast("Coroutine[None, None, OnCancel]", _OnCancel(draft))
 
@@ -160,8 +181,16 @@ class _Continue(Call[NoReturn]):
 
 
 def continue_as_new(*args: object, **kwargs: object) -> Coroutine[None, None, NoReturn]:
-    """End the workflow's function, and run it again with these arguments and an empty journal.
+    """Restart the workflow with new arguments and an empty journal.
 
-    The job keeps its id, its unique key and the signals that it hasn't received.
+    Use it to keep the journal of a long-running loop small. Awaiting it never returns. The job
+    keeps its ID, its unique key and the signals that it hasn't received yet.
+
+    Args:
+        *args: The new positional arguments for the workflow's function.
+        **kwargs: The new keyword arguments for the workflow's function.
+
+    Raises:
+        WorkflowError: If it is called outside a workflow.
     """
     return cast("Coroutine[None, None, NoReturn]", _Continue(args, kwargs))

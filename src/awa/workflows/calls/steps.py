@@ -32,7 +32,14 @@ class _Transaction(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Steps:
-    """The type of `awa.step`."""
+    """Run a function inside a workflow and record its result: `await awa.step(function, …)`.
+
+    Replays return the recorded result instead of calling the function again. Use steps for side
+    effects, and for values that vary, such as the time. Unlike `task.run`, a step creates no job.
+
+    A step runs at least once. If the first parameter of an async function is an `awa.Transaction`,
+    Awa passes one in, and commits its writes together with the recorded result, exactly once.
+    """
 
     _name: str | None = None
     _timeout_s: float | None = None
@@ -56,6 +63,29 @@ class Steps:
         self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs
     ) -> Coroutine[None, None, T]: ...
     def __call__(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Run a function as a step of the current workflow.
+
+        Args:
+            function: An async function, or a synchronous function, which runs in a thread.
+            *args: The positional arguments for the function.
+            **kwargs: The keyword arguments for the function.
+
+        Returns:
+            An awaitable for the function's result.
+
+        Raises:
+            StepFailed: If the step has its own `max_attempts`, and has used them up.
+            WorkflowError: If it is called outside a workflow.
+
+        Example:
+            >>> async def fetch_price(product: int) -> int:
+            ...     return 25
+            >>> @client.workflow
+            ... async def quote(product: int, quantity: int) -> int:
+            ...     return quantity * await awa.step(fetch_price, product)
+            >>> (await awa.testing.run_job(client, quote.draft(7, 4))).returned
+            100
+        """
         return Step(function, args, kwargs, self)
 
     def options(
@@ -66,12 +96,22 @@ class Steps:
         max_attempts: int | None = None,
         wait: bool | None = None,
     ) -> Steps:
-        """Return `awa.step` with options. Raises ValidationError.
+        """Configure a step: `await awa.step.options(timeout=30)(function, …)`.
 
-        `name` identifies the call in place of its function and its arguments. `timeout` limits each
-        attempt. With `max_attempts`, the step has attempts of its own, and raises StepFailed after
-        the last. If the step times out or is cancelled, the workflow waits for its thread, unless
-        `wait` is false.
+        Args:
+            name: A name that identifies the call in the journal, instead of its function and
+                arguments.
+            timeout: The time limit of each attempt, in seconds or as a timedelta.
+            max_attempts: Gives the step its own attempts, from 1 to 1,000. It raises `StepFailed`
+                after the last attempt.
+            wait: Whether the workflow waits for the thread of a step that times out or is
+                cancelled. Defaults to True.
+
+        Returns:
+            A copy of `awa.step` with these options.
+
+        Raises:
+            ValidationError: If an option is invalid.
         """
         changed = self if name is None else replace(self, _name=check_kind(name, field="name"))
         if timeout is not None:

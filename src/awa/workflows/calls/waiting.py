@@ -123,9 +123,15 @@ def set_timeouts(calls: Sequence[object]) -> None:
 
 
 def sleep(duration: float | timedelta, *, step: str | None = None) -> Coroutine[None, None, None]:
-    """Pause a workflow for these seconds or this timedelta, without holding a worker's slot.
+    """Pause a workflow without occupying a worker slot: `await awa.sleep(3600)`.
 
-    `step` names a sleep that is added before one that open workflows have begun.
+    Args:
+        duration: Seconds or a timedelta, up to ten years.
+        step: A name for this sleep. Unnamed sleeps are identified by their order, so name a sleep
+            that you add before one that unfinished workflows have already begun.
+
+    Raises:
+        WorkflowError: If the duration is invalid, or the call is outside a workflow.
     """
     return cast("Coroutine[None, None, None]", _Sleep(duration, step))
 
@@ -309,10 +315,21 @@ def receive(
     name: str, payload_type: Any = ..., *, timeout: float | timedelta | None = None
 ) -> Coroutine[None, None, Any]: ...
 def receive(name: str, payload_type: Any = Any, *, timeout: float | timedelta | None = None) -> Any:
-    """Wait in a workflow for the next signal with this name, and return its payload.
+    """Wait in a workflow for the next signal that `client.signal` sends with this name.
 
-    Signals that were sent earlier are kept. One that doesn't fit `payload_type`, or has a field
-    that it lacks, is logged and skipped, and stays for code that can read it. Raises SignalTimedOut
-    after `timeout`, in seconds or as a timedelta.
+    Signals that were sent before this call are kept, so they are received too.
+
+    Args:
+        name: The name of the signal.
+        payload_type: The type to decode the payload as. A signal that doesn't fit the type, or has
+            extra fields, is logged and skipped. It stays available for code that can read it.
+        timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
+
+    Returns:
+        An awaitable for the signal's payload.
+
+    Raises:
+        SignalTimedOut: If no signal arrives in time.
+        WorkflowError: If it is called outside a workflow.
     """
     return _Receive(name, payload_type, timeout)

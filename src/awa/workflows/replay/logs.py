@@ -12,11 +12,13 @@ from awa.workflows.errors import Stopped, Suspended
 
 
 def is_replaying() -> bool:
-    """Return whether a workflow is repeating code that it has already run.
+    """Check whether a workflow is repeating code that it has already run.
 
-    It is also true in a dry run, and in `finally` blocks that only run because the workflow begins
-    to wait. It is false in steps and outside of workflows. Use it for logs and metrics, and never
-    to decide which calls a workflow makes.
+    Use it to avoid duplicate logs and metrics. Never use it to decide which calls a workflow makes.
+
+    Returns:
+        True during a replay or a dry run, and in `finally` blocks that run only because the
+        workflow begins to wait. False in steps and outside workflows.
     """
     if (replay := CURRENT_REPLAY.get()) is None:
         return False
