@@ -1,9 +1,11 @@
-"""Read Google-style docstrings."""
+"""Read Google-style docstrings, and convert them to Markdown."""
 
 import inspect
 import re
 import textwrap
 from typing import Any
+
+from docs.tools.markup import bullet, wrapped
 
 HEADING = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Example):\n", re.M)
 ENTRY = re.compile(r"^(\*{0,2}[\w.]+):(.*(?:\n+ .*)*)", re.M)
@@ -27,3 +29,24 @@ def sections(docstring: str) -> dict[str, str]:
 def entries(section: str) -> list[tuple[str, str]]:
     """Return the names and descriptions in a section such as "Args"."""
     return [(name, " ".join(text.split())) for name, text in ENTRY.findall(section)]
+
+
+def as_markdown(docstring: str) -> str:
+    """Return a docstring as Markdown."""
+    parts = []
+    for heading, text in sections(docstring).items():
+        match heading:
+            case "":
+                parts.append(text)
+            case "Example":
+                parts.append(f"```pycon\n{text}\n```")
+            case "Returns" | "Yields":
+                first, *others = text.split("\n\n")
+                parts += [wrapped(f"**{heading}:** {' '.join(first.split())}"), *others]
+            case _:
+                items = [bullet(f"`{name}`: {about}") for name, about in entries(text)]
+                parts += [
+                    f"**{'Parameters' if heading == 'Args' else heading}:**",
+                    "\n".join(items),
+                ]
+    return "\n\n".join(parts)

@@ -4,17 +4,19 @@ import importlib
 import inspect
 import json
 from collections.abc import Callable
-from functools import partial
+from functools import cached_property, partial
 from typing import Any
 
-from docs.tools.markup import bullet, code_list, first_sentence, wrapped
+from docs.tools.docstrings import as_markdown, docstring_of, entries, sections
+from docs.tools.markup import code_list, wrapped
+from docs.tools.signatures import signature_of
 
 import awa
 
 MODULES = {
     "testing": ("awa.testing",),
     "integrations": (
-        *("awa.bridge", "awa.asgi"),
+        *("awa.bridge", "awa.asgi", "awa.contrib.celery"),
         *("awa.contrib.starlette", "awa.contrib.opentelemetry", "awa.contrib.sentry"),
     ),
 }
@@ -31,19 +33,19 @@ OPERATING = {
 INTERNAL_MEMBERS = {"node_factory", "connect_listener", "make"}
 # Other pages describe the members of these classes.
 DESCRIBED_ELSEWHERE = (awa.AwaError, awa.Settings, awa.JobFilter, awa.Draft)
+# Applications receive instances of these classes, and never call their constructors.
+NOT_CONSTRUCTED = (awa.FunctionTask, awa.OnCancel, awa.Transaction)
 # Public names that have no docstring of their own.
 OTHER_NAMES = {
     "awa.CallNext": "The type of the second argument of a middleware.",
     "awa.FollowUp": "Another name for `Draft`.",
     "awa.bridge": "The module [`awa.bridge`](integrations.md#awabridge).",
     "awa.metrics_registry": "The Prometheus registry with [Awa's metrics](../events.md).",
-    "awa.shared_task": "As `client.task`, for packages that have no client.",
-    "awa.step": "`await awa.step(function, …)` runs a function inside a "
-    "[workflow](../../guide/workflows.md) and records its result. "
-    "`awa.step.options(name=…, timeout=…, max_attempts=…, wait=…)` returns it with options.",
-    "awa.testing.drain_sync": "As `drain`, for `awa.Client`.",
-    "awa.testing.reset_sync": "As `reset`, for `awa.Client`.",
-    "awa.testing.run_job_sync": "As `run_job`, for `awa.Client`.",
+    "awa.shared_task": "Declares a task in a package that has no client. It takes the same "
+    "arguments as `client.task`. Register these tasks with `client.autodiscover_tasks`.",
+    "awa.testing.drain_sync": "The synchronous version of `drain`, for `awa.Client`.",
+    "awa.testing.reset_sync": "The synchronous version of `reset`, for `awa.Client`.",
+    "awa.testing.run_job_sync": "The synchronous version of `run_job`, for `awa.Client`.",
     "awa.testing.twin": "The deprecated name of `copy_client`.",
 }
 
@@ -63,6 +65,7 @@ def public_objects() -> dict[str, Any]:
         for name, method in inspect.getmembers(kind, inspect.isroutine)
         if not name.startswith("_") and name not in INTERNAL_MEMBERS
     }
+    methods |= {"awa.step": awa.step.__call__, "awa.step.options": awa.step.options}
     return {
         path: thing
         for path, thing in (objects | methods).items()
@@ -101,44 +104,75 @@ def operating(full: bool) -> str:
     parts = []
     for package, title in OPERATING.items():
         members = _members_from(package)
-        entries = [f"::: {base.__module__}.{base.__name__}.{n}" for n, base in members.items()]
-        parts += [f"## {title}", *(entries if full else [_summaries(awa.AsyncClient, [*members])])]
+        parts.append(f"## {title}")
+        if full:
+            parts += [f"::: {base.__module__}.{base.__name__}.{n}" for n, base in members.items()]
+        else:
+            parts += _member_entries(awa.AsyncClient, list(members), "###")
     return "\n\n".join(parts)
 
 
 def _members_from(package: str) -> dict[str, type]:
     """Return the client's members that a package defines, each with its class."""
-    bases = [one for one in awa.AsyncClient.__mro__ if one.__module__ == f"awa.{package}.client"]
+    prefix = f"awa.{package}.client"
+    bases = [base for base in awa.AsyncClient.__mro__ if base.__module__.startswith(prefix)]
     members = {name: base for base in bases for name in vars(base) if not name.startswith("_")}
     return dict(sorted(members.items()))
 
 
 def _described(module: Any, names: list[str], full: bool) -> list[str]:
-    things = {name: getattr(module, name) for name in names}
-    if full:
-        return [_entry(module.__name__, name, thing) for name, thing in things.items()]
-    parts = [wrapped(code_list(things))]
-    for name, thing in things.items():
-        if members := _own_members(thing) if getattr(thing, "__name__", "") == name else []:
-            parts += [f"### {name}", _summaries(thing, members)]
+    """Return the entries of these names: directives for the site, or else plain Markdown."""
+    parts = []
+    for name in names:
+        thing = getattr(module, name)
+        if text := OTHER_NAMES.get(f"{module.__name__}.{name}"):
+            parts += [f"### `{name}`", wrapped(text)]
+        elif thing is awa.step:  # an instance, which mkdocstrings would describe as an attribute
+            parts += ["### `step`", as_markdown(docstring_of(thing))]
+            parts += [_markdown("step", thing.__call__), "#### `step.options`"]
+            parts += [_markdown("step.options", thing.options)]
+        elif full:
+            options = {"members": _own_members(thing) or False}
+            parts.append(f"::: {thing.__module__}.{name}\n    options: {json.dumps(options)}")
+        else:
+            parts += [f"### `{name}`", _markdown(name, thing)]
+            parts += _member_entries(thing, _own_members(thing), "####")
     return parts
 
 
 def _own_members(thing: Any) -> list[str]:
     """Return the members that are described together with their class."""
     elsewhere = [name for package in OPERATING for name in _members_from(package)]
-    return [n for n in _members(thing) if thing is not awa.AsyncClient or n not in elsewhere]
+    if thing is not awa.AsyncClient:
+        return [name for name in _members(thing) if name not in _fields_in_docstring(thing)]
+    return [name for name in _members(thing) if name not in elsewhere]
 
 
-def _summaries(kind: type, members: list[str]) -> str:
-    """Return the attributes of a class, and the first sentence about each of its methods."""
-    methods = {name: getattr(kind, name, None) for name in members}
-    methods = {name: one for name, one in methods.items() if inspect.isroutine(one)}
-    items = [
-        bullet(f"`{name}`: {first_sentence(inspect.getdoc(one))}") for name, one in methods.items()
-    ]
-    attributes = wrapped(code_list(name for name in members if name not in methods))
-    return "\n\n".join(filter(None, [attributes, "\n".join(items)]))
+def _fields_in_docstring(kind: type) -> set[str]:
+    """Return the attributes that the docstring of their class describes."""
+    text = sections(inspect.getdoc(kind) or "")
+    return {name for title in ("Args", "Attributes") for name, _ in entries(text.get(title, ""))}
+
+
+def _member_entries(kind: type, names: list[str], heading: str) -> list[str]:
+    """Return the attributes and methods of a class as Markdown."""
+    attributes, methods = [], []
+    for name in names:
+        member = getattr(kind, name, None)
+        if isinstance(member, property | cached_property):
+            methods += [f"{heading} `{name}`", as_markdown(docstring_of(member))]
+        elif inspect.isroutine(member):
+            methods += [f"{heading} `{name}`", _markdown(name, member)]
+        else:
+            attributes.append(name)
+    return [wrapped(f"Members: {code_list(attributes)}"), *methods] if attributes else methods
+
+
+def _markdown(name: str, thing: Any) -> str:
+    """Return the signature and the docstring of a function or class."""
+    signature = None if thing in (*NOT_CONSTRUCTED, awa.Settings) else signature_of(name, thing)
+    text = as_markdown(docstring_of(thing))
+    return f"```py\n{signature}\n```\n\n{text}" if signature else text
 
 
 def _public_names(module: Any) -> list[str]:
@@ -158,17 +192,11 @@ def _members(thing: Any) -> list[str]:
         for name in (*vars(base), *inspect.get_annotations(base))
         if not name.startswith("_")
     }
-    if thing in (awa.Client, awa.Fleet):
-        names -= set(_members(awa.AsyncClient))
+    if thing is awa.Client:
+        names -= set(_members(awa.AsyncClient)) - {"transaction"}
+    if thing is awa.Fleet:
+        names &= vars(thing).keys()
     return sorted(names - INTERNAL_MEMBERS)
-
-
-def _entry(module: str, name: str, thing: Any) -> str:
-    """Return the directive with which mkdocstrings describes an object."""
-    if not (inspect.isclass(thing) or inspect.isfunction(thing)) or thing.__name__ != name:
-        return f"### {name}\n\n{OTHER_NAMES[f'{module}.{name}']}"
-    options = {"members": _own_members(thing) or False}
-    return f"::: {thing.__module__}.{name}\n    options: {json.dumps(options)}"
 
 
 PARTS: dict[str, Callable[[bool], str]] = {

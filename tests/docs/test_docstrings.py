@@ -6,7 +6,7 @@ import sys
 from typing import Any, is_typeddict
 
 from docs.tools.docstrings import docstring_of, entries, sections
-from docs.tools.python_api import DESCRIBED_ELSEWHERE, public_objects
+from docs.tools.python_api import DESCRIBED_ELSEWHERE, NOT_CONSTRUCTED, public_objects
 
 from awa.core import lazy
 
@@ -17,7 +17,7 @@ PUBLIC = {
     for path, thing in reversed(public_objects().items())
     if not path.startswith("awa.Client.")
     if not inspect.isclass(thing)
-    or not issubclass(thing, (BaseException, str, *DESCRIBED_ELSEWHERE))
+    or not issubclass(thing, (BaseException, str, *DESCRIBED_ELSEWHERE, *NOT_CONSTRUCTED))
 }
 
 
@@ -26,7 +26,8 @@ def parameters_of(thing: Any) -> set[str]:
     if is_typeddict(thing):
         return set(thing.__annotations__)
     names = set()
-    for name, parameter in inspect.signature(thing).parameters.items():
+    # Unwrapping leaves out the deprecated parameters that a wrapper accepts and ignores.
+    for name, parameter in inspect.signature(inspect.unwrap(thing)).parameters.items():
         if unpacked := re.search(r"Unpack\[([\w.]+)", str(parameter.annotation)):
             namespace = vars(sys.modules[inspect.unwrap(thing).__module__])
             options = eval(unpacked[1], {"awa": sys.modules["awa"], **namespace})
