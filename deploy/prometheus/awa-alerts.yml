@@ -1,7 +1,7 @@
 # Prometheus alerting rules for Awa. See docs/guide/monitoring.md.
 #
-# `severity` is "page" if jobs fail for good or don't run, and "ticket" if it can wait until the next
-# day. `awa_findings` counts the findings of `awa doctor`. Its notes never raise an alert.
+# `severity` is "page" if jobs fail permanently or don't run, and "ticket" if it can wait until the
+# next day. `awa_findings` counts the findings of `awa doctor`. Its notes never raise an alert.
 #
 # `increase` ignores the first value of a series, such as that of a new pod. So rules for rare events
 # count a new series in full: `(x unless x offset 10m) or increase(x[10m])`.
@@ -41,7 +41,7 @@ groups:
         expr: max by (database) (awa_findings{code="jobs_failed"}) > 0
         labels: {severity: page}
         annotations:
-          summary: Jobs fail for good
+          summary: Jobs are failing permanently
           description: >-
             To see their kinds and the rule that would hold them during an outage, run: awa doctor
 
@@ -58,7 +58,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: A circuit breaker holds jobs
+          summary: A circuit breaker is holding jobs
           description: >-
             A service that they call is probably down. They start again by themselves when it is
             back. To see which jobs wait, run: awa doctor
@@ -112,8 +112,8 @@ groups:
         annotations:
           summary: Running jobs that no worker held were rescued
           description: >-
-            They have lost an attempt, and those without another one have failed. Run `awa doctor`,
-            which names them.
+            Each job has used up an attempt, and jobs with no attempts left have failed. To list
+            them, run: awa doctor
 
       - alert: AwaQueueFallingBehind
         # A paused queue can use no slot. A batch or a rate limit also makes jobs wait, so this is
@@ -170,7 +170,7 @@ groups:
           > 0.2 * sum by (queue) (increase(awa_jobs_ended_total[10m]))
         labels: {severity: ticket}
         annotations:
-          summary: More than 20% of the attempts in queue {{ $labels.queue }} fail
+          summary: More than 20% of the attempts in queue {{ $labels.queue }} are failing
           description: >-
             Find the jobs with: awa job list --queue {{ $labels.queue }} --state retryable. Then see
             the traceback with: awa job show ID
@@ -182,7 +182,7 @@ groups:
             <= max by (database, queue) (awa_dead_letters offset 1h)
         labels: {severity: ticket}
         annotations:
-          summary: Jobs of queue {{ $labels.queue }} failed for good
+          summary: Jobs of queue {{ $labels.queue }} failed permanently
           description: >-
             They wait for a review. See the causes with:
             awa{{ with $labels.database }} --database {{ . }}{{ end }} dlq depth
@@ -208,7 +208,7 @@ groups:
         expr: sum by (duty) (increase(awa_duty_failures_total[15m])) > 3
         labels: {severity: ticket}
         annotations:
-          summary: The maintenance duty {{ $labels.duty }} fails
+          summary: The maintenance task {{ $labels.duty }} is failing
           description: See the log of the maintenance leader for the reason.
 
       - alert: AwaSpaceNotReclaimed
@@ -222,7 +222,7 @@ groups:
             doctor
 
       - alert: AwaUnknownKind
-        # Every few minutes, such a job waits for a worker again, and isn't counted meanwhile.
+        # These jobs are offered to workers again every few minutes, and briefly leave the gauge.
         expr: max by (queue, kind) (max_over_time(awa_jobs_unknown_kind[5m])) > 0
         for: 20m
         labels: {severity: ticket}
@@ -239,15 +239,15 @@ groups:
         annotations:
           summary: Follow-ups of failed jobs are pending
           description: >-
-            No running worker has the tasks that create them. Start one that has. awa doctor lists
-            the kinds.
+            No running worker has the tasks that create them. Start a worker with those tasks. To
+            see their kinds, run: awa doctor
 
       - alert: AwaOperationsStuck
         expr: max(awa_batch_operations_held) == 1 or max(awa_batch_operations_ready) > 0
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: Batch operations don't proceed
+          summary: Bulk operations aren't making progress
           description: >-
-            They are on hold, or wait for others. See: awa bulk list. To end a hold, run: awa bulk
-            unfreeze
+            They are frozen, or are waiting for other operations. See: awa bulk list. To end a
+            freeze, run: awa bulk unfreeze
