@@ -17,7 +17,18 @@ from awa.core.units.formatting import rate
 
 
 class OperationState(StrEnum):
-    """The state of a batch operation."""
+    """The state of a bulk operation. The last three states are final.
+
+    Attributes:
+        PENDING: It is waiting to start, for example for a maintenance leader or an approval.
+        SCANNING: The leader is listing the matching jobs.
+        RUNNING: The leader is changing the jobs in chunks.
+        PAUSED: A person or a failed trial has paused it.
+        CANCELLING: It was cancelled, and ends after its current chunk.
+        COMPLETED: Every listed job was changed, was skipped or had an error.
+        CANCELLED: It was stopped early. Jobs that it changed stay changed.
+        FAILED: An error stopped it. Jobs that it changed stay changed.
+    """
 
     PENDING = "pending"
     SCANNING = "scanning"
@@ -114,24 +125,40 @@ def _transition_hint(before: OperationState, after: OperationState) -> str:
 
 
 class OperationOptions(TypedDict, total=False):
-    """Options of every operation. None means the same as leaving an option out."""
+    """The options of every bulk operation. None means the same as omitting an option.
+
+    `AsyncClient.submit_batch_operation` explains them in full.
+
+    Attributes:
+        reason: Why you make this change. The timeline shows this text.
+        idempotency_key: Repeating a request with the same key returns the first operation.
+        max_rows_per_second: The maximum number of jobs to process per second.
+        not_before: The earliest time to start, with a time zone.
+        max_jobs: The maximum number of jobs to select.
+        hold_jobs: Keep the matching jobs from starting until the operation reaches them.
+        trial: A canary run on a sample, such as `{"jobs": 50, "min_success": 0.9}`.
+        plan_token: The token of a preview. Jobs that arrived after the preview are left out.
+    """
 
     reason: str | None
-    idempotency_key: str | None  # repeating the request returns the first operation
+    idempotency_key: str | None
     max_rows_per_second: int | None
-    not_before: datetime | None  # with a time zone
+    not_before: datetime | None
     max_jobs: int | None
-    hold_jobs: bool | None  # matching jobs don't start before the operation reaches them
-    trial: Mapping[str, float] | None  # {"jobs": 50, "min_success": 0.9}: a sample runs first
-    plan_token: str | None  # from a preview: jobs that arrived later are left out
+    hold_jobs: bool | None
+    trial: Mapping[str, float] | None
+    plan_token: str | None
 
 
 class SubmitOptions(OperationOptions, total=False):
-    """The options of a submission, with the priority of the operation, which isn't that of its
-    jobs.
+    """The `OperationOptions`, and the operation's own priority.
+
+    Attributes:
+        priority: The priority among other operations, from 1 (first) to 4 (last). The default is 2.
+            It doesn't affect the jobs' priority.
     """
 
-    priority: int  # 1 (first) to 4
+    priority: int
 
 
 @dataclass(frozen=True, slots=True)

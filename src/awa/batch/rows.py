@@ -140,7 +140,60 @@ class OperationSummary(Result):
 
 
 class Operation(OperationSummary):
-    """A batch operation. Lists leave out its `totals`, `undos` and `chunk_times`."""
+    """A bulk operation and its progress.
+
+    Lists of operations leave out `totals`, `undos` and `chunk_times`. Keys that aren't described
+    here are the maintenance leader's bookkeeping.
+
+    Attributes:
+        id: The operation ID.
+        op_kind: The kind of operation, such as "move_queue".
+        filter: The filter that selects its jobs.
+        spec: The parameters of its kind.
+        state: A value of `awa.OperationState`.
+        total_matched: The number of selected jobs, or None until the leader has listed them.
+        pending: The number of selected jobs that it hasn't reached.
+        processed: The number of jobs that it has changed.
+        skipped: The number of jobs that needed no change or no longer qualified.
+        errored: The number of jobs whose change failed.
+        totals: The job counts by outcome and reason, such as `{"processed": {"changed": 5}}`.
+        previewed: The number of jobs in its preview, or None without a plan token.
+        confirmed: The number of jobs that its plan token or approval covers.
+        arrived_later: The number of matching jobs left out because they weren't confirmed.
+        left_before_scan: The number of previewed jobs that started, ended or changed before the
+            leader listed them.
+        unchecked: The number of jobs left out because the filter can't evaluate their arguments.
+        remaining: The number of jobs, by state, that still needed the change when it ended.
+        remains: After an erasure by values, where those values still occur.
+        last_error: The last error of the operation itself.
+        submitted_by: Who submitted it.
+        submitted_at: When it was submitted.
+        started_at: When the leader started it.
+        updated_at: When its record last changed.
+        finalized_at: When it ended.
+        retention_until: When its record is deleted, after which it can't be undone.
+        reason: Why it was submitted.
+        priority: Its priority among other operations, from 1 (first) to 4 (last).
+        max_rows_per_second: Its rate limit in jobs per second.
+        not_before: Its earliest start time.
+        max_jobs: The maximum number of jobs that it selects.
+        hold_jobs: Whether its jobs are kept from starting until it reaches them.
+        idempotency_key: The key that it was submitted with.
+        paused_by: Who paused it.
+        paused_at: When it was paused.
+        paused_reason: Why it was paused.
+        paused_from: The state in which it will resume.
+        throttle: Why and since when it is slowed or held automatically, if it is.
+        waits_for: An earlier operation that must finish first.
+        trial: The `state` and the results of its canary run.
+        approval: Under an approval policy, the request and its answer.
+        undo_of: The ID of the operation that it undoes.
+        undos: The operations that undo it.
+        continues: The ID of the operation whose remaining jobs it changes.
+        chunk_times: How long its chunks took.
+        unconfirmed: With `hold_jobs`, the workers that didn't confirm the hold in time.
+        missing: In a fleet, the databases to which it hasn't been submitted.
+    """
 
     reason: str | None
     priority: int
@@ -188,7 +241,17 @@ class Event(Result):
 
 
 class Item(Result):
-    """The result of an operation for one job. `before` has its previous values."""
+    """What a bulk operation did to one job.
+
+    Attributes:
+        operation_id: The operation ID.
+        job_id: The job ID.
+        state: "pending", "processed", "skipped" or "errored".
+        reason: The reason for that outcome, such as "changed", "claimed" or "unique_conflict".
+        error: The error message, if the change failed.
+        processed_at: When the operation reached the job.
+        before: The job's values before the change.
+    """
 
     operation_id: UUID
     job_id: int
@@ -200,7 +263,15 @@ class Item(Result):
 
 
 class Hold(Result):
-    """The hold of all operations. `only_in` names the held databases if others aren't held."""
+    """Whether all bulk operations are frozen.
+
+    Attributes:
+        held: True during a freeze.
+        held_at: When the freeze began.
+        held_by: Who froze the operations.
+        reason: Why they were frozen.
+        only_in: In a fleet, the frozen databases, if others aren't frozen.
+    """
 
     held: bool
     held_at: datetime | None
@@ -330,7 +401,38 @@ class PreviewSummary(TypedDict):
 
 
 class Preview(PreviewSummary):
-    """The jobs that an operation would change now."""
+    """The jobs that a bulk operation would change if it ran now.
+
+    Attributes:
+        total_matched: The number of jobs that match the filter and are in a suitable state.
+        noop: How many of them already have the requested values.
+        skipped: How many of them will be skipped. `consequences` has the reasons.
+        sample: The first matching jobs by ID, with their new values in `after`.
+        breakdown: The job counts by "queue", "kind", "state" and "priority".
+        warnings: What to know before submitting, such as that the change can't be undone.
+        plan_token: Submit with this token to leave out jobs that arrive later. It is None if your
+            database role may not submit operations.
+        plan_expires_at: When the token expires.
+        estimate: The expected duration, in `duration_s`.
+        ineligible: The number of matching jobs that can't be changed, by state, or by reason for an
+            undo. A warning names any states that weren't counted.
+        unchecked: The number of jobs left out because the filter can't evaluate their arguments.
+        unmatched: For a list of values or IDs, the entries that select no job.
+        consequences: The effects on jobs with ties (constraints such as a hold or a key).
+        descendants: Under an approval policy, how many other jobs change with their workflows.
+        moves: How the settings of the jobs' old and new queues differ.
+        times: When the jobs are due or have ended, before and after the change.
+        op_kind: The kind of operation.
+        filter: The validated filter.
+        spec: The validated parameters of the kind.
+        cost: How expensive the filter is for the database.
+        costs: The cost of each field of the filter.
+        requires_allow_all: Whether submitting needs `allow_all`, because the filter is empty.
+        undo_of: For an undo, the ID of the original operation.
+        continues: For a continuation, the ID of the earlier operation.
+        databases: In a fleet, each database's own preview.
+        unreachable: In a fleet, the error of each database that was left out.
+    """
 
     op_kind: str
     filter: _Object

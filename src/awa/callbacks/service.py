@@ -95,7 +95,30 @@ class JobCallback(TypedDict):
 
 
 class Callback(JobCallback):
-    """A callback with the state of its job."""
+    """A callback, its response and the state of its job.
+
+    Attributes:
+        callback_id: The callback ID.
+        job_id: The ID of the job that registered it.
+        job_state: The job's current state, or None if the job was deleted.
+        attempt: The number of the attempt that registered it.
+        queue: The job's queue.
+        kind: The job's kind.
+        registered_at: When the handler registered it.
+        timeout_s: Its timeout in seconds.
+        expires_at: When it times out, unless a heartbeat extends it.
+        waits: Whether the job is waiting for this callback.
+        waiting_since: When the job began to wait.
+        resolution: How it was resolved, such as "complete" or "time_out", or None if it is open.
+        payload: The payload of the response.
+        error: The error of the response.
+        resolved_at: When it was resolved.
+        resolved_by: Who responded.
+        applied_at: When the response took effect on the job.
+        led_to: What became of the job as a result.
+        follows_completion: The number of follow-up jobs if the job completes.
+        follows_failure: The number of follow-up jobs if the job fails permanently.
+    """
 
     job_state: str | None
 

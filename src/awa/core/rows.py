@@ -8,7 +8,14 @@ from typing import Any, TypedDict
 
 
 class Result(TypedDict, total=False):
-    """Fields that a row has only if there are remarks, or in a fleet."""
+    """Optional keys that the results of many methods share.
+
+    Attributes:
+        warnings: Messages about something that you may not have intended.
+        database: In a fleet, the database that the row comes from.
+        databases: In a fleet, each database's own result, by name.
+        unreachable: In a fleet, the error of each database that was left out, by name.
+    """
 
     warnings: list[str]
     database: str

@@ -63,27 +63,46 @@ class CronMethods(ClientBase):
         end: datetime | str | None = None,
         **options: Unpack[JobOptions],
     ) -> None:
-        """Declare a schedule: `periodic("report", "0 9 * * 1-5", Report(…),
-        timezone="Europe/Berlin")`.
+        """Declare a schedule in code, which enqueues a job at regular times.
 
-        The expression has five fields (minute, hour, day, month, weekday), or six with seconds
-        first. It may also be a shorthand such as `@daily`, or a timedelta for an interval. One that
-        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning. There is no
-        tick before `start` or after `end`, and an interval counts from `start`.
+        Call it before `client.start`. The schedule is stored when a worker of this client starts,
+        and the maintenance leader enqueues its jobs. It is retired once the running workers of this
+        `app` no longer declare it, so programs that share a database need different `app` names. To
+        create schedules at run time, use `set_cron_job`.
 
-        The arguments may be preceded by their type. If runs are missed because there is no
-        maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one for
-        each ("catch_up"). The options are those of `insert`, without `run_at`.
+        Args:
+            name: The schedule's name.
+            cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
+                six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
+                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
+                run every 90 minutes, causes a `UserWarning`.
+            args_type: The job's arguments, as in `insert`. Alternatively, pass their class here and
+                the arguments in `args`.
+            args: The job's arguments, if `args_type` is their class.
+            timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
+                `ZoneInfo`.
+            missed: What to do about runs that were missed while no maintenance leader was running.
+                "coalesce" enqueues one job for all of them, and "catch_up" enqueues one for each.
+            start: The earliest time of a run, with a time zone. An interval counts from this time.
+            end: The latest time of a run, with a time zone.
+            **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
+                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
+                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
 
-        Schedules are stored when a worker of this client starts, and retired when no running worker
-        of this `app` declares them. Programs that share a database need different `app` names.
-        Raises ValidationError, and Conflict for a duplicate name.
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If this client already declares a schedule with this name.
+
+        Example:
+            >>> client.periodic(
+            ...     "report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
+            ... )
         """
-        given = args_type if args is _LEFT_OUT else args
+        job_args = args_type if args is _LEFT_OUT else args
         schedule = make_schedule(
             name,
             cron_expr,
-            given,
+            job_args,
             timezone=timezone,
             missed=missed,
             start=start,
@@ -116,13 +135,49 @@ class CronMethods(ClientBase):
         database: str | None = None,
         **options: Unpack[JobOptions],
     ) -> CronJob:
-        """Create or replace a schedule, which stays until `remove_cron_job`.
+        """Create or replace a dynamic schedule, such as a report that a customer has configured.
 
-        The times and options are those of `periodic`. With `jitter`, it runs later by a part of
-        that many seconds, which depends only on its name. With `connection`, the change is part of
-        its transaction. It is an `awa.Transaction`, or a connection or session that `awa.bridge`
-        accepts. In a fleet, `key` or `database` places a schedule that has no `connection`. Raises
-        ValidationError, and Conflict for a name that a program declares.
+        Unlike a schedule from `periodic`, it is stored immediately, and exists until
+        `remove_cron_job` is called. The maintenance leader enqueues its jobs. Replacing a paused
+        schedule doesn't resume it.
+
+        Args:
+            name: The schedule's name.
+            cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
+                six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
+                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
+                run every 90 minutes, causes a `UserWarning`.
+            args: The job's arguments, as in `insert`.
+            timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
+                `ZoneInfo`.
+            missed: What to do about runs that were missed while no maintenance leader was running.
+                "coalesce" enqueues one job for all of them, and "catch_up" enqueues one for each.
+            start: The earliest time of a run, with a time zone. An interval counts from this time.
+            end: The latest time of a run, with a time zone.
+            jitter: The maximum delay of each run, in whole seconds or as a timedelta, up to a week.
+                The actual delay is derived from the name, so it is the same for every run. Use it
+                to spread out schedules that share an expression.
+            connection: Make the change in this transaction: an `awa.Transaction`, or a connection
+                or session that `awa.bridge` accepts.
+            key: In a fleet, the key that selects the database. It is ignored with `connection`.
+            database: In a fleet, the name of the database. It can't be combined with `connection`.
+            **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
+                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
+                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+
+        Returns:
+            The stored schedule, with its next run in `next_fire_at`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If a program declares a schedule with this name in its code.
+
+        Example:
+            >>> schedule = await client.set_cron_job(
+            ...     "report-acme", "0 9 * * 1-5", {"customer": "acme"}, kind="send_report"
+            ... )
+            >>> schedule["description"]
+            'At 09:00 on Monday through Friday'
         """
         context.refuse_in_workflow("set schedules", "await awa.step(…)")
         schedule = make_schedule(
@@ -169,14 +224,26 @@ class CronMethods(ClientBase):
         search: str | None = None,
         kind: str | None = None,
     ) -> list[CronJob]:
-        """Return schedules by name. `retired` includes those that no program declares any more.
+        """List the stored schedules, ordered by name.
 
-        `search` is a part of the name, and `kind` is the kind of their jobs.
+        Args:
+            retired: Include the schedules that were removed from the code that declared them.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: A cursor from `cron_jobs_page`, to continue after that page.
+            search: Return only schedules with this text in their name, ignoring case.
+            kind: Return only schedules whose jobs have this kind.
+
+        Returns:
+            The schedules. Each has its `name`, `cron_expr`, `state` ("active", "paused" or
+            "retired") and `next_fire_at`, and the `args` and options of its jobs.
+
+        Raises:
+            ValidationError: If an argument is invalid.
         """
-        rows, _next = await service.page(
+        schedules, _next = await service.page(
             self._databases, retired=retired, limit=limit, cursor=cursor, search=search, kind=kind
         )
-        return rows
+        return schedules
 
     async def cron_jobs_page(
         self,
@@ -187,7 +254,22 @@ class CronMethods(ClientBase):
         search: str | None = None,
         kind: str | None = None,
     ) -> tuple[list[CronJob], str | None]:
-        """As `list_cron_jobs`, with the cursor of the next page (None: the last page)."""
+        """Return one page of the stored schedules, ordered by name.
+
+        Args:
+            retired: Include the schedules that were removed from the code that declared them.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+            search: Return only schedules with this text in their name, ignoring case.
+            kind: Return only schedules whose jobs have this kind.
+
+        Returns:
+            The schedules, as in `list_cron_jobs`, and the cursor of the next page, which is None on
+            the last page.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+        """
         return await service.page(
             self._databases, retired=retired, limit=limit, cursor=cursor, search=search, kind=kind
         )
@@ -195,9 +277,22 @@ class CronMethods(ClientBase):
     async def get_cron_job(
         self, name: str, *, ticks: int = 10, before: datetime | timedelta | str | None = None
     ) -> CronHistory:
-        """Return a schedule with its last `ticks`, or those `before` a time. Raises NotFound.
+        """Return a schedule with its latest ticks, the times at which it was due.
 
-        The `state` of a tick says whether it has run, has failed or was missed.
+        Args:
+            name: The schedule's name.
+            ticks: The maximum number of ticks, from 1 to 1,000.
+            before: Return the ticks before this time. A timedelta, or a text such as "3d", counts
+                back from now.
+
+        Returns:
+            The schedule with its `ticks`, newest first. Each has its time in `tick`, a `job_id`,
+            and a `state` such as "run", "failed" or "missed". `missed_ticks` counts how many of the
+            last 1,000 ticks were missed.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
         """
         app = self._app_of(name)
         return await history.get(self._databases, name, ticks=ticks, before=before, app=app)
@@ -208,7 +303,23 @@ class CronMethods(ClientBase):
         since: datetime | timedelta | str,
         until: datetime | timedelta | str | None = None,
     ) -> Backfill:
-        """Return the `ticks` that `backfill_cron_job` would enqueue, and change nothing."""
+        """Show which missed runs `backfill_cron_job` would enqueue, without enqueueing any.
+
+        Args:
+            name: The schedule's name.
+            since: The start of the range, inclusive. A timedelta, or a text such as "3d", counts
+                back from now.
+            until: The end of the range, inclusive, in the same formats. The default is now.
+
+        Returns:
+            A dict whose `ticks` lists the missed due times, oldest first. `recorded` counts the
+            other ticks in the range.
+
+        Raises:
+            ValidationError: If the range is invalid or has more than 20,000 ticks.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is retired.
+        """
         return await backfill.preview(self._databases, name, since, until, app=self._app_of(name))
 
     async def backfill_cron_job(
@@ -219,11 +330,27 @@ class CronMethods(ClientBase):
         *,
         reason: str | None = None,
     ) -> Backfill:
-        """Enqueue a job for each tick that a schedule has missed, even while it is paused.
+        """Enqueue a job for each tick (due time) that a schedule has missed within a range.
 
-        The range includes both ends, and `until` is now by default. A timedelta or a text such as
-        "3d" counts back from now. No tick is enqueued twice, so the call can be repeated. Raises
-        NotFound, ValidationError, and Conflict for a retired schedule.
+        This also works while the schedule is paused. No tick is enqueued twice, so it is safe to
+        repeat the call. Ticks from before the schedule was created, or before its times last
+        changed, are left out with a warning in the result.
+
+        Args:
+            name: The schedule's name.
+            since: The start of the range, inclusive. A timedelta, or a text such as "3d", counts
+                back from now.
+            until: The end of the range, inclusive, in the same formats. The default is now.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            A dict with the missed `ticks` and the new `job_ids`. `queued` counts the ticks that the
+            maintenance leader will enqueue later, for example when their unique key is free.
+
+        Raises:
+            ValidationError: If the range is invalid or has more than 20,000 ticks.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is retired.
         """
         app = self._app_of(name)
         return await backfill.backfill(self._databases, name, since, until, reason=reason, app=app)
@@ -231,29 +358,86 @@ class CronMethods(ClientBase):
     async def pause_cron_job(
         self, name: str, paused_by: str | None = None, *, reason: str | None = None
     ) -> CronJob:
-        """Pause a schedule. Raises NotFound."""
+        """Stop a schedule from enqueueing jobs, until `resume_cron_job` is called.
+
+        Jobs that it has already enqueued still run. Pausing a paused schedule keeps the original
+        pause, and adds `warnings` to the result.
+
+        Args:
+            name: The schedule's name.
+            paused_by: The name to record for the pause. The default is the database user.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated schedule.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+        """
         app = self._app_of(name)
         return await service.pause(self._databases, name, paused_by, reason=reason, app=app)
 
     async def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob:
-        """Resume a schedule from its next due time. Raises NotFound."""
+        """Resume a paused schedule from its next due time.
+
+        Runs that were due during the pause are skipped. `backfill_cron_job` can enqueue them.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated schedule, with its next run in `next_fire_at`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+        """
         return await service.resume(self._databases, name, reason=reason, app=self._app_of(name))
 
     async def remove_cron_job(
         self, name: str, *, reason: str | None = None, connection: object = None
     ) -> CronJob:
-        """Delete a created or a retired schedule with its arguments. Raises NotFound, Conflict.
+        """Delete a dynamic or retired schedule, including its stored arguments.
 
-        `connection` is as for `set_cron_job`.
+        Jobs that it has already enqueued still run.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+            connection: Make the change in this transaction: an `awa.Transaction`, or a connection
+                or session that `awa.bridge` accepts.
+
+        Returns:
+            The schedule as it was before the deletion.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is declared in code and isn't retired. Remove its `periodic`
+                call and deploy first.
         """
-        given = as_only(lambda: self._callers_connection(connection))
-        target = self._databases if connection is None else given
+        callers_database = as_only(lambda: self._callers_connection(connection))
+        target = self._databases if connection is None else callers_database
         return await service.remove(target, name, reason=reason, app=self._app_of(name))
 
     async def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]:
-        """Enqueue a schedule's job now, even while it is paused.
+        """Enqueue a schedule's job now, in addition to its regular runs.
 
-        Raises NotFound, UniqueConflict.
+        This also works while the schedule is paused.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The enqueued job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+            UniqueConflict: If the schedule's jobs are unique, and another job holds the key.
         """
         return await service.trigger(self._databases, name, reason=reason, app=self._app_of(name))
 
@@ -266,7 +450,7 @@ class CronMethods(ClientBase):
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Pause the schedules with this `kind` of job, and this `search` in their name.
+        """Pause all schedules that match a job kind, a part of the name, or both.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -298,7 +482,7 @@ class CronMethods(ClientBase):
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Resume schedules from their next due times.
+        """Resume the matching schedules from their next due times.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -331,7 +515,9 @@ class CronMethods(ClientBase):
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Delete created schedules with their arguments.
+        """Delete the matching dynamic schedules, including their stored arguments.
+
+        Schedules that are declared in code are left out, and counted in `declared`.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -363,7 +549,9 @@ class CronMethods(ClientBase):
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Give created schedules another kind or queue.
+        """Change the job kind or the queue of the matching dynamic schedules.
+
+        Schedules that are declared in code are left out, and counted in `declared`.
 
         Args:
             kind: Select the schedules whose jobs have this kind.

@@ -56,7 +56,40 @@ NEXT_FIRES: Final = 5
 
 
 class CronJob(JobOptions, Result):
-    """A stored schedule, with the options of its jobs. `app` is empty after `set_cron_job`."""
+    """A stored schedule. It also has the options of its jobs, such as `kind` and `queue`.
+
+    Attributes:
+        name: The schedule's name.
+        app: The application that declares it. It is empty for a dynamic schedule.
+        state: "active", "paused" or "retired".
+        cron_expr: The expression that determines its ticks (due times).
+        every_s: For a fixed interval, its length in seconds.
+        description: The expression in words.
+        timezone: The time zone of the expression.
+        missed: The policy for missed runs: "coalesce" or "catch_up".
+        jitter_s: The maximum delay of its runs, in seconds.
+        offset_s: The actual delay that the jitter gives this schedule, in seconds.
+        start_at: The earliest time of a tick.
+        end_at: The latest time of a tick.
+        args: The arguments of its jobs.
+        versions: How many different versions of it the workers declare.
+        next_fire_at: When it is next due.
+        next_fires: Up to five upcoming runs. The list is empty unless the schedule is active.
+        last_tick_at: The due time of its last run.
+        fired_at: When it last ran.
+        fired_count: How many jobs it has enqueued.
+        skipped_count: How many ticks were skipped because another job held the unique key.
+        last_job_id: The ID of its latest job.
+        last_job_state: The state of that job.
+        last_error: The error that has stopped it, if any.
+        paused_at: When it was paused.
+        paused_by: Who paused it.
+        retired_at: When it was retired, because workers no longer declared it.
+        declared_at: When its definition was stored.
+        created_at: When it was created.
+        recorded_since: The start of its tick history. Earlier ticks can't be backfilled.
+        now: The database's time when this result was read.
+    """
 
     name: str
     app: str

@@ -47,7 +47,14 @@ _SELECTED: Final = "dead_letters/selected"
 
 
 class DeadLetter(StoredJob):
-    """A dead letter with its job and its last error."""
+    """A failed job that is kept for review. It also has the job's fields, such as `id` and `args`.
+
+    Attributes:
+        dlq_at: When the job became a dead letter.
+        reason: Why it became a dead letter, such as "attempts_exhausted".
+        fingerprint: An identifier that similar errors share.
+        error: The job's last error message.
+    """
 
     dlq_at: datetime
     reason: str
@@ -56,7 +63,15 @@ class DeadLetter(StoredJob):
 
 
 class Depth(Result):
-    """The dead letters of a queue, and whether it keeps new ones."""
+    """The size of a queue's dead-letter queue.
+
+    Attributes:
+        queue: The queue name.
+        depth: The number of dead letters.
+        oldest_at: When the oldest dead letter was added.
+        newest_at: When the newest dead letter was added.
+        enabled: Whether jobs that fail now become dead letters.
+    """
 
     queue: str
     depth: int

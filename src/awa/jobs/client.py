@@ -50,7 +50,10 @@ A = TypeVar("A")
 
 
 class Transaction:
-    """The transaction of `client.transaction()`."""
+    """A database transaction in which your own statements and new jobs commit together.
+
+    `client.transaction()` creates it, and it is valid only inside that `with` block.
+    """
 
     def __init__(self, connection: psycopg.AsyncConnection[Any], tasks: Tasks) -> None:
         self._connection: psycopg.AsyncConnection[Any] | None = connection
@@ -59,39 +62,115 @@ class Transaction:
 
     @property
     def connection(self) -> psycopg.AsyncConnection[Any]:
-        """psycopg's connection. Raises Conflict after the block, when others may be using it."""
+        """The underlying psycopg connection.
+
+        Raises:
+            Conflict: If the transaction has ended, because the connection is back in the pool.
+        """
         if self._connection is None:
             raise Conflict("this transaction has ended", hint="use it inside its `with` block")
         return self._connection
 
     async def execute(self, query: str, *params: Any) -> int:
-        """Run a statement. Returns how many rows it changed.
+        """Run an SQL statement in this transaction.
 
-        Placeholders are psycopg's (`%s`, or `%(name)s` with one mapping) or `$1`, `$2`, ….
-        A list is an array for `$1`, unless the statement needs its items as separate values.
+        With numbered placeholders, a single list is passed as an array for `$1`, unless the
+        statement needs its items as separate values.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The number of affected rows, or 0 for a statement that reports none.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
         """
         async with await self._run(query, params) as cursor:
             return max(cursor.rowcount, 0)
 
     async def fetch_one(self, query: str, *params: Any) -> dict[str, Any] | None:
-        """Return the first row as a dict, or None."""
+        """Run a query in this transaction, and return its first row.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The row as a dict keyed by column name, or None if there are no rows.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
+        """
         async with await self._run(query, params) as cursor:
             return await cursor.fetchone()
 
     async def fetch_all(self, query: str, *params: Any) -> list[dict[str, Any]]:
-        """Return all rows as dicts."""
+        """Run a query in this transaction, and return all its rows.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The rows as dicts keyed by column name.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
+        """
         async with await self._run(query, params) as cursor:
             return await cursor.fetchall()
 
     async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
-        """Insert a job, which workers see after the commit. As `AsyncClient.insert`."""
+        """Enqueue a job in this transaction. Workers see it only after the commit.
+
+        Args:
+            args: The job's arguments: a dataclass, a pydantic model, or a dict together with
+                `kind`.
+            **options: The same options as in `AsyncClient.insert`: `kind`, `queue`, `priority`,
+                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The job with its `id`. Its `insertion` is "inserted", or "ignored" or "replaced" if
+            `unique_opts` resolved a duplicate that way.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid. Its `fields` lists the
+                problems.
+            UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
+            Conflict: If the transaction has ended.
+        """
         async with self._turn:
             return await insert_job(self.connection, args, check_options(options), self._tasks)
 
     async def insert_many(
         self, jobs: Sequence[Any], **options: Unpack[JobOptions]
     ) -> list[Job[Any]]:
-        """Insert several jobs. As `AsyncClient.insert_many`."""
+        """Enqueue several jobs in this transaction. Workers see them only after the commit.
+
+        Args:
+            jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
+                own.
+            **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The jobs with their IDs, in the order given.
+
+        Raises:
+            ValidationError: If a job or an option is invalid. The error names the job's position.
+            UniqueConflict: If a unique job duplicates an existing job or another job in the list.
+            Conflict: If the transaction has ended.
+        """
         async with self._turn:
             return await insert_jobs(self.connection, jobs, check_options(options), self._tasks)
 
@@ -105,36 +184,103 @@ class JobMethods(ClientBase):
     """The client's methods for jobs."""
 
     async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
-        """Insert a job, and return it with its id.
+        """Enqueue a job.
 
-        Options are `queue`, `kind`, `priority` 1 (first) to 4, `max_attempts`, `tags`, `metadata`,
-        `run_at` (an aware datetime), `ordering_key` (jobs with the same key are claimed in order),
-        `concurrency_key` and `concurrency_limit` (how many jobs with the same key run at once, 1 by
-        default) and `unique_opts` (see `awa.UniqueOpts`). `insertion` of the result is inserted,
-        ignored or replaced. Raises ValidationError with all invalid fields, and UniqueConflict with
-        the `job_id` of the duplicate.
+        To commit the job together with your own rows, use `transaction`.
+
+        Args:
+            args: The job's arguments: a dataclass, a pydantic model, or a dict together with
+                `kind`.
+            **options: The job's options. An option that is omitted or None comes from the job's
+                task if the task sets it, and otherwise has the default below.
+
+                - `kind`: The name that selects the handler. By default, it is derived from the
+                  class of `args`.
+                - `queue`: The queue name. The default is "default".
+                - `priority`: From 1 (first) to 4 (last). The default is 2.
+                - `run_at`: The earliest time to run, with a time zone. The default is now.
+                - `max_attempts`: The number of attempts after which the job fails permanently. The
+                  default is the client's `max_attempts`, or 25.
+                - `tags`: Labels to find the job by.
+                - `metadata`: A JSON object that is stored with the job.
+                - `expires`: Cancel the job instead of starting it after this time. Seconds or a
+                  timedelta count from the enqueue. By default, jobs don't expire.
+                - `unique_opts`: Which jobs count as duplicates, and what happens to them. See
+                  `awa.UniqueOpts`.
+                - `ordering_key`: Jobs with the same key, queue and priority are claimed in order.
+                - `concurrency_key`: Limits how many jobs with this key run at the same time.
+                - `concurrency_limit`: The limit for `concurrency_key`. The default is 1.
+                - `sequential`: Run the jobs of the concurrency key one at a time, in order. With
+                  True, a failed job halts the key. With "continue", the next job starts.
+
+        Returns:
+            The job with its `id`. Its `insertion` is "inserted", or "ignored" or "replaced" if
+            `unique_opts` resolved a duplicate that way.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid. Its `fields` lists the
+                problems.
+            UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job.queue, job.priority, job.state.value
+            ('mail', 2, 'available')
         """
-        checked = check_options(options)
+        job_options = check_options(options)
         async with self.connection() as conn:
-            return await insert_job(conn, args, checked, self.tasks, alone=conn.autocommit)
+            return await insert_job(conn, args, job_options, self.tasks, alone=conn.autocommit)
 
     async def insert_many(
         self, jobs: Sequence[Any], **options: Unpack[JobOptions]
     ) -> list[Job[Any]]:
-        """Insert several jobs, all or none, and return them in order.
+        """Enqueue several jobs atomically: either all of them are stored, or none.
 
-        Each is the arguments of a job, or an `awa.Draft` with options of its own. More than 10,000
-        jobs or 16 MiB need several statements in one transaction. Raises the same errors as
-        `insert`, with the job's position.
+        This saves the round trips of calling `insert` in a loop. Above 10,000 jobs or 16 MiB, it
+        sends several statements in one transaction.
+
+        Args:
+            jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
+                own.
+            **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The jobs with their IDs, in the order given.
+
+        Raises:
+            ValidationError: If a job or an option is invalid. The error names the job's position.
+            UniqueConflict: If a unique job duplicates an existing job or another job in the list.
+
+        Example:
+            >>> jobs = await client.insert_many(
+            ...     [{"to": "ada"}, awa.Draft({"to": "grace"}, priority=1)], kind="send_mail"
+            ... )
+            >>> [job.priority for job in jobs]
+            [2, 1]
         """
-        checked = check_options(options)
+        job_options = check_options(options)
         async with self.connection() as conn:
-            return await insert_jobs(conn, jobs, checked, self.tasks, alone=conn.autocommit)
+            return await insert_jobs(conn, jobs, job_options, self.tasks, alone=conn.autocommit)
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Transaction]:
-        """Open a transaction for rows and jobs. It is committed after the block, or rolled back on
-        an error.
+        """Open a transaction in which your own statements and new jobs commit together.
+
+        It commits when the `with` block ends, and rolls back if the block raises an exception. To
+        enqueue in a transaction that another library has opened, use `awa.bridge`.
+
+        Yields:
+            An `awa.Transaction`. Use its methods inside the block, because `client.insert` doesn't
+            take part in the transaction.
+
+        Example:
+            >>> async with client.transaction() as transaction:
+            ...     order = await transaction.fetch_one("SELECT %s::int AS id", 42)
+            ...     job = await transaction.insert({"order": order["id"]}, kind="ship_order")
+            >>> (await client.get_job(job.id)).args
+            {'order': 42}
         """
         async with self._in_transaction() as conn:
             transaction = Transaction(conn, self.tasks)
@@ -145,12 +291,27 @@ class JobMethods(ClientBase):
 
     @in_job_database()
     async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
-        """Return the job with this id. Raises NotFound.
+        """Return a job in its current state.
 
-        Arguments above 16 MiB are replaced by `{"_awa_omitted": …}`, unless `large_args` is set.
+        Args:
+            job_id: The job ID.
+            large_args: Also load arguments above 16 MiB. By default, they are replaced by
+                `{"_awa_omitted": …}`.
+
+        Returns:
+            The job, with its `args` as JSON values. It is a snapshot, so call again to see changes.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist, or was deleted after its retention period.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> (await client.get_job(job.id)).args
+            {'to': 'ada'}
         """
-        factor = None if large_args else reading.PYTHON_FACTOR
-        async with self.connection() as conn, reading.omitting_large(conn, factor):
+        size_factor = None if large_args else reading.PYTHON_FACTOR
+        async with self.connection() as conn, reading.omitting_large(conn, size_factor):
             return await engine.get_job(conn, job_id)
 
     async def list_jobs(
@@ -164,13 +325,33 @@ class JobMethods(ClientBase):
         limit: int = PAGE_DEFAULT_ROWS,
         before_id: int | None = None,
     ) -> list[Job[Any]]:
-        """Return jobs, newest first. Pass the last id as `before_id` for the next page.
+        """List the jobs that match all given conditions, newest first.
 
-        `filter` is a filter or a search, such as "kind:send_invoice release:1.5.0".
-        Large arguments are replaced by `{"_awa_omitted": …}`. Use `get_job` to read them.
+        Args:
+            filter: An `awa.JobFilter`, a mapping of its fields, or a search such as
+                `"kind:send_invoice release:1.5.0"`. None selects all jobs.
+            state: Return only jobs in this `awa.JobState`, such as "failed".
+            kind: Return only jobs of this kind.
+            queue: Return only jobs in this queue.
+            tag: Return only jobs with this tag.
+            limit: The maximum number of results, from 1 to 1,000.
+            before_id: Return only jobs with a lower ID. For the next page, pass the ID of the last
+                job that you received.
+
+        Returns:
+            The jobs. Large arguments are replaced by `{"_awa_omitted": …}`, and `get_job` can load
+            them.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> [job.kind for job in await client.list_jobs("queue:mail state:available")]
+            ['send_mail']
         """
-        given = {"state": state, "kind": kind, "queue": queue, "tag": tag}
-        fields = {name: value for name, value in given.items() if value is not None}
+        conditions = {"state": state, "kind": kind, "queue": queue, "tag": tag}
+        fields = {name: value for name, value in conditions.items() if value is not None}
         JobFilter.parse(fields)  # invalid fields are reported without connecting
         return await fleet.jobs_for_program(
             self._databases, filter, fields, limit=limit, before_id=before_id
@@ -183,19 +364,51 @@ class JobMethods(ClientBase):
         *,
         format: str = "ndjson",
     ) -> int:
-        """Write the jobs of a filter or a search, oldest first, and return their number.
+        """Write the matching jobs to a file, oldest first.
 
-        `format` is `ndjson`, which `awa enqueue --file` loads, or `csv`. A path appears only when
-        the export is complete. No value is hidden.
+        The export is unmasked, so it includes values that the console hides, such as passwords.
+
+        Args:
+            file: A path, or a file that is open in binary mode. With a path, the file appears only
+                when the export is complete.
+            filter: An `awa.JobFilter`, a mapping of its fields, or a search such as
+                `"kind:send_invoice release:1.5.0"`. None selects all jobs.
+            format: "ndjson", which `awa enqueue --file` can load, or "csv".
+
+        Returns:
+            The number of exported jobs.
+
+        Raises:
+            ValidationError: If the filter or the format is invalid, or the path isn't writable.
         """
         return await export_to(self._databases, file, filter, format)
 
     @in_job_database()
     async def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
-        """Cancel a waiting or running job. Raises NotFound, and Conflict if it has ended.
+        """Cancel a waiting or running job.
 
-        A running attempt ends at once. Its handler sees `job.is_cancelled()`, and its result is
-        ignored.
+        A running job is marked as cancelled immediately. Its handler can detect that with
+        `job.is_cancelled()`, and its result is ignored. You can also cancel a failed job that halts
+        its sequential key, which lets the next job start.
+
+        Args:
+            job_id: The job ID.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The cancelled job. `retry` can run it again.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job has already ended, or another transaction keeps it locked for five
+                seconds.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.cancel(job.id, reason="the customer unsubscribed")
+            >>> job.state.value
+            'cancelled'
         """
         async with self.connection() as conn:
             return await change.cancel_job(conn, job_id, reason=reason)
@@ -211,11 +424,30 @@ class JobMethods(ClientBase):
         run_at: datetime | None = None,
         reason: str | None = None,
     ) -> Job[Any]:
-        """Cancel the job that holds a unique key, given by `args` and options as for the insert, or
-        by `key`.
+        """Cancel the job that holds a unique key, without knowing its ID.
 
-        Raises NotFound if there is none, and Conflict if it has ended. A fleet finds only jobs that
-        were inserted without its `key` or `database`.
+        Pass either the explicit `key`, or the arguments and options with which the job was
+        enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
+        `database`.
+
+        Args:
+            args: The job's arguments.
+            key: The text that was given as `unique_opts={"key": …}`.
+            kind: The job's kind, unless it follows from the class of `args`.
+            queue: The job's queue, if it is unique `by_queue`.
+            unique_opts: The job's uniqueness options. The default is the task's options, or else
+                uniqueness by kind and arguments.
+            run_at: The job's due time, if it is unique `by_period`.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The cancelled job.
+
+        Raises:
+            ValidationError: If nothing identifies the job, or both `key` and `unique_opts` are
+                given.
+            NotFound: If no job holds the key.
+            Conflict: If the job that holds the key has already ended.
         """
         options: JobOptions = {
             "kind": kind,
@@ -223,28 +455,77 @@ class JobMethods(ClientBase):
             "unique_opts": unique_opts,
             "run_at": run_at,
         }
-        wanted = change.key_of(args, options, self.tasks, key=key)
+        unique_key = change.key_of(args, options, self.tasks, key=key)
         async with (await self._home()).connection() as conn:
-            return await change.cancel_by_unique_key(conn, wanted, reason=reason)
+            return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()
     async def retry(self, job_id: int) -> Job[Any]:
-        """Run a failed, cancelled, retryable or scheduled job now.
+        """Make a failed, cancelled, retryable or scheduled job available to run now.
 
-        Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
+        The job keeps its ID and its errors. If it has no attempts left, it gets one more.
+
+        Args:
+            job_id: The job ID.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state.
+            UniqueConflict: If another job holds the unique key that this job would need.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.cancel(job.id)
+            >>> (await client.retry(job.id)).state.value
+            'available'
         """
         async with self.connection() as conn:
             return await change.retry_job(conn, job_id)
 
     @in_job_database()
     async def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
-        """Change the priority of a waiting job, 1 (first) to 4. Raises NotFound, Conflict."""
+        """Change the priority of an available, scheduled or retryable job.
+
+        To change many jobs, use `set_priority`.
+
+        Args:
+            job_id: The job ID.
+            priority: The new priority, from 1 (first) to 4 (last).
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, or another transaction keeps it locked for
+                five seconds.
+        """
         async with self.connection() as conn:
             return await change.set_job_priority(conn, job_id, priority)
 
     @in_job_database()
     async def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
-        """Change when a waiting job is due. Raises NotFound, Conflict, UniqueConflict."""
+        """Change when an available, scheduled or retryable job is due.
+
+        Args:
+            job_id: The job ID.
+            run_at: The new due time with a time zone, as a datetime or in ISO 8601 format.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, is a workflow that is waiting for a step, or
+                stays locked by another transaction for five seconds.
+            UniqueConflict: If another job holds the unique key that this job would need.
+        """
         async with self.connection() as conn:
             return await change.reschedule_job(conn, job_id, run_at)
 
@@ -257,9 +538,33 @@ class JobMethods(ClientBase):
         remove: Sequence[str] | None = None,
         rename: Mapping[str, str] | None = None,
     ) -> Job[Any]:
-        """Rename, remove and set arguments of a waiting, failed or cancelled job, in this order.
+        """Edit the arguments of a waiting, failed or cancelled job.
 
-        A name such as "a.b" is a path. Raises NotFound, Conflict, UniqueConflict.
+        Awa applies `rename` first, then `remove`, and then `set`. A dotted name such as
+        "customer.id" refers to a nested argument. The job keeps its state, so call `retry`
+        afterwards to run a failed job again.
+
+        Args:
+            job_id: The job ID.
+            set: The values to add or replace, by argument name.
+            remove: The names of the arguments to remove.
+            rename: The new name for each old name.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If no edit is given, or an edit is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, is a workflow that has started, or has
+                arguments that can't be edited this way.
+            UniqueConflict: If another job holds the unique key that this job would need.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.edit_job_args(job.id, rename={"to": "recipient"})
+            >>> job.args
+            {'recipient': 'ada'}
         """
         edits = {"set": set, "remove": remove, "rename": rename}
         async with self.connection() as conn:
@@ -268,6 +573,24 @@ class JobMethods(ClientBase):
 
     @in_job_database()
     async def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
-        """Move a waiting job to another queue. Raises NotFound, Conflict, UniqueConflict."""
+        """Move an available, scheduled or retryable job to another queue.
+
+        The move takes effect immediately. To move many jobs, use `move_queue`.
+
+        Args:
+            job_id: The job ID.
+            queue: The queue to move the job to. It may be new or paused.
+            priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, or another transaction keeps it locked for
+                five seconds.
+            UniqueConflict: If another job holds the unique key that this job would need.
+        """
         async with self.connection() as conn:
             return await change.move_job(conn, job_id, queue, priority)

@@ -24,7 +24,17 @@ ELECTION_POLL_S: Final = 0.2
 
 
 class Health(Result):
-    """The result of a health check. Facts that couldn't be read are missing."""
+    """The result of a health check. Facts that couldn't be read are missing.
+
+    Attributes:
+        healthy: True if there are no problems.
+        problems: A description of each problem.
+        pending_migrations: The names of the migrations that haven't been applied.
+        server_version: The PostgreSQL version as a number, such as 150004 for 15.4.
+        workers: The number of live worker processes.
+        maintenance: The number of live processes with the maintenance role.
+        database_ms: How long the check's queries took, in milliseconds.
+    """
 
     healthy: bool
     problems: list[str]
@@ -39,37 +49,43 @@ class MonitoringMethods(ClientBase):
     """The client's health check."""
 
     async def health_check(self) -> Health:
-        """Return whether jobs can run (`healthy`), the `problems` and some facts.
+        """Check the database connection, the schema, and that workers and a leader are running.
 
-        Never raises AwaError.
+        Problems, including an unreachable database, are reported in the result instead of being
+        raised. While a maintenance leader is being elected, the call waits up to three seconds.
+
+        Returns:
+            A dict with `healthy` and a list of `problems`. If they could be read, it also has
+            `pending_migrations`, `server_version`, `database_ms`, and the numbers of `workers` and
+            `maintenance` processes.
         """
-        until_s = perf_counter() + ELECTION_MAX_S
+        deadline_s = perf_counter() + ELECTION_MAX_S
         while True:
-            seen = await self._read_health()
-            electing = seen.get("maintenance") and diagnosis.NO_LEADER in seen["problems"]
-            if not electing or perf_counter() > until_s:
-                return seen
+            health = await self._read_health()
+            is_electing = health.get("maintenance") and diagnosis.NO_LEADER in health["problems"]
+            if not is_electing or perf_counter() > deadline_s:
+                return health
             await asyncio.sleep(ELECTION_POLL_S)
 
     async def _read_health(self) -> Health:
-        seen: Health = {"healthy": False, "problems": []}
+        health: Health = {"healthy": False, "problems": []}
         began_s = perf_counter()
         try:
             async with self.connection() as conn:
-                seen["pending_migrations"] = await migrate.pending(conn)
-                seen["server_version"] = conn.info.server_version
-                if pending := ", ".join(seen["pending_migrations"]):
-                    seen["problems"] = [f"The schema lacks {pending}. Run: awa migrate"]
+                health["pending_migrations"] = await migrate.pending(conn)
+                health["server_version"] = conn.info.server_version
+                if pending := ", ".join(health["pending_migrations"]):
+                    health["problems"] = [f"The schema lacks {pending}. Run: awa migrate"]
                 else:
                     counts, findings = await diagnosis.missing_roles(
                         conn, self.settings.stale_after_s
                     )
-                    seen["problems"] = [finding.title for finding in findings]
-                    seen["workers"] = counts["workers"]
-                    seen["maintenance"] = counts["maintenance"]
+                    health["problems"] = [finding.title for finding in findings]
+                    health["workers"] = counts["workers"]
+                    health["maintenance"] = counts["maintenance"]
         except AwaError as problem:
-            seen["problems"].append(str(problem))
-            return seen
-        seen["database_ms"] = round((perf_counter() - began_s) * 1e3, 3)
-        seen["healthy"] = not seen["problems"]
-        return seen
+            health["problems"].append(str(problem))
+            return health
+        health["database_ms"] = round((perf_counter() - began_s) * 1e3, 3)
+        health["healthy"] = not health["problems"]
+        return health

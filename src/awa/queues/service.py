@@ -39,7 +39,19 @@ LIST_HINT: Final = "see: awa queue list"
 
 
 class QueueState(Result):
-    """The pause, shards and limits of a queue."""
+    """The pause, shards and limits of a queue.
+
+    Attributes:
+        queue: The queue name.
+        paused: Whether workers are kept from starting its jobs.
+        paused_by: Who paused it.
+        paused_at: When it was paused.
+        paused_reason: Why it was paused.
+        enqueue_shards: The number of shards over which new jobs are spread.
+        max_running: How many of its jobs may run at the same time, or None without a limit.
+        rate_limit: How many of its jobs may start per period, or None without a limit.
+        rate_period_s: The period of the rate limit, in seconds.
+    """
 
     queue: str
     paused: bool
@@ -53,13 +65,18 @@ class QueueState(Result):
 
 
 class QueueSettings(QueueState):
-    """All settings of a queue."""
+    """All settings of a queue: the fields of `QueueState`, and its `description`."""
 
     description: str | None
 
 
 class QueueStats(QueueState):
-    """A queue with the exact numbers of its jobs."""
+    """A queue's `QueueState`, with the exact number of jobs under the name of each job state.
+
+    Attributes:
+        oldest_available_at: Since when the oldest available job has been waiting.
+        oldest_available_age_s: How long that job has been waiting, in seconds.
+    """
 
     available: int
     scheduled: int

@@ -49,13 +49,27 @@ class RuleMethods(ClientBase):
         *,
         allow_all: bool = False,
     ) -> None:
-        """Keep a rule in the code: `declare_rule("payments", "breaker", {}, {"kind": "charge"})`.
+        """Declare a permanent rule in code, such as a circuit breaker for a task.
 
-        Like a schedule, it is stored when a worker of this client starts, and ends when no running
-        worker of this `app` declares it. It never expires. Raises ValidationError, and Conflict for
-        a duplicate name.
+        Call it before `client.start`. The rule is stored when a worker of this client starts. It
+        never expires, but ends once the running workers of this `app` no longer declare it.
+
+        Args:
+            name: A name that identifies the rule across deploys.
+            action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+
+        Raises:
+            ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+            Conflict: If this client already declares a rule with this name.
+
+        Example:
+            >>> client.declare_rule("payments", "breaker", {}, {"kind": "charge"})
         """
-        declared = Declaration.parse(
+        declaration = Declaration.parse(
             name, action, spec, filter, allow_all=allow_all, settings=self.settings
         )
         if name in self.declared_rules:
@@ -63,7 +77,7 @@ class RuleMethods(ClientBase):
                 f"there is a rule {name!r} already", hint="give one of them another name"
             )
         self._warn_if_started(f"the rule {name!r}")
-        self.declared_rules[name] = declared
+        self.declared_rules[name] = declaration
 
     async def preview_rule(
         self,
@@ -71,10 +85,22 @@ class RuleMethods(ClientBase):
         spec: Mapping[str, Any] | None,
         filter: JobFilter | Mapping[str, Any] | None = None,
     ) -> RulePreview:
-        """Return the waiting jobs that a rule would apply to now (`total_matched`, `sample`,
-        `breakdown`), and the number of matching jobs that are `running` and would continue.
+        """Show which waiting jobs a rule would apply to now, without creating it.
 
-        Raises ValidationError and TooSlow.
+        Args:
+            action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+
+        Returns:
+            The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
+            `warnings`. `running` counts the matching jobs that have already started, which the rule
+            wouldn't interrupt.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting the jobs takes more than a minute.
         """
         return await service.preview(self._databases, action, spec, filter, settings=self.settings)
 
@@ -88,15 +114,52 @@ class RuleMethods(ClientBase):
         expires_at: Expiry = None,
         allow_all: bool = False,
     ) -> StoredRule:
-        """Create a rule: hold, limit, fair, breaker, move_queue, set_priority or cancel.
+        """Create a rule, which applies to waiting and future jobs until it ends or expires.
 
-        When the call returns, no matching job starts against the rule, except on the workers that
-        it lists as `unconfirmed`. `expires_at` is a time, a timedelta or "never"; the default is in
-        24 hours, and never for a breaker or with `per`.
+        The call waits up to three seconds for workers to confirm the rule. After that, no job
+        starts in violation of it, except on the workers listed in `unconfirmed`. Running jobs
+        finish normally. Workers obey rules on their own, but a maintenance leader is needed to
+        apply a rule to the whole backlog, to release jobs, and for "fair" and "breaker" to act.
 
-        Raises ValidationError, and Conflict if 50 rules are active.
+        Args:
+            action: What the rule does with matching jobs.
+
+                - "hold": Keep them from starting.
+                - "limit": Limit them across all workers. The spec has `max_running`, or
+                  `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
+                  "tag:tenant" or "arg:customer.id", each value has its own limit.
+                - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
+                  `per` identifies the tenant.
+                - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may
+                  have `per`, `failure_rate` (0.5 by default), `min_attempts`, `max_open_seconds` (a
+                  day by default) and `observe` (only report).
+                - "move_queue", "set_priority" or "cancel": Change them before they start. The spec
+                  has the same fields as the bulk operation, except `running`.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields. Some
+                fields aren't available in rules, such as IDs, states, and fields about ended jobs.
+            reason: Why you make this change. The timeline shows this text.
+            expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
+                or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
+                for breakers and rules with `per`.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+
+        Returns:
+            The rule. Pass its `id` to `end_rule`. Its `warnings` are also logged.
+
+        Raises:
+            ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+            Conflict: If 50 rules are already active, or the rule would change jobs in a way that
+                needs an approval under the approval policy.
+
+        Example:
+            >>> rule = await client.create_rule("hold", {}, {"tag": "acme"}, expires_at="2h")
+            >>> rule["state"]
+            'active'
+            >>> (await client.end_rule(rule["id"]))["state"]
+            'ended'
         """
-        created = await service.create(
+        rule = await service.create(
             self._databases,
             action,
             spec,
@@ -106,26 +169,59 @@ class RuleMethods(ClientBase):
             allow_all=allow_all,
             settings=self.settings,
         )
-        return remarks.logged(created)
+        return remarks.logged(rule)
 
     async def get_rule(self, rule_id: UUID | str) -> StoredRule:
-        """Return a rule with the numbers of jobs that it has `affected` and has `held` now, the
-        `values` that it is in force for, and its `events`. Raises NotFound.
+        """Return a rule with its job counts and its history.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+
+        Returns:
+            The rule with its `state` and `events`. `affected` counts all jobs that it has held or
+            changed, and `held` counts the jobs that it holds now. `values` lists what it currently
+            restricts, such as the tenants whose breaker is open.
+
+        Raises:
+            NotFound: If the rule doesn't exist.
         """
         return await service.get(self._databases, rule_id)
 
     async def list_rules(
         self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[StoredRule]:
-        """Return the rules in force, newest first. `ended` includes the others."""
-        rows, _ = await service.page(self._databases, ended=ended, limit=limit)
-        return rows
+        """List the rules that are active or still gradually releasing their jobs, newest first.
+
+        Args:
+            ended: Also include the rules that have ended or expired.
+            limit: The maximum number of results, from 1 to 1,000.
+
+        Returns:
+            The rules, without the `values` and `events` that `get_rule` adds.
+
+        Raises:
+            ValidationError: If the limit is out of range.
+        """
+        rules, _ = await service.page(self._databases, ended=ended, limit=limit)
+        return rules
 
     async def rule_jobs_page(
         self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
     ) -> tuple[list[RuleJob], str | None]:
-        """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
-        the next page (None: the last page). Raises NotFound.
+        """Return one page of the jobs that a rule has affected or couldn't evaluate, by job ID.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+
+        Returns:
+            The entries and the cursor of the next page, which is None on the last page. Each entry
+            has a `job_id` and an `outcome`: "held", "released", "changed" or "left_alone".
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the rule doesn't exist.
         """
         return await service.jobs_page(self._databases, rule_id, limit=limit, cursor=cursor)
 
@@ -137,15 +233,31 @@ class RuleMethods(ClientBase):
         expires_at: Expiry = None,
         reason: str | None = None,
     ) -> StoredRule:
-        """Change the expiry of an active rule, or replace the spec of a limit, a fair rule or a
-        breaker. `per` stays as it is.
+        """Change the expiry or the spec of an active rule.
 
-        Raises NotFound, ValidationError, and Conflict if the rule has ended.
+        In a fleet, this also copies the rule to the databases that are missing it.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            spec: The new spec of a "limit", "fair" or "breaker" rule. It replaces the whole spec
+                except for `per`, which can't change. None keeps the spec.
+            expires_at: The new expiry: a time, a duration from now (a timedelta or a text such as
+                "2h"), or "never". None keeps the expiry.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated rule.
+
+        Raises:
+            ValidationError: If a value is invalid, no change is given, or the rule's action doesn't
+                allow a new spec.
+            NotFound: If the rule doesn't exist.
+            Conflict: If the rule has ended.
         """
-        changed = await service.change(
+        rule = await service.change(
             self._databases, rule_id, spec=spec, expires_at=expires_at, reason=reason
         )
-        return remarks.logged(changed)
+        return remarks.logged(rule)
 
     async def end_rule(
         self,
@@ -154,16 +266,31 @@ class RuleMethods(ClientBase):
         spread_seconds: float | timedelta | None = None,
         reason: str | None = None,
     ) -> StoredRule:
-        """End a rule. The jobs that it holds run again, optionally spread over a period.
+        """End a rule, and release the jobs that it holds.
 
-        Jobs that it has changed stay changed; `undo_batch_operation(rule_id)` then restores them.
-        Raises NotFound and ValidationError.
+        The call releases up to 5,000 jobs itself, and the maintenance leader releases the others.
+        Jobs that the rule has changed stay changed. To restore them, pass the rule's ID to
+        `undo_batch_operation` afterwards. A declared rule returns when the next worker that
+        declares it starts.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            spread_seconds: Release the jobs evenly over this period, in seconds or as a timedelta,
+                instead of all at once. Call again with another period to change the pace.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The ended rule. `held` counts the jobs that haven't been released yet.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the rule doesn't exist.
         """
-        ended = await service.end(
+        rule = await service.end(
             self._databases,
             rule_id,
             spread_seconds=spread_seconds,
             reason=reason,
             settings=self.settings,
         )
-        return remarks.logged(ended)
+        return remarks.logged(rule)

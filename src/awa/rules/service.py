@@ -62,7 +62,16 @@ _PREVIEWED: Final = (
 
 
 class RulePreview(Result):
-    """The waiting jobs that a rule would apply to now, and the number of running ones."""
+    """The waiting jobs that a rule would apply to now.
+
+    The other fields have the same meaning as in the preview of a bulk operation.
+
+    Attributes:
+        action: What the rule would do.
+        description: The rule in words.
+        total_matched: The number of matching jobs that are waiting.
+        running: The number of matching jobs that are running, and wouldn't be interrupted.
+    """
 
     action: str
     spec: dict[str, Any]
@@ -82,7 +91,15 @@ class RulePreview(Result):
 
 
 class RuleJob(Result):
-    """A job that a rule has affected or couldn't evaluate."""
+    """A job that a rule has affected or couldn't evaluate.
+
+    Attributes:
+        job_id: The job ID.
+        at: When the rule was applied to the job.
+        outcome: "held", "released", "changed" or "left_alone".
+        problem: What went wrong, such as "unevaluated" or "unique_conflict".
+        before: The job's previous values, if the rule changed it.
+    """
 
     job_id: int
     at: datetime

@@ -35,15 +35,38 @@ class TimelineMethods(ClientBase):
         subject: object = None,
         limit: int = PAGE_DEFAULT_ROWS,
     ) -> list[Event]:
-        """Return who changed what, when and why, newest first.
+        """List the events of the timeline, the audit log of who changed what, when and why.
 
-        `since` and `until` are times, or durations before now such as "2h". `action` is an action
-        such as "queue.paused", or its first part. `subject` is the name or id of a queue, schedule,
-        operation, rule or job. Raises ValidationError.
+        Args:
+            since: Return events at or after this time. A timedelta, or a text such as "2h", counts
+                back from now.
+            until: Return events before this time, in the same formats as `since`.
+            actor: Return events by this person or database user.
+            queue: Return events that concern this queue.
+            action: Return events with this action, such as "queue.paused", or in this category,
+                such as "queue".
+            subject: Return events about the queue, schedule, operation, rule or job with this name
+                or ID.
+            limit: The maximum number of events, from 1 to 100,000.
+
+        Returns:
+            The events that match all conditions, newest first. Each has its time in `at`, and an
+            `actor`, `action`, `subject`, `description`, `reason` and `details`.
+
+        Raises:
+            ValidationError: If an argument is invalid, or `until` isn't later than `since`.
+
+        Example:
+            >>> await client.pause_queue("mail", "ada", "the provider is down")
+            >>> (event,) = await client.list_events(since="1h", action="queue.paused")
+            >>> event["actor"], event["reason"]
+            ('ada', 'the provider is down')
         """
         check_whole_number(limit, "limit", 1, LIST_MAX_EVENTS)
-        wanted = service.Wanted.parse(
+        event_filter = service.Wanted.parse(
             since, until, actor=actor, queue=queue, action=action, subject=subject
         )
-        read = partial(service.page, self._databases, wanted, limit=min(limit, PAGE_MAX_ROWS))
-        return await merge.pages(read, limit)
+        read_page = partial(
+            service.page, self._databases, event_filter, limit=min(limit, PAGE_MAX_ROWS)
+        )
+        return await merge.pages(read_page, limit)

@@ -32,7 +32,21 @@ When = datetime | timedelta | str | None
 
 
 class Event(TypedDict):
-    """An entry of the timeline. `login` is the database user, and `database` is set in a fleet."""
+    """An entry of the timeline.
+
+    Attributes:
+        id: The event ID.
+        at: When it happened.
+        actor: Who caused it.
+        login: The database user that the actor was connected as.
+        action: What happened, such as "queue.paused".
+        subject: The name or ID of what was changed.
+        description: The event in words.
+        queues: The affected queues, or None if it may affect any queue.
+        reason: The reason that the actor gave.
+        details: Further values, which depend on the action.
+        database: In a fleet, the database that recorded it.
+    """
 
     id: int
     at: datetime

@@ -25,10 +25,21 @@ class JournalMethods(ClientBase):
     async def get_workflow(
         self, job_id: int, *, limit: int = 100, cursor: str | None = None
     ) -> WorkflowDetail:
-        """Return the latest steps of a workflow, and what it waits for.
+        """Return a workflow's latest steps, and what it is waiting for.
 
-        For earlier steps, pass its `next_cursor`. Values above 256 KiB are left out. Raises
-        ValidationError, and NotFound also for a job that isn't a workflow.
+        Args:
+            job_id: The ID of the workflow's job.
+            limit: The maximum number of steps, from 1 to 1,000.
+            cursor: The `next_cursor` of the previous result, to read earlier steps.
+
+        Returns:
+            The workflow with its `state`, its `steps` (oldest first), what it `waits_for`, and the
+            descendants that it is `blocked_by`. `next_cursor` is None if there are no earlier
+            steps. Values above 256 KiB are left out.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist, isn't a workflow, or hasn't started yet.
         """
         async with (
             self.connection() as conn,

@@ -181,7 +181,65 @@ Names = Field(default=None, min_length=1, max_length=NAMES_MAX_COUNT)
 
 
 class JobFilter(BaseModel):
-    """A filter for jobs. Create it with `JobFilter.parse`, which raises awa's ValidationError."""
+    """Conditions that select jobs. Every field is optional, and a job must match all given fields.
+
+    Methods that take a filter also accept a mapping, such as `{"queue": "mail", "tag": "acme"}`.
+    `JobFilter.parse` validates such a mapping. Times need a time zone.
+
+    Attributes:
+        ids: The job has one of these IDs. An empty list matches no job.
+        ids_in: The job's ID is in the stored list with this name.
+        kind: The job has this kind.
+        kinds: The job has one of these kinds.
+        kind_prefix: The job's kind starts with this text.
+        queue: The job is in this queue.
+        queues: The job is in one of these queues.
+        state: The job is in this state.
+        states: The job is in one of these states.
+        priority: The job has this priority, from 1 to 4.
+        tag: The job has this tag.
+        tag_prefix: One of the job's tags starts with this text.
+        tags_any: The job has at least one of these tags.
+        tags_all: The job has all of these tags.
+        tags_none: The job has none of these tags.
+        text: Each word occurs in the kind, the queue or a tag, ignoring case.
+        created_at_gte: The job was enqueued at or after this time.
+        created_at_lt: The job was enqueued before this time.
+        run_at_gte: The job is due at or after this time.
+        run_at_lt: The job is due before this time.
+        running_since_gte: The job's running attempt began at or after this time.
+        running_since_lt: The job's running attempt began before this time.
+        finalized_at_gte: The job ended at or after this time.
+        finalized_at_lt: The job ended before this time.
+        failed_at_gte: The job is failed or retryable, and last failed at or after this time.
+        failed_at_lt: The job is failed or retryable, and last failed before this time.
+        attempt_gte: The job has had at least this many attempts.
+        attempt_lt: The job has had fewer than this many attempts.
+        error_contains: One of the job's errors, written as "Type: message", contains this text.
+        error_fingerprint: The job's last error has this fingerprint, which similar errors share.
+        dlq_reason: The job became a dead letter for this reason.
+        dlq_at_gte: The job became a dead letter at or after this time.
+        dlq_at_lt: The job became a dead letter before this time.
+        args_contains: The arguments contain this JSON, such as `{"customer": "acme"}`.
+        args_match: The arguments satisfy this SQL/JSON path predicate, such as `$.amount > 100`.
+        args_in: An argument has one of these values: `{"path": "order.id", "values": [7, 8]}`.
+        near_matches: Whether to "accept" or "ignore" values that almost match those of `args_in`.
+        large_args: With "include", conditions on arguments also check arguments above 1 MiB (256
+            KiB compressed). By default, those jobs are left out.
+        anywhere: This value occurs as a whole word in an argument, result or error, ignoring case.
+        concurrency_key: The job has this concurrency key.
+        concurrency_keys: The job has one of these concurrency keys.
+        concurrency_key_prefix: The job's concurrency key starts with this text.
+        is_workflow: Whether the job is a workflow.
+        workflow_id: The job is a descendant of this workflow.
+        awaits: The job is a workflow that is waiting for the signal with this name.
+        parent_id: The job was enqueued by the handler of the job with this ID.
+        release: The job's last attempt ran on this release.
+        operation_id: The job was changed by this bulk operation.
+        ties: The job has all of these ties, which are constraints such as "held".
+        ties_none: The job has none of these ties.
+        exclude: The job matches none of these filters, which have one field each.
+    """
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True)
 
@@ -254,7 +312,19 @@ class JobFilter(BaseModel):
 
     @classmethod
     def parse(cls, given: "JobFilter | Mapping[str, Any] | None") -> Self:
-        """Return the filter. Raises ValidationError with a message for each invalid field."""
+        """Validate a mapping, and return it as a filter.
+
+        Args:
+            given: A mapping of field names to values, an existing filter, or None for no
+                conditions.
+
+        Returns:
+            The filter.
+
+        Raises:
+            ValidationError: If a field is unknown, None or invalid. Its `fields` lists the
+                problems.
+        """
         if isinstance(given, cls):
             return given
         if given is None:

@@ -37,24 +37,45 @@ class CauseMethods(ClientBase):
         limit: int | None = None,
         exact: bool = False,
     ) -> list[Group]:
-        """Count the matching jobs by a value. Returns each `value` with its `jobs`, largest first.
+        """Count the matching jobs, grouped by a value.
 
-        `by` is "state", "kind", "queue", "release", "cause", "tag:tenant" (the rest of the tags
-        that start with "tenant:"), "arg:customer.id", or "tags" (every tag). Jobs without such a
-        value are counted as None. Large numbers are estimated, and their `exact` is false. With
-        `exact`, all jobs are read. A group with `is_partial` has only the start of a long value, or
-        a URL without its password. Raises ValidationError and TooSlow.
+        Args:
+            filter: A mapping with the fields of `awa.JobFilter`. None counts all jobs.
+            by: The value to group by.
+
+                - "state", "kind", "queue" or "release".
+                - "cause": The fingerprint of the last error, which similar errors share.
+                - "tags": Every tag, so a job can count in several groups.
+                - "tag:tenant": The remainder of the tags that start with "tenant:".
+                - "arg:customer.id": The argument at this path.
+            limit: Return only this many of the largest groups.
+            exact: Read all jobs. By default, large counts are estimated from a sample.
+
+        Returns:
+            The groups, largest first. Each has its `value`, the number of `jobs`, and whether that
+            number is `exact`. Jobs without the value are counted under None. `is_partial` marks a
+            value that was truncated, or a URL whose password was removed.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting takes too long. Narrow the filter.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> groups = await client.count_jobs({"state": "available"}, by="queue")
+            >>> {group["value"]: group["jobs"] for group in groups}
+            {'mail': 1}
         """
         if limit is not None:
             check_whole_number(limit, "limit", 1, JOB_ID_MAX)
-        given, mask = JobFilter.parse(filter), self._counting_mask()
-        count = partial(groups.count_by, self._databases, given, by, mask=mask, limit=limit)
-        counted = await count(exact=exact)
+        job_filter, mask = JobFilter.parse(filter), self._counting_mask()
+        count = partial(groups.count_by, self._databases, job_filter, by, mask=mask, limit=limit)
+        counts = await count(exact=exact)
         # An empty list can't say that it comes from a sample.
-        if not counted["items"] and counted["is_sample"]:
-            counted = await count(exact=True)
-        items = counted["items"]
-        return merge.Listed(items, counted["unreachable"]) if "unreachable" in counted else items
+        if not counts["items"] and counts["is_sample"]:
+            counts = await count(exact=True)
+        items = counts["items"]
+        return merge.Listed(items, counts["unreachable"]) if "unreachable" in counts else items
 
     async def explain_failures(
         self,
@@ -62,14 +83,29 @@ class CauseMethods(ClientBase):
         *,
         since: datetime | timedelta | str | None = None,
     ) -> Explanation:
-        """Compare recent failed attempts of the matching jobs with successful ones, as `awa why`.
+        """Find what recent failures have in common, as the command `awa why` does.
 
-        Each of the `findings` has a `sentence`, its `traits`, and the searches to `hold` and to
-        `retry`. `since` is a time, or a duration before now such as "6h"; the default is an hour.
-        Raises ValidationError and TooSlow.
+        It compares failed attempts with successful attempts, and reports values, such as a release
+        or a customer, that are much more frequent among the failures.
+
+        Args:
+            filter: A mapping with the fields of `awa.JobFilter`. None examines all jobs.
+            since: The start of the period: a time, or a duration before now such as "6h". The
+                default is one hour ago.
+
+        Returns:
+            The comparison. Each of its `findings` has a `sentence` for people, the shared `traits`,
+            and searches for the jobs to `hold` and to `retry`. If there are no findings, `verdict`
+            explains why.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If reading the attempts takes too long. Narrow the filter.
         """
-        given, mask = JobFilter.parse(filter), self._counting_mask()
-        return await why.explain(self._databases, given, mask=mask, since=why.read_since(since))
+        job_filter, mask = JobFilter.parse(filter), self._counting_mask()
+        return await why.explain(
+            self._databases, job_filter, mask=mask, since=why.read_since(since)
+        )
 
     def _counting_mask(self) -> Mask:
         return Mask.of(self.settings.masked_keys).for_reader(sees_all=True)

@@ -39,8 +39,34 @@ class RuleRow(Result):
 
 
 class StoredRule(RuleRow):
-    """A rule with its state and the numbers of its jobs. Lists leave out its `values` and
-    `events`. Only a declared rule has a `name`. `value_states` counts its values by state.
+    """A rule with its state and job counts. Lists of rules leave out `values` and `events`.
+
+    Attributes:
+        id: The rule ID.
+        name: The name of a rule that is declared in code, and otherwise None.
+        action: What it does with matching jobs, such as "hold".
+        spec: The parameters of the action.
+        filter: The filter that selects its jobs.
+        description: The rule in words.
+        state: "active", "ended" or "expired".
+        reason: Why it was created.
+        created_by: Who created it.
+        created_at: When it was created.
+        expires_at: When it ends automatically, or None if it never does.
+        swept_at: When the maintenance leader finished applying it to the existing backlog.
+        ended_at: When it ended or expired.
+        ended_by: Who ended it.
+        ended_reason: Why it was ended.
+        released_by: During a gradual release, the time by which all its jobs will be released.
+        affected: The number of jobs that it has held or changed.
+        held: The number of jobs that it holds now.
+        unevaluated: The number of jobs whose arguments its filter couldn't evaluate.
+        conflicts: The number of jobs that it couldn't change because of a unique key.
+        values: What it currently restricts, such as the tenants whose breaker is open.
+        value_states: The number of those values in each state.
+        events: Its history.
+        unconfirmed: After a creation or a change, the workers that didn't confirm it in time.
+        missing: In a fleet, the databases that don't have it.
     """
 
     name: str | None
