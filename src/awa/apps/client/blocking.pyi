@@ -11,7 +11,7 @@ from uuid import UUID
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import Function, FunctionTask, M, TaskDecorator
 from awa.apps.client.workflows import P, R, WorkflowDecorator
-from awa.batch.client import Filter
+from awa.batch.client.submitting import Filter
 from awa.batch.operation import APPROVAL_EXPIRY_S, OperationOptions, Rate, SubmitOptions
 from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
 from awa.batch.shorthands import Shorthands
@@ -55,19 +55,91 @@ class Transaction:
     _portal: Portal
     def __init__(self, portal: Portal, transaction: AsyncTransaction) -> None: ...
     def execute(self, query: str, *params: Any) -> int:
-        """Run a statement. Returns how many rows it changed.
+        """Run an SQL statement in this transaction.
 
-        Placeholders are psycopg's (`%s`, or `%(name)s` with one mapping) or `$1`, `$2`, ….
-        A list is an array for `$1`, unless the statement needs its items as separate values.
+        With numbered placeholders, a single list is passed as an array for `$1`, unless the
+        statement needs its items as separate values.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The number of affected rows, or 0 for a statement that reports none.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
         """
     def fetch_all(self, query: str, *params: Any) -> list[dict[str, Any]]:
-        """Return all rows as dicts."""
+        """Run a query in this transaction, and return all its rows.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The rows as dicts keyed by column name.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
+        """
     def fetch_one(self, query: str, *params: Any) -> dict[str, Any] | None:
-        """Return the first row as a dict, or None."""
+        """Run a query in this transaction, and return its first row.
+
+        Args:
+            query: The SQL statement. Its placeholders can be `%s`, `%(name)s`, or `$1`, `$2` and so
+                on.
+            *params: One value per placeholder, or a single mapping for named placeholders.
+
+        Returns:
+            The row as a dict keyed by column name, or None if there are no rows.
+
+        Raises:
+            DatabaseError: If PostgreSQL rejects the statement.
+            Conflict: If the transaction has ended.
+        """
     def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
-        """Insert a job, which workers see after the commit. As `AsyncClient.insert`."""
+        """Enqueue a job in this transaction. Workers see it only after the commit.
+
+        Args:
+            args: The job's arguments: a dataclass, a pydantic model, or a dict together with
+                `kind`.
+            **options: The same options as in `AsyncClient.insert`: `kind`, `queue`, `priority`,
+                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The job with its `id`. Its `insertion` is "inserted", or "ignored" or "replaced" if
+            `unique_opts` resolved a duplicate that way.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid. Its `fields` lists the
+                problems.
+            UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
+            Conflict: If the transaction has ended.
+        """
     def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]:
-        """Insert several jobs. As `AsyncClient.insert_many`."""
+        """Enqueue several jobs in this transaction. Workers see them only after the commit.
+
+        Args:
+            jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
+                own.
+            **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The jobs with their IDs, in the order given.
+
+        Raises:
+            ValidationError: If a job or an option is invalid. The error names the job's position.
+            UniqueConflict: If a unique job duplicates an existing job or another job in the list.
+            Conflict: If the transaction has ended.
+        """
 
 class Client:
     """The client for synchronous code, with the methods of `AsyncClient` but without `await`.
@@ -124,10 +196,22 @@ class Client:
     def approve_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation:
-        """Approve an operation that another database user has submitted, so that it starts.
+        """Approve a bulk operation that another database user has submitted, so that it can start.
 
-        Raises NotFound, and Conflict if it doesn't wait for an approval, is your own, has expired,
-        or matches many more jobs than its preview.
+        `set_approval_policy` decides which operations need an approval.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The operation, with your answer in `approval`.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation isn't waiting for an approval, you submitted it yourself, the
+                request has expired, or many more jobs match than were requested.
+            Forbidden: If your database role isn't an operator.
         """
     def autodiscover_tasks(self, packages: Iterable[str] = (), related_name: str = "tasks") -> None:
         """Import the task modules of packages, and register every `awa.shared_task`.
@@ -151,11 +235,27 @@ class Client:
         *,
         reason: str | None = None,
     ) -> Backfill:
-        """Enqueue a job for each tick that a schedule has missed, even while it is paused.
+        """Enqueue a job for each tick (due time) that a schedule has missed within a range.
 
-        The range includes both ends, and `until` is now by default. A timedelta or a text such as
-        "3d" counts back from now. No tick is enqueued twice, so the call can be repeated. Raises
-        NotFound, ValidationError, and Conflict for a retired schedule.
+        This also works while the schedule is paused. No tick is enqueued twice, so it is safe to
+        repeat the call. Ticks from before the schedule was created, or before its times last
+        changed, are left out with a warning in the result.
+
+        Args:
+            name: The schedule's name.
+            since: The start of the range, inclusive. A timedelta, or a text such as "3d", counts
+                back from now.
+            until: The end of the range, inclusive, in the same formats. The default is now.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            A dict with the missed `ticks` and the new `job_ids`. `queued` counts the ticks that the
+            maintenance leader will enqueue later, for example when their unique key is free.
+
+        Raises:
+            ValidationError: If the range is invalid or has more than 20,000 ticks.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is retired.
         """
     def batch_operation_items_page(
         self,
@@ -166,27 +266,95 @@ class Client:
         limit: int = PAGE_DEFAULT_ROWS,
         cursor: str | None = None,
     ) -> tuple[list[Item], str | None]:
-        """Return items by job id, and the cursor of the next page (None: the last page). Raises
-        NotFound.
+        """Return one page of a bulk operation's results for its jobs, ordered by job ID.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            outcome: Return only items in this state: "pending", "processed", "skipped" or
+                "errored".
+            reason: Return only items with this reason, such as "claimed" or "unique_conflict".
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+
+        Returns:
+            The items, as in `list_batch_operation_items`, and the cursor of the next page, which is
+            None on the last page.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the operation doesn't exist.
         """
     def batch_operations_held(self) -> Hold:
-        """Return whether all operations are `held`, with `held_at`, `held_by` and `reason`."""
+        """Report whether `hold_batch_operations` has frozen all bulk operations.
+
+        Returns:
+            A dict whose `held` is True during a freeze. `held_at`, `held_by` and `reason` describe
+            the freeze, and are None without one.
+        """
     def batch_operations_page(
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
     ) -> tuple[list[Operation], str | None]:
-        """Return operations, newest first, and the cursor of the next page (None: the last
-        page).
+        """Return one page of bulk operations, newest first.
+
+        Args:
+            state: Return only operations in this state: "pending", "scanning", "running", "paused",
+                "cancelling", "completed", "cancelled" or "failed".
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+
+        Returns:
+            The operations and the cursor of the next page, which is None on the last page. In a
+            fleet, a page filtered by `state` can be short even though more pages follow.
+
+        Raises:
+            ValidationError: If an argument is invalid.
         """
     def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
-        """Cancel a waiting or running job. Raises NotFound, and Conflict if it has ended.
+        """Cancel a waiting or running job.
 
-        A running attempt ends at once. Its handler sees `job.is_cancelled()`, and its result is
-        ignored.
+        A running job is marked as cancelled immediately. Its handler can detect that with
+        `job.is_cancelled()`, and its result is ignored. You can also cancel a failed job that halts
+        its sequential key, which lets the next job start.
+
+        Args:
+            job_id: The job ID.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The cancelled job. `retry` can run it again.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job has already ended, or another transaction keeps it locked for five
+                seconds.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.cancel(job.id, reason="the customer unsubscribed")
+            >>> job.state.value
+            'cancelled'
         """
     def cancel_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation:
-        """Cancel an operation. Changed jobs stay changed. Raises NotFound, Conflict."""
+        """Stop a bulk operation permanently, after its current chunk.
+
+        Jobs that it has changed stay changed. Once it has ended, you can restore them with
+        `undo_batch_operation`, or change the others with `continue_batch_operation`.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The operation. Its `state` is "cancelled" if it was pending or paused. Otherwise it is
+            "cancelling" until the maintenance leader ends it.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation has ended or is already being cancelled.
+        """
     def cancel_by_unique_key(
         self,
         args: object = None,
@@ -198,11 +366,30 @@ class Client:
         run_at: datetime | None = None,
         reason: str | None = None,
     ) -> Job[Any]:
-        """Cancel the job that holds a unique key, given by `args` and options as for the insert, or
-        by `key`.
+        """Cancel the job that holds a unique key, without knowing its ID.
 
-        Raises NotFound if there is none, and Conflict if it has ended. A fleet finds only jobs that
-        were inserted without its `key` or `database`.
+        Pass either the explicit `key`, or the arguments and options with which the job was
+        enqueued. A fleet finds only jobs that were enqueued without a placement `key` or
+        `database`.
+
+        Args:
+            args: The job's arguments.
+            key: The text that was given as `unique_opts={"key": …}`.
+            kind: The job's kind, unless it follows from the class of `args`.
+            queue: The job's queue, if it is unique `by_queue`.
+            unique_opts: The job's uniqueness options. The default is the task's options, or else
+                uniqueness by kind and arguments.
+            run_at: The job's due time, if it is unique `by_period`.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The cancelled job.
+
+        Raises:
+            ValidationError: If nothing identifies the job, or both `key` and `unique_opts` are
+                given.
+            NotFound: If no job holds the key.
+            Conflict: If the job that holds the key has already ended.
         """
     def change_batch_operation(
         self,
@@ -212,10 +399,24 @@ class Client:
         priority: int | None = None,
         reason: str | None = None,
     ) -> Operation:
-        """Change the rate (None: no limit) or the priority of an active operation.
+        """Change the rate limit or the priority of a bulk operation that hasn't ended.
 
-        A higher rate applies at once, a lower one after the current chunk. Raises NotFound,
-        Conflict, ValidationError.
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            max_rows_per_second: The maximum number of jobs to process per second. None removes the
+                limit, and omitting the argument keeps it. A higher rate applies immediately, and a
+                lower rate after the current chunk.
+            priority: The priority of the operation among other operations, from 1 (first) to 4
+                (last). None keeps it.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated operation.
+
+        Raises:
+            ValidationError: If a value is invalid, or neither a rate nor a priority is given.
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation has ended or is being cancelled.
         """
     def change_cron_jobs(
         self,
@@ -228,7 +429,9 @@ class Client:
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Give created schedules another kind or queue.
+        """Change the job kind or the queue of the matching dynamic schedules.
+
+        Schedules that are declared in code are left out, and counted in `declared`.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -254,22 +457,88 @@ class Client:
         expires_at: Expiry = None,
         reason: str | None = None,
     ) -> StoredRule:
-        """Change the expiry of an active rule, or replace the spec of a limit, a fair rule or a
-        breaker. `per` stays as it is.
+        """Change the expiry or the spec of an active rule.
 
-        Raises NotFound, ValidationError, and Conflict if the rule has ended.
+        In a fleet, this also copies the rule to the databases that are missing it.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            spec: The new spec of a "limit", "fair" or "breaker" rule. It replaces the whole spec
+                except for `per`, which can't change. None keeps the spec.
+            expires_at: The new expiry: a time, a duration from now (a timedelta or a text such as
+                "2h"), or "never". None keeps the expiry.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated rule.
+
+        Raises:
+            ValidationError: If a value is invalid, no change is given, or the rule's action doesn't
+                allow a new spec.
+            NotFound: If the rule doesn't exist.
+            Conflict: If the rule has ended.
         """
     def complete_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
     ) -> CallbackResult:
-        """Complete the waiting job. Its metadata keeps the payload, which can be any JSON value."""
+        """Complete a job that is waiting for a callback.
+
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+            payload: Any JSON value of up to 1 MiB. It is stored in the job's metadata.
+            by: The name to record as the sender of the response.
+
+        Returns:
+            A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
+            "applied", or "recorded" if the handler is still running and will receive the response
+            when it begins to wait.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the callback doesn't exist.
+            Conflict: If the callback already has a response or has expired, or if its job is no
+                longer waiting.
+        """
     def continue_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
     ) -> Operation:
-        """Submit an operation that changes the jobs that an ended one has left, and return it.
+        """Submit a bulk operation for the jobs that an ended operation has left unchanged.
 
-        It keeps the filter, spec, reason, rate, priority, trial and `hold_jobs`, unless an option
-        replaces them. Raises NotFound, and Conflict if the operation or its rest is still active.
+        Use it after an operation was cancelled, failed, or missed jobs because they were running.
+        The continuation changes no job twice, and leaves out jobs that arrived later. It has the
+        same filter and spec, and inherits `reason`, `priority`, `max_rows_per_second`, `trial` and
+        `hold_jobs` unless you pass a value other than None.
+
+        If a "cancel" operation has left running or retryable jobs, its continuation also cancels
+        running jobs, which can't be undone. Like any bulk operation, a continuation needs a running
+        maintenance leader.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            **options: How the operation runs. `submit_batch_operation` explains each option in
+                full.
+
+                - `plan_token`: The token of a preview, which limits the operation to its jobs.
+                - `reason`: Why you make this change, for the timeline.
+                - `idempotency_key`: A text that makes it safe to repeat the call.
+                - `max_rows_per_second`: The maximum number of jobs to process per second.
+                - `max_jobs`: The maximum number of jobs to select.
+                - `not_before`: The earliest time to start, with a time zone.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+                - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
+
+        Returns:
+            The new operation, whose `continues` is the ID of the earlier operation.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation is an undo or an erasure, or if it or another operation with
+                the same change is still active.
+            PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
+            PlanExpired: If `plan_token` has expired. Preview again for a new token.
+            TooSlow: If recounting the jobs of `plan_token` takes too long.
         """
     def count_jobs(
         self,
@@ -279,13 +548,34 @@ class Client:
         limit: int | None = None,
         exact: bool = False,
     ) -> list[Group]:
-        """Count the matching jobs by a value. Returns each `value` with its `jobs`, largest first.
+        """Count the matching jobs, grouped by a value.
 
-        `by` is "state", "kind", "queue", "release", "cause", "tag:tenant" (the rest of the tags
-        that start with "tenant:"), "arg:customer.id", or "tags" (every tag). Jobs without such a
-        value are counted as None. Large numbers are estimated, and their `exact` is false. With
-        `exact`, all jobs are read. A group with `is_partial` has only the start of a long value, or
-        a URL without its password. Raises ValidationError and TooSlow.
+        Args:
+            filter: A mapping with the fields of `awa.JobFilter`. None counts all jobs.
+            by: The value to group by.
+
+                - "state", "kind", "queue" or "release".
+                - "cause": The fingerprint of the last error, which similar errors share.
+                - "tags": Every tag, so a job can count in several groups.
+                - "tag:tenant": The remainder of the tags that start with "tenant:".
+                - "arg:customer.id": The argument at this path.
+            limit: Return only this many of the largest groups.
+            exact: Read all jobs. By default, large counts are estimated from a sample.
+
+        Returns:
+            The groups, largest first. Each has its `value`, the number of `jobs`, and whether that
+            number is `exact`. Jobs without the value are counted under None. `is_partial` marks a
+            value that was truncated, or a URL whose password was removed.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting takes too long. Narrow the filter.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> groups = await client.count_jobs({"state": "available"}, by="queue")
+            >>> {group["value"]: group["jobs"] for group in groups}
+            {'mail': 1}
         """
     def create_rule(
         self,
@@ -297,13 +587,50 @@ class Client:
         expires_at: Expiry = None,
         allow_all: bool = False,
     ) -> StoredRule:
-        """Create a rule: hold, limit, fair, breaker, move_queue, set_priority or cancel.
+        """Create a rule, which applies to waiting and future jobs until it ends or expires.
 
-        When the call returns, no matching job starts against the rule, except on the workers that
-        it lists as `unconfirmed`. `expires_at` is a time, a timedelta or "never"; the default is in
-        24 hours, and never for a breaker or with `per`.
+        The call waits up to three seconds for workers to confirm the rule. After that, no job
+        starts in violation of it, except on the workers listed in `unconfirmed`. Running jobs
+        finish normally. Workers obey rules on their own, but a maintenance leader is needed to
+        apply a rule to the whole backlog, to release jobs, and for "fair" and "breaker" to act.
 
-        Raises ValidationError, and Conflict if 50 rules are active.
+        Args:
+            action: What the rule does with matching jobs.
+
+                - "hold": Keep them from starting.
+                - "limit": Limit them across all workers. The spec has `max_running`, or
+                  `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
+                  "tag:tenant" or "arg:customer.id", each value has its own limit.
+                - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
+                  `per` identifies the tenant.
+                - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may
+                  have `per`, `failure_rate` (0.5 by default), `min_attempts`, `max_open_seconds` (a
+                  day by default) and `observe` (only report).
+                - "move_queue", "set_priority" or "cancel": Change them before they start. The spec
+                  has the same fields as the bulk operation, except `running`.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields. Some
+                fields aren't available in rules, such as IDs, states, and fields about ended jobs.
+            reason: Why you make this change. The timeline shows this text.
+            expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
+                or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
+                for breakers and rules with `per`.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+
+        Returns:
+            The rule. Pass its `id` to `end_rule`. Its `warnings` are also logged.
+
+        Raises:
+            ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+            Conflict: If 50 rules are already active, or the rule would change jobs in a way that
+                needs an approval under the approval policy.
+
+        Example:
+            >>> rule = await client.create_rule("hold", {}, {"tag": "acme"}, expires_at="2h")
+            >>> rule["state"]
+            'active'
+            >>> (await client.end_rule(rule["id"]))["state"]
+            'ended'
         """
     def cron_jobs_page(
         self,
@@ -314,7 +641,22 @@ class Client:
         search: str | None = None,
         kind: str | None = None,
     ) -> tuple[list[CronJob], str | None]:
-        """As `list_cron_jobs`, with the cursor of the next page (None: the last page)."""
+        """Return one page of the stored schedules, ordered by name.
+
+        Args:
+            retired: Include the schedules that were removed from the code that declared them.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+            search: Return only schedules with this text in their name, ignoring case.
+            kind: Return only schedules whose jobs have this kind.
+
+        Returns:
+            The schedules, as in `list_cron_jobs`, and the cursor of the next page, which is None on
+            the last page.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+        """
     def declare_rule(
         self,
         name: str,
@@ -324,14 +666,33 @@ class Client:
         *,
         allow_all: bool = False,
     ) -> None:
-        """Keep a rule in the code: `declare_rule("payments", "breaker", {}, {"kind": "charge"})`.
+        """Declare a permanent rule in code, such as a circuit breaker for a task.
 
-        Like a schedule, it is stored when a worker of this client starts, and ends when no running
-        worker of this `app` declares it. It never expires. Raises ValidationError, and Conflict for
-        a duplicate name.
+        Call it before `client.start`. The rule is stored when a worker of this client starts. It
+        never expires, but ends once the running workers of this `app` no longer declare it.
+
+        Args:
+            name: A name that identifies the rule across deploys.
+            action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+
+        Raises:
+            ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+            Conflict: If this client already declares a rule with this name.
+
+        Example:
+            >>> client.declare_rule("payments", "breaker", {}, {"kind": "charge"})
         """
     def dlq_depth(self) -> list[Depth]:
-        """Return depth, oldest_at, newest_at and enabled of each queue with dead letters."""
+        """Count the dead letters of each queue that has any, or whose dead-letter queue is on.
+
+        Returns:
+            One dict per `queue`, with the count in `depth`, the times `oldest_at` and `newest_at`,
+            and whether the dead-letter queue is `enabled`.
+        """
     def dlq_page(
         self,
         *,
@@ -343,11 +704,46 @@ class Client:
         limit: int = 50,
         cursor: str | None = None,
     ) -> tuple[list[DeadLetter], str | None]:
-        """As `list_dlq`, with the cursor of the next page (None: the last page)."""
-    def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
-        """Cancel all waiting jobs of a queue. Returns how many. Running jobs finish.
+        """Return one page of the dead letters that match all given conditions, newest first.
 
-        This is a batch operation, which can be undone.
+        Args:
+            queue: Select the dead letters in this queue.
+            kind: Select the dead letters of this job kind.
+            fingerprint: Select the dead letters with this `fingerprint`, which similar errors
+                share.
+            reason: Select by why the job became a dead letter: "attempts_exhausted",
+                "terminal_error", "callback_failed", or the reason of a "move_to_dlq" operation.
+            before: Select the jobs that became dead letters before this time, with a time zone.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+
+        Returns:
+            The dead letters, as in `list_dlq`, and the cursor of the next page, which is None on
+            the last page.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+        """
+    def drain_queue(self, queue: str, *, reason: str | None = None) -> int:
+        """Cancel all available, scheduled and retryable jobs in a queue.
+
+        Running jobs, and jobs that are waiting for a callback, aren't affected. To restore the
+        jobs, find the operation with `list_batch_operations` and call `undo_batch_operation`.
+
+        The call submits a bulk operation and waits for it. If no maintenance leader is running, the
+        call runs the operation itself.
+
+        Args:
+            queue: The queue name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The number of cancelled jobs.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If the operation needs an approval, or somebody cancels it.
+            DatabaseError: If the operation fails. Jobs that it has changed stay changed.
         """
     def edit_job_args(
         self,
@@ -357,9 +753,33 @@ class Client:
         remove: Sequence[str] | None = None,
         rename: Mapping[str, str] | None = None,
     ) -> Job[Any]:
-        """Rename, remove and set arguments of a waiting, failed or cancelled job, in this order.
+        """Edit the arguments of a waiting, failed or cancelled job.
 
-        A name such as "a.b" is a path. Raises NotFound, Conflict, UniqueConflict.
+        Awa applies `rename` first, then `remove`, and then `set`. A dotted name such as
+        "customer.id" refers to a nested argument. The job keeps its state, so call `retry`
+        afterwards to run a failed job again.
+
+        Args:
+            job_id: The job ID.
+            set: The values to add or replace, by argument name.
+            remove: The names of the arguments to remove.
+            rename: The new name for each old name.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If no edit is given, or an edit is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, is a workflow that has started, or has
+                arguments that can't be edited this way.
+            UniqueConflict: If another job holds the unique key that this job would need.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.edit_job_args(job.id, rename={"to": "recipient"})
+            >>> job.args
+            {'recipient': 'ada'}
         """
     def end_rule(
         self,
@@ -368,10 +788,25 @@ class Client:
         spread_seconds: float | timedelta | None = None,
         reason: str | None = None,
     ) -> StoredRule:
-        """End a rule. The jobs that it holds run again, optionally spread over a period.
+        """End a rule, and release the jobs that it holds.
 
-        Jobs that it has changed stay changed; `undo_batch_operation(rule_id)` then restores them.
-        Raises NotFound and ValidationError.
+        The call releases up to 5,000 jobs itself, and the maintenance leader releases the others.
+        Jobs that the rule has changed stay changed. To restore them, pass the rule's ID to
+        `undo_batch_operation` afterwards. A declared rule returns when the next worker that
+        declares it starts.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            spread_seconds: Release the jobs evenly over this period, in seconds or as a timedelta,
+                instead of all at once. Call again with another period to change the pace.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The ended rule. `held` counts the jobs that haven't been released yet.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the rule doesn't exist.
         """
     def explain_failures(
         self,
@@ -379,11 +814,24 @@ class Client:
         *,
         since: datetime | timedelta | str | None = None,
     ) -> Explanation:
-        """Compare recent failed attempts of the matching jobs with successful ones, as `awa why`.
+        """Find what recent failures have in common, as the command `awa why` does.
 
-        Each of the `findings` has a `sentence`, its `traits`, and the searches to `hold` and to
-        `retry`. `since` is a time, or a duration before now such as "6h"; the default is an hour.
-        Raises ValidationError and TooSlow.
+        It compares failed attempts with successful attempts, and reports values, such as a release
+        or a customer, that are much more frequent among the failures.
+
+        Args:
+            filter: A mapping with the fields of `awa.JobFilter`. None examines all jobs.
+            since: The start of the period: a time, or a duration before now such as "6h". The
+                default is one hour ago.
+
+        Returns:
+            The comparison. Each of its `findings` has a `sentence` for people, the shared `traits`,
+            and searches for the jobs to `hold` and to `retry`. If there are no findings, `verdict`
+            explains why.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If reading the attempts takes too long. Narrow the filter.
         """
     def export_jobs(
         self,
@@ -392,57 +840,173 @@ class Client:
         *,
         format: str = "ndjson",
     ) -> int:
-        """Write the jobs of a filter or a search, oldest first, and return their number.
+        """Write the matching jobs to a file, oldest first.
 
-        `format` is `ndjson`, which `awa enqueue --file` loads, or `csv`. A path appears only when
-        the export is complete. No value is hidden.
+        The export is unmasked, so it includes values that the console hides, such as passwords.
+
+        Args:
+            file: A path, or a file that is open in binary mode. With a path, the file appears only
+                when the export is complete.
+            filter: An `awa.JobFilter`, a mapping of its fields, or a search such as
+                `"kind:send_invoice release:1.5.0"`. None selects all jobs.
+            format: "ndjson", which `awa enqueue --file` can load, or "csv".
+
+        Returns:
+            The number of exported jobs.
+
+        Raises:
+            ValidationError: If the filter or the format is invalid, or the path isn't writable.
         """
     def fail_external(
         self, callback_id: UUID | str, error: str | Mapping[str, Any], *, by: str | None = None
     ) -> CallbackResult:
-        """Fail the waiting job permanently. `error` is a text, or a mapping with `error` and
-        more.
+        """Permanently fail a job that is waiting for a callback, even if it has attempts left.
+
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+            error: The error message, or a mapping with the message in "error" and any other
+                details.
+            by: The name to record as the sender of the response.
+
+        Returns:
+            A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
+            "applied", or "recorded" if the handler is still running and will receive the response
+            when it begins to wait.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the callback doesn't exist.
+            Conflict: If the callback already has a response or has expired, or if its job is no
+                longer waiting.
         """
     def get_batch_operation(self, operation_id: UUID | str) -> Operation:
-        """Return an operation with `pending` and its `totals` by outcome and reason. Raises
-        NotFound.
+        """Return a bulk operation with its current progress.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+
+        Returns:
+            The operation with its `state`. Each of its `total_matched` jobs counts as `pending`,
+            `processed`, `skipped` or `errored`, and `totals` breaks the outcomes down by reason.
+            `total_matched` is None until the leader has listed the jobs.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
         """
     def get_callback(self, callback_id: UUID | str) -> Callback:
-        """Return a callback and the state of its job. Raises NotFound."""
+        """Return a callback and the state of its job.
+
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+
+        Returns:
+            The callback, with `job_id`, `job_state`, `expires_at`, and whether the job still
+            `waits` for it. After a response, `resolution`, `payload` and `error` describe it.
+
+        Raises:
+            ValidationError: If the ID isn't a UUID.
+            NotFound: If the callback doesn't exist, or was deleted after its retention period.
+        """
     def get_cron_job(
         self, name: str, *, ticks: int = 10, before: datetime | timedelta | str | None = None
     ) -> CronHistory:
-        """Return a schedule with its last `ticks`, or those `before` a time. Raises NotFound.
+        """Return a schedule with its latest ticks, the times at which it was due.
 
-        The `state` of a tick says whether it has run, has failed or was missed.
+        Args:
+            name: The schedule's name.
+            ticks: The maximum number of ticks, from 1 to 1,000.
+            before: Return the ticks before this time. A timedelta, or a text such as "3d", counts
+                back from now.
+
+        Returns:
+            The schedule with its `ticks`, newest first. Each has its time in `tick`, a `job_id`,
+            and a `state` such as "run", "failed" or "missed". `missed_ticks` counts how many of the
+            last 1,000 ticks were missed.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
         """
     def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
-        """Return the job with this id. Raises NotFound.
+        """Return a job in its current state.
 
-        Arguments above 16 MiB are replaced by `{"_awa_omitted": …}`, unless `large_args` is set.
+        Args:
+            job_id: The job ID.
+            large_args: Also load arguments above 16 MiB. By default, they are replaced by
+                `{"_awa_omitted": …}`.
+
+        Returns:
+            The job, with its `args` as JSON values. It is a snapshot, so call again to see changes.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist, or was deleted after its retention period.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> (await client.get_job(job.id)).args
+            {'to': 'ada'}
         """
     def get_rule(self, rule_id: UUID | str) -> StoredRule:
-        """Return a rule with the numbers of jobs that it has `affected` and has `held` now, the
-        `values` that it is in force for, and its `events`. Raises NotFound.
+        """Return a rule with its job counts and its history.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+
+        Returns:
+            The rule with its `state` and `events`. `affected` counts all jobs that it has held or
+            changed, and `held` counts the jobs that it holds now. `values` lists what it currently
+            restricts, such as the tenants whose breaker is open.
+
+        Raises:
+            NotFound: If the rule doesn't exist.
         """
     def get_unmatched_values(self, operation_id: UUID | str) -> Unmatched:
-        """Return the values or ids of an operation's list that matched nothing.
+        """Return the entries of a bulk operation's list that selected no job.
 
-        `no_job` has those without any job, and `not_eligible` those whose jobs the operation
-        doesn't change. Raises Conflict without a list, and before the end of the scan.
+        This applies to operations whose filter has `ids`, `ids_in` or `args_in`.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+
+        Returns:
+            The values as strings, by reason. `no_job` lists the values without a matching job, and
+            `not_eligible` the values whose jobs the operation can't change. For the values in
+            `unchecked`, Awa couldn't determine which of the two applies.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the filter has no list, or the leader hasn't finished listing the jobs.
         """
     def get_workflow(
         self, job_id: int, *, limit: int = 100, cursor: str | None = None
     ) -> WorkflowDetail:
-        """Return the latest steps of a workflow, and what it waits for.
+        """Return a workflow's latest steps, and what it is waiting for.
 
-        For earlier steps, pass its `next_cursor`. Values above 256 KiB are left out. Raises
-        ValidationError, and NotFound also for a job that isn't a workflow.
+        Args:
+            job_id: The ID of the workflow's job.
+            limit: The maximum number of steps, from 1 to 1,000.
+            cursor: The `next_cursor` of the previous result, to read earlier steps.
+
+        Returns:
+            The workflow with its `state`, its `steps` (oldest first), what it `waits_for`, and the
+            descendants that it is `blocked_by`. `next_cursor` is None if there are no earlier
+            steps. Values above 256 KiB are left out.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist, isn't a workflow, or hasn't started yet.
         """
     def health_check(self) -> Health:
-        """Return whether jobs can run (`healthy`), the `problems` and some facts.
+        """Check the database connection, the schema, and that workers and a leader are running.
 
-        Never raises AwaError.
+        Problems, including an unreachable database, are reported in the result instead of being
+        raised. While a maintenance leader is being elected, the call waits up to three seconds.
+
+        Returns:
+            A dict with `healthy` and a list of `problems`. If they could be read, it also has
+            `pending_migrations`, `server_version`, `database_ms`, and the numbers of `workers` and
+            `maintenance` processes.
         """
     def heartbeat_callback(
         self,
@@ -451,28 +1015,107 @@ class Client:
         *,
         by: str | None = None,
     ) -> CallbackResult:
-        """Restart the timeout, with the same duration by default."""
-    def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
-        """Hold all operations after their current chunks, until they are released.
+        """Restart a callback's timeout, to report that the external work is still in progress.
 
-        Raises Conflict.
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+            timeout_seconds: The new timeout, counted from now. None reuses the callback's timeout.
+            by: The name of the sender. Unlike the other responses, a heartbeat doesn't store it.
+
+        Returns:
+            A dict with the `outcome` "extended", the new `expires_at`, and the `job_id`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the callback doesn't exist.
+            Conflict: If the callback already has a response or has expired, or if its job is no
+                longer waiting.
+        """
+    def hold_batch_operations(self, *, reason: str | None = None) -> Hold:
+        """Freeze all bulk operations after their current chunks, as an emergency stop.
+
+        New operations can still be submitted, but they also wait until `release_batch_operations`
+        is called. Workers keep running jobs.
+
+        Args:
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The status of the freeze: `held`, `held_at`, `held_by` and `reason`.
+
+        Raises:
+            Conflict: If operations are already frozen.
         """
     def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
-        """Insert a job, and return it with its id.
+        """Enqueue a job.
 
-        Options are `queue`, `kind`, `priority` 1 (first) to 4, `max_attempts`, `tags`, `metadata`,
-        `run_at` (an aware datetime), `ordering_key` (jobs with the same key are claimed in order),
-        `concurrency_key` and `concurrency_limit` (how many jobs with the same key run at once, 1 by
-        default) and `unique_opts` (see `awa.UniqueOpts`). `insertion` of the result is inserted,
-        ignored or replaced. Raises ValidationError with all invalid fields, and UniqueConflict with
-        the `job_id` of the duplicate.
+        To commit the job together with your own rows, use `transaction`.
+
+        Args:
+            args: The job's arguments: a dataclass, a pydantic model, or a dict together with
+                `kind`.
+            **options: The job's options. An option that is omitted or None comes from the job's
+                task if the task sets it, and otherwise has the default below.
+
+                - `kind`: The name that selects the handler. By default, it is derived from the
+                  class of `args`.
+                - `queue`: The queue name. The default is "default".
+                - `priority`: From 1 (first) to 4 (last). The default is 2.
+                - `run_at`: The earliest time to run, with a time zone. The default is now.
+                - `max_attempts`: The number of attempts after which the job fails permanently. The
+                  default is the client's `max_attempts`, or 25.
+                - `tags`: Labels to find the job by.
+                - `metadata`: A JSON object that is stored with the job.
+                - `expires`: Cancel the job instead of starting it after this time. Seconds or a
+                  timedelta count from the enqueue. By default, jobs don't expire.
+                - `unique_opts`: Which jobs count as duplicates, and what happens to them. See
+                  `awa.UniqueOpts`.
+                - `ordering_key`: Jobs with the same key, queue and priority are claimed in order.
+                - `concurrency_key`: Limits how many jobs with this key run at the same time.
+                - `concurrency_limit`: The limit for `concurrency_key`. The default is 1.
+                - `sequential`: Run the jobs of the concurrency key one at a time, in order. With
+                  True, a failed job halts the key. With "continue", the next job starts.
+
+        Returns:
+            The job with its `id`. Its `insertion` is "inserted", or "ignored" or "replaced" if
+            `unique_opts` resolved a duplicate that way.
+
+        Raises:
+            ValidationError: If the arguments or options are invalid. Its `fields` lists the
+                problems.
+            UniqueConflict: If another job holds the unique key. Its `job_id` identifies that job.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job.queue, job.priority, job.state.value
+            ('mail', 2, 'available')
         """
     def insert_many(self, jobs: Sequence[Any], **options: Unpack[JobOptions]) -> list[Job[Any]]:
-        """Insert several jobs, all or none, and return them in order.
+        """Enqueue several jobs atomically: either all of them are stored, or none.
 
-        Each is the arguments of a job, or an `awa.Draft` with options of its own. More than 10,000
-        jobs or 16 MiB need several statements in one transaction. Raises the same errors as
-        `insert`, with the job's position.
+        This saves the round trips of calling `insert` in a loop. Above 10,000 jobs or 16 MiB, it
+        sends several statements in one transaction.
+
+        Args:
+            jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
+                own.
+            **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+
+        Returns:
+            The jobs with their IDs, in the order given.
+
+        Raises:
+            ValidationError: If a job or an option is invalid. The error names the job's position.
+            UniqueConflict: If a unique job duplicates an existing job or another job in the list.
+
+        Example:
+            >>> jobs = await client.insert_many(
+            ...     [{"to": "ada"}, awa.Draft({"to": "grace"}, priority=1)], kind="send_mail"
+            ... )
+            >>> [job.priority for job in jobs]
+            [2, 1]
         """
     def lifespan(self, function: L) -> L:
         """Open and close resources once in each process that runs handlers.
@@ -497,15 +1140,44 @@ class Client:
         reason: str | None = None,
         limit: int = PAGE_DEFAULT_ROWS,
     ) -> list[Item]:
-        """Return the items of an operation by job id: pending, processed, skipped or errored, with
-        the reason.
+        """List what a bulk operation did to each of its jobs, ordered by job ID.
 
-        `batch_operation_items_page` returns more than `limit`.
+        Use `batch_operation_items_page` to read beyond `limit`.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            outcome: Return only items in this state: "pending", "processed", "skipped" or
+                "errored".
+            reason: Return only items with this reason, such as "claimed" or "unique_conflict".
+            limit: The maximum number of results, from 1 to 1,000.
+
+        Returns:
+            One item per job, with its `job_id`, its outcome in `state`, the `reason`, any `error`,
+            and the job's previous values in `before`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the operation doesn't exist.
         """
     def list_batch_operations(
         self, *, state: str | None = None, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[Operation]:
-        """Return operations, newest first. `batch_operations_page` returns more than `limit`."""
+        """List bulk operations, newest first.
+
+        Use `batch_operations_page` to read beyond `limit`.
+
+        Args:
+            state: Return only operations in this state: "pending", "scanning", "running", "paused",
+                "cancelling", "completed", "cancelled" or "failed".
+            limit: The maximum number of results, from 1 to 1,000.
+
+        Returns:
+            The operations, without the `totals`, `undos` and `chunk_times` that
+            `get_batch_operation` adds.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+        """
     def list_cron_jobs(
         self,
         *,
@@ -515,9 +1187,21 @@ class Client:
         search: str | None = None,
         kind: str | None = None,
     ) -> list[CronJob]:
-        """Return schedules by name. `retired` includes those that no program declares any more.
+        """List the stored schedules, ordered by name.
 
-        `search` is a part of the name, and `kind` is the kind of their jobs.
+        Args:
+            retired: Include the schedules that were removed from the code that declared them.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: A cursor from `cron_jobs_page`, to continue after that page.
+            search: Return only schedules with this text in their name, ignoring case.
+            kind: Return only schedules whose jobs have this kind.
+
+        Returns:
+            The schedules. Each has its `name`, `cron_expr`, `state` ("active", "paused" or
+            "retired") and `next_fire_at`, and the `args` and options of its jobs.
+
+        Raises:
+            ValidationError: If an argument is invalid.
         """
     def list_dlq(
         self,
@@ -530,11 +1214,25 @@ class Client:
         limit: int = 50,
         cursor: str | None = None,
     ) -> list[DeadLetter]:
-        """Return dead letters, newest first: the columns of the job, `dlq_at`, `reason` and the
-        last `error`.
+        """List the dead letters that match all given conditions, newest first.
 
-        Reasons are `attempts_exhausted`, `terminal_error`, `callback_failed`, and those given to
-        `move_to_dlq`. Similar errors have the same `fingerprint`.
+        Args:
+            queue: Select the dead letters in this queue.
+            kind: Select the dead letters of this job kind.
+            fingerprint: Select the dead letters with this `fingerprint`, which similar errors
+                share.
+            reason: Select by why the job became a dead letter: "attempts_exhausted",
+                "terminal_error", "callback_failed", or the reason of a "move_to_dlq" operation.
+            before: Select the jobs that became dead letters before this time, with a time zone.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: A cursor from `dlq_page`, to continue after that page.
+
+        Returns:
+            One dict per dead letter, with the job's fields, such as `id`, `kind` and `args`, and
+            with `dlq_at`, `reason`, `fingerprint` and the last `error`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
         """
     def list_events(
         self,
@@ -547,11 +1245,32 @@ class Client:
         subject: object = None,
         limit: int = PAGE_DEFAULT_ROWS,
     ) -> list[Event]:
-        """Return who changed what, when and why, newest first.
+        """List the events of the timeline, the audit log of who changed what, when and why.
 
-        `since` and `until` are times, or durations before now such as "2h". `action` is an action
-        such as "queue.paused", or its first part. `subject` is the name or id of a queue, schedule,
-        operation, rule or job. Raises ValidationError.
+        Args:
+            since: Return events at or after this time. A timedelta, or a text such as "2h", counts
+                back from now.
+            until: Return events before this time, in the same formats as `since`.
+            actor: Return events by this person or database user.
+            queue: Return events that concern this queue.
+            action: Return events with this action, such as "queue.paused", or in this category,
+                such as "queue".
+            subject: Return events about the queue, schedule, operation, rule or job with this name
+                or ID.
+            limit: The maximum number of events, from 1 to 100,000.
+
+        Returns:
+            The events that match all conditions, newest first. Each has its time in `at`, and an
+            `actor`, `action`, `subject`, `description`, `reason` and `details`.
+
+        Raises:
+            ValidationError: If an argument is invalid, or `until` isn't later than `since`.
+
+        Example:
+            >>> await client.pause_queue("mail", "ada", "the provider is down")
+            >>> (event,) = await client.list_events(since="1h", action="queue.paused")
+            >>> event["actor"], event["reason"]
+            ('ada', 'the provider is down')
         """
     def list_jobs(
         self,
@@ -564,17 +1283,60 @@ class Client:
         limit: int = PAGE_DEFAULT_ROWS,
         before_id: int | None = None,
     ) -> list[Job[Any]]:
-        """Return jobs, newest first. Pass the last id as `before_id` for the next page.
+        """List the jobs that match all given conditions, newest first.
 
-        `filter` is a filter or a search, such as "kind:send_invoice release:1.5.0".
-        Large arguments are replaced by `{"_awa_omitted": …}`. Use `get_job` to read them.
+        Args:
+            filter: An `awa.JobFilter`, a mapping of its fields, or a search such as
+                `"kind:send_invoice release:1.5.0"`. None selects all jobs.
+            state: Return only jobs in this `awa.JobState`, such as "failed".
+            kind: Return only jobs of this kind.
+            queue: Return only jobs in this queue.
+            tag: Return only jobs with this tag.
+            limit: The maximum number of results, from 1 to 1,000.
+            before_id: Return only jobs with a lower ID. For the next page, pass the ID of the last
+                job that you received.
+
+        Returns:
+            The jobs. Large arguments are replaced by `{"_awa_omitted": …}`, and `get_job` can load
+            them.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> [job.kind for job in await client.list_jobs("queue:mail state:available")]
+            ['send_mail']
         """
     def list_releases(self, *, limit: int = PAGE_DEFAULT_ROWS) -> list[Release]:
-        """Return the releases that workers have reported with `AWA_RELEASE`, current ones first."""
+        """List the releases of your code that workers have reported through `AWA_RELEASE`.
+
+        Args:
+            limit: The maximum number of results, from 1 to 1,000.
+
+        Returns:
+            The running and paused releases, followed by the others, each group with the latest
+            deploy first. Each dict has the `release` name, `deployed_at`, `paused`, its `queues`,
+            and the numbers of its `workers` and `crashes`.
+
+        Raises:
+            ValidationError: If the limit is out of range.
+        """
     def list_rules(
         self, *, ended: bool = False, limit: int = PAGE_DEFAULT_ROWS
     ) -> list[StoredRule]:
-        """Return the rules in force, newest first. `ended` includes the others."""
+        """List the rules that are active or still gradually releasing their jobs, newest first.
+
+        Args:
+            ended: Also include the rules that have ended or expired.
+            limit: The maximum number of results, from 1 to 1,000.
+
+        Returns:
+            The rules, without the `values` and `events` that `get_rule` adds.
+
+        Raises:
+            ValidationError: If the limit is out of range.
+        """
     def middleware(self, function: M) -> M:
         """Register a function that wraps every handler.
 
@@ -614,7 +1376,25 @@ class Client:
             ValidationError: If an existing schema uses the other storage engine.
         """
     def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
-        """Move a waiting job to another queue. Raises NotFound, Conflict, UniqueConflict."""
+        """Move an available, scheduled or retryable job to another queue.
+
+        The move takes effect immediately. To move many jobs, use `move_queue`.
+
+        Args:
+            job_id: The job ID.
+            queue: The queue to move the job to. It may be new or paused.
+            priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, or another transaction keeps it locked for
+                five seconds.
+            UniqueConflict: If another job holds the unique key that this job would need.
+        """
     def move_queue(
         self,
         queue: str,
@@ -624,7 +1404,59 @@ class Client:
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
     ) -> Operation:
-        """Submit an operation that moves waiting jobs to another queue, and return it."""
+        """Submit a bulk operation that moves waiting jobs to another queue.
+
+        It selects available, scheduled and retryable jobs. They keep their IDs and their order, and
+        wait behind the jobs that are already in the new queue. Use `preview_move_queue` to see them
+        first, and `undo_batch_operation` to move them back.
+
+        This call only stores the operation. The maintenance leader carries it out, so a process
+        with the maintenance role must be running. Workers have that role by default, and a script
+        can take it with `await client.start(roles=["maintenance"])`.
+
+        Args:
+            queue: The queue to move the jobs to. It may be new or paused.
+            priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
+                priority.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+            **options: How the operation runs. `submit_batch_operation` explains each option in
+                full.
+
+                - `plan_token`: The token of a preview, which limits the operation to its jobs.
+                - `reason`: Why you make this change, for the timeline.
+                - `idempotency_key`: A text that makes it safe to repeat the call.
+                - `max_rows_per_second`: The maximum number of jobs to process per second.
+                - `max_jobs`: The maximum number of jobs to select.
+                - `not_before`: The earliest time to start, with a time zone.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+
+        Returns:
+            The new operation. Pass its `id` to `wait_batch_operation`. Its `warnings`, if present,
+            are also logged, and say for example that no maintenance leader is running.
+
+        Raises:
+            ValidationError: If an argument is invalid, the filter is empty without `allow_all`, or
+                `plan_token` comes from the preview of a different change.
+            Conflict: If a different request has used the same `idempotency_key`.
+            PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
+            PlanExpired: If `plan_token` has expired. Preview again for a new token.
+            TooSlow: If recounting the jobs of `plan_token` takes too long.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> preview = await client.preview_move_queue("slow", filter={"queue": "mail"})
+            >>> move = await client.move_queue(
+            ...     "slow", filter={"queue": "mail"}, plan_token=preview["plan_token"]
+            ... )
+            >>> await client.start(roles=["maintenance"])  # unless a worker is running
+            >>> move = await client.wait_batch_operation(move["id"], timeout=60)
+            >>> move["state"], move["processed"]
+            ('completed', 1)
+            >>> await client.shutdown()
+        """
     def on(self, event: Event | str) -> Callable[[H], H]:
         """Register a hook that this client's worker calls when a job event occurs.
 
@@ -659,11 +1491,42 @@ class Client:
     def pause_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation:
-        """Pause an operation after its current chunk. Raises NotFound, Conflict."""
+        """Pause a bulk operation until `resume_batch_operation` is called.
+
+        The call waits for the current chunk, so the operation changes no job after it returns.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The operation, in the state "paused".
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation is already paused, is waiting for an approval, is being
+                cancelled or has ended.
+        """
     def pause_cron_job(
         self, name: str, paused_by: str | None = None, *, reason: str | None = None
     ) -> CronJob:
-        """Pause a schedule. Raises NotFound."""
+        """Stop a schedule from enqueueing jobs, until `resume_cron_job` is called.
+
+        Jobs that it has already enqueued still run. Pausing a paused schedule keeps the original
+        pause, and adds `warnings` to the result.
+
+        Args:
+            name: The schedule's name.
+            paused_by: The name to record for the pause. The default is the database user.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated schedule.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+        """
     def pause_cron_jobs(
         self,
         *,
@@ -673,7 +1536,7 @@ class Client:
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Pause the schedules with this `kind` of job, and this `search` in their name.
+        """Pause all schedules that match a job kind, a part of the name, or both.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -693,7 +1556,28 @@ class Client:
     def pause_queue(
         self, queue: str, paused_by: str | None = None, reason: str | None = None
     ) -> QueueSettings:
-        """Pause a queue. Running jobs finish. Pausing it again keeps the first actor and reason."""
+        """Stop workers from starting jobs in a queue, until `resume_queue` is called.
+
+        Running jobs finish normally, and producers can still enqueue. Pausing a paused queue keeps
+        the original `paused_by` and reason.
+
+        Args:
+            queue: The queue name. The queue doesn't have to exist yet.
+            paused_by: The name to record for the pause. The default is the database user.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The queue's updated settings.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+
+        Example:
+            >>> settings = await client.pause_queue("mail", reason="the provider is down")
+            >>> settings["paused"]
+            True
+            >>> await client.resume_queue("mail")
+        """
     def pause_release(
         self,
         release: str,
@@ -702,9 +1586,24 @@ class Client:
         *,
         allow_unknown: bool = False,
     ) -> Release:
-        """Stop the workers of a release from claiming jobs. Jobs that they have claimed finish.
+        """Stop the workers of a release from claiming jobs, for example after a bad deploy.
 
-        Raises NotFound if no worker has reported the release, unless you `allow_unknown`.
+        Jobs that they have already claimed finish, and workers of other releases keep running. Call
+        `resume_release` to end the pause.
+
+        Args:
+            release: The value of the workers' `AWA_RELEASE`.
+            paused_by: The name to record for the pause. The default is the database user.
+            reason: Why you make this change. The timeline shows this text.
+            allow_unknown: Pause the release even if none of its workers has started yet.
+
+        Returns:
+            The paused release. Its `warnings`, if present, name the queues that have no other
+            worker.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If no worker has reported the release, and `allow_unknown` isn't set.
         """
     def periodic(
         self,
@@ -719,68 +1618,210 @@ class Client:
         end: datetime | str | None = None,
         **options: Unpack[JobOptions],
     ) -> None:
-        """Declare a schedule: `periodic("report", "0 9 * * 1-5", Report(…),
-        timezone="Europe/Berlin")`.
+        """Declare a schedule in code, which enqueues a job at regular times.
 
-        The expression has five fields (minute, hour, day, month, weekday), or six with seconds
-        first. It may also be a shorthand such as `@daily`, or a timedelta for an interval. One that
-        can't mean what it says, such as `*/90 * * * *`, causes a UserWarning. There is no
-        tick before `start` or after `end`, and an interval counts from `start`.
+        Call it before `client.start`. The schedule is stored when a worker of this client starts,
+        and the maintenance leader enqueues its jobs. It is retired once the running workers of this
+        `app` no longer declare it, so programs that share a database need different `app` names. To
+        create schedules at run time, use `set_cron_job`.
 
-        The arguments may be preceded by their type. If runs are missed because there is no
-        maintenance leader, one job is enqueued for all of them (`missed="coalesce"`) or one for
-        each ("catch_up"). The options are those of `insert`, without `run_at`.
+        Args:
+            name: The schedule's name.
+            cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
+                six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
+                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
+                run every 90 minutes, causes a `UserWarning`.
+            args_type: The job's arguments, as in `insert`. Alternatively, pass their class here and
+                the arguments in `args`.
+            args: The job's arguments, if `args_type` is their class.
+            timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
+                `ZoneInfo`.
+            missed: What to do about runs that were missed while no maintenance leader was running.
+                "coalesce" enqueues one job for all of them, and "catch_up" enqueues one for each.
+            start: The earliest time of a run, with a time zone. An interval counts from this time.
+            end: The latest time of a run, with a time zone.
+            **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
+                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
+                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
 
-        Schedules are stored when a worker of this client starts, and retired when no running worker
-        of this `app` declares them. Programs that share a database need different `app` names.
-        Raises ValidationError, and Conflict for a duplicate name.
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If this client already declares a schedule with this name.
+
+        Example:
+            >>> client.periodic(
+            ...     "report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
+            ... )
         """
     def preview_batch_operation(
         self, op_kind: str, spec: Mapping[str, Any], filter: Filter = None
     ) -> Preview:
-        """Return what an operation would change now: `total_matched`, a `sample`, a breakdown, and
-        the expected duration.
+        """Show which jobs a bulk operation would change, without changing or locking any.
 
-        Its `plan_token` binds a submission to these jobs. Changes and locks nothing. Raises
-        ValidationError as `submit_batch_operation` does, and TooSlow.
+        Args:
+            op_kind: The kind of operation, such as "cancel". `submit_batch_operation` lists them.
+            spec: The parameters of that kind, such as `{"queue": "slow"}` for "move_queue".
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+
+        Returns:
+            The preview. `total_matched` is the number of selected jobs, `sample` shows some of
+            them, and `warnings` lists what to know before you submit. Submit with its `plan_token`
+            to leave out jobs that arrive after the preview.
+
+        Raises:
+            ValidationError: If the kind, the spec or the filter is invalid.
+            TooSlow: If counting the jobs takes more than a minute.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> preview = await client.preview_batch_operation("cancel", {}, {"queue": "mail"})
+            >>> preview["total_matched"], preview["breakdown"]["kind"]
+            (1, {'send_mail': 1})
         """
     def preview_continue_batch_operation(self, operation_id: UUID | str) -> Preview:
-        """Return what `continue_batch_operation` would change now. As `preview_batch_operation`."""
+        """Show which jobs `continue_batch_operation` would change, without changing any.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+
+        Returns:
+            The preview. `total_matched` is the number of selected jobs, `sample` shows some of
+            them, and `warnings` lists what to know before you submit. Submit with its `plan_token`
+            to leave out jobs that arrive after the preview.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation is an undo or an erasure, or if it or another operation with
+                the same change is still active.
+            TooSlow: If counting the jobs takes more than a minute.
+        """
     def preview_cron_backfill(
         self,
         name: str,
         since: datetime | timedelta | str,
         until: datetime | timedelta | str | None = None,
     ) -> Backfill:
-        """Return the `ticks` that `backfill_cron_job` would enqueue, and change nothing."""
+        """Show which missed runs `backfill_cron_job` would enqueue, without enqueueing any.
+
+        Args:
+            name: The schedule's name.
+            since: The start of the range, inclusive. A timedelta, or a text such as "3d", counts
+                back from now.
+            until: The end of the range, inclusive, in the same formats. The default is now.
+
+        Returns:
+            A dict whose `ticks` lists the missed due times, oldest first. `recorded` counts the
+            other ticks in the range.
+
+        Raises:
+            ValidationError: If the range is invalid or has more than 20,000 ticks.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is retired.
+        """
     def preview_move_queue(
         self, queue: str, priority: int | None = None, filter: Filter = None
     ) -> Preview:
-        """Preview `move_queue`."""
+        """Show which jobs `move_queue` would move, without changing or locking any.
+
+        Args:
+            queue: The queue to move the jobs to. It may be new or paused.
+            priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
+                priority.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+
+        Returns:
+            The preview. `total_matched` is the number of selected jobs, `sample` shows some of
+            them, and `warnings` lists what to know before you submit. Submit with its `plan_token`
+            to leave out jobs that arrive after the preview.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting the jobs takes more than a minute.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> preview = await client.preview_move_queue("slow", filter={"queue": "mail"})
+            >>> preview["total_matched"]
+            1
+        """
     def preview_rule(
         self,
         action: str,
         spec: Mapping[str, Any] | None,
         filter: JobFilter | Mapping[str, Any] | None = None,
     ) -> RulePreview:
-        """Return the waiting jobs that a rule would apply to now (`total_matched`, `sample`,
-        `breakdown`), and the number of matching jobs that are `running` and would continue.
+        """Show which waiting jobs a rule would apply to now, without creating it.
 
-        Raises ValidationError and TooSlow.
+        Args:
+            action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
+            spec: The parameters of the action, or None if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+
+        Returns:
+            The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
+            `warnings`. `running` counts the matching jobs that have already started, which the rule
+            wouldn't interrupt.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting the jobs takes more than a minute.
         """
     def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
-        """Preview `set_priority`."""
+        """Show which jobs `set_priority` would change, without changing or locking any.
+
+        Args:
+            priority: The jobs' new priority, from 1 (first) to 4 (last).
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+
+        Returns:
+            The preview. `total_matched` is the number of selected jobs, `sample` shows some of
+            them, and `warnings` lists what to know before you submit. Submit with its `plan_token`
+            to leave out jobs that arrive after the preview.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            TooSlow: If counting the jobs takes more than a minute.
+        """
     def preview_undo_batch_operation(
         self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
     ) -> Preview:
-        """Return how many jobs an undo would restore, and why it can't restore others. As
-        `preview_batch_operation`.
+        """Show which jobs `undo_batch_operation` would restore, without changing or locking any.
 
-        Changes and locks nothing. Raises NotFound, Conflict as `undo_batch_operation` does, and
-        TooSlow.
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
+                with their current values, so after a move, `queue` means the new queue.
+            also_ran: For a move, also move back the jobs that have run since and are waiting again,
+                for example for a retry.
+
+        Returns:
+            The preview. `total_matched` counts the jobs that can be restored, and `ineligible`
+            counts the others by reason. You can pass its `plan_token` to `undo_batch_operation`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation can't be undone. `undo_batch_operation` lists the reasons.
+            TooSlow: If counting the jobs takes more than a minute.
         """
     def purge_batch_operations(self, before: datetime) -> int:
-        """Delete operations that ended before a time. Returns how many."""
+        """Delete the records of ended bulk operations before their retention period is over.
+
+        Their jobs aren't affected, but the operations can no longer be undone or continued.
+
+        Args:
+            before: Delete the operations that ended before this time.
+
+        Returns:
+            The number of deleted operations.
+
+        Raises:
+            ValidationError: If `before` has no time zone or is in the future.
+        """
     def purge_dlq(
         self,
         *,
@@ -791,25 +1832,99 @@ class Client:
         before: datetime | None = None,
         allow_all: bool = False,
     ) -> int:
-        """Delete all matching dead letters in a batch operation. Returns how many. `allow_all` is
-        required without a filter.
+        """Delete all matching dead letters. This can't be undone.
+
+        The call submits a bulk operation and waits for it. If no maintenance leader is running, the
+        call runs the operation itself.
+
+        Args:
+            queue: Select the dead letters in this queue.
+            kind: Select the dead letters of this job kind.
+            fingerprint: Select the dead letters with this `fingerprint`, which similar errors
+                share.
+            reason: Select by why the job became a dead letter: "attempts_exhausted",
+                "terminal_error", "callback_failed", or the reason of a "move_to_dlq" operation.
+            before: Select the jobs that became dead letters before this time, with a time zone.
+            allow_all: Confirm that a call without conditions is meant to select every dead letter.
+
+        Returns:
+            The number of deleted dead letters.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotConfirmed: If there is no condition, and `allow_all` isn't set.
+            Conflict: If the operation needs an approval, or somebody cancels it.
+            DatabaseError: If the operation fails. Jobs that it has changed stay changed.
         """
     def queue_stats(self, queue: str | None = None) -> list[QueueStats]:
-        """Return each queue with its jobs by state, its pause, and the age of the oldest waiting
-        job in seconds.
+        """Return the exact job counts and the settings of each queue.
+
+        Args:
+            queue: Return only this queue. An unknown name gives an empty list.
+
+        Returns:
+            One dict per `queue`, with a count for each job state, such as `available`, `running`
+            and `failed`. It also has `paused`, the limits, and `oldest_available_age_s`, the age of
+            the oldest available job in seconds.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> (stats,) = await client.queue_stats("mail")
+            >>> stats["available"], stats["running"]
+            (1, 0)
         """
     def reject_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation:
-        """Reject and cancel an operation that waits for an approval. Raises NotFound, Conflict."""
+        """Reject a bulk operation that is waiting for an approval, which cancels it.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The cancelled operation, with your answer in `approval`.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation isn't waiting for an approval.
+            Forbidden: If your database role isn't an operator.
+        """
     def release_batch_operations(self, *, reason: str | None = None) -> Hold:
-        """Release all operations. Raises Conflict if they aren't held."""
+        """Unfreeze bulk operations after `hold_batch_operations`.
+
+        Operations that were paused individually stay paused.
+
+        Args:
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The status of the freeze, in which `held` is False.
+
+        Raises:
+            Conflict: If operations aren't frozen.
+        """
     def remove_cron_job(
         self, name: str, *, reason: str | None = None, connection: object = None
     ) -> CronJob:
-        """Delete a created or a retired schedule with its arguments. Raises NotFound, Conflict.
+        """Delete a dynamic or retired schedule, including its stored arguments.
 
-        `connection` is as for `set_cron_job`.
+        Jobs that it has already enqueued still run.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+            connection: Make the change in this transaction: an `awa.Transaction`, or a connection
+                or session that `awa.bridge` accepts.
+
+        Returns:
+            The schedule as it was before the deletion.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+            Conflict: If the schedule is declared in code and isn't retired. Remove its `periodic`
+                call and deploy first.
         """
     def remove_cron_jobs(
         self,
@@ -820,7 +1935,9 @@ class Client:
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Delete created schedules with their arguments.
+        """Delete the matching dynamic schedules, including their stored arguments.
+
+        Schedules that are declared in code are left out, and counted in `declared`.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -837,7 +1954,22 @@ class Client:
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
     def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
-        """Change when a waiting job is due. Raises NotFound, Conflict, UniqueConflict."""
+        """Change when an available, scheduled or retryable job is due.
+
+        Args:
+            job_id: The job ID.
+            run_at: The new due time with a time zone, as a datetime or in ISO 8601 format.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, is a workflow that is waiting for a step, or
+                stays locked by another transaction for five seconds.
+            UniqueConflict: If another job holds the unique key that this job would need.
+        """
     def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any:
         """Wait for a job to complete, and return its handler's return value.
 
@@ -867,12 +1999,38 @@ class Client:
     def resume_batch_operation(
         self, operation_id: UUID | str, *, reason: str | None = None
     ) -> Operation:
-        """Resume a paused operation where it stopped. After a failed trial, it changes all jobs.
+        """Resume a paused bulk operation where it stopped.
 
-        Raises NotFound, Conflict.
+        If a failed trial paused the operation, resuming overrides the trial: all remaining jobs are
+        changed without further checks.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The operation, in the state that it had before the pause.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            Conflict: If the operation isn't paused.
         """
     def resume_cron_job(self, name: str, *, reason: str | None = None) -> CronJob:
-        """Resume a schedule from its next due time. Raises NotFound."""
+        """Resume a paused schedule from its next due time.
+
+        Runs that were due during the pause are skipped. `backfill_cron_job` can enqueue them.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated schedule, with its next run in `next_fire_at`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+        """
     def resume_cron_jobs(
         self,
         *,
@@ -883,7 +2041,7 @@ class Client:
         preview: bool = False,
         plan_token: str | None = None,
     ) -> CronChange:
-        """Resume schedules from their next due times.
+        """Resume the matching schedules from their next due times.
 
         Args:
             kind: Select the schedules whose jobs have this kind.
@@ -905,17 +2063,76 @@ class Client:
     def resume_external(
         self, callback_id: UUID | str, payload: Any = None, *, by: str | None = None
     ) -> CallbackResult:
-        """Run the waiting job's handler again at once, with the payload in `job.callback_result`.
-        This doesn't count as an attempt.
+        """Pass a response to a job that is waiting for a callback, and run its handler again.
+
+        The job becomes available immediately, and resuming it doesn't use up an attempt.
+
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+            payload: Any JSON value of up to 1 MiB. The handler reads it from `job.callback_result`.
+            by: The name to record as the sender of the response.
+
+        Returns:
+            A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
+            "applied", or "recorded" if the handler is still running and will receive the response
+            when it begins to wait.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the callback doesn't exist.
+            Conflict: If the callback already has a response or has expired, or if its job is no
+                longer waiting.
         """
     def resume_queue(self, queue: str, *, reason: str | None = None) -> QueueSettings:
-        """Resume a queue. Raises NotFound for a queue that was never paused or configured."""
-    def resume_release(self, release: str, *, reason: str | None = None) -> Release:
-        """Let the workers of a release claim jobs again. Raises NotFound."""
-    def retry(self, job_id: int) -> Job[Any]:
-        """Run a failed, cancelled, retryable or scheduled job now.
+        """Let workers start jobs in a paused queue again.
 
-        Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
+        Args:
+            queue: The queue name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The queue's updated settings.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the queue has never been paused or configured.
+        """
+    def resume_release(self, release: str, *, reason: str | None = None) -> Release:
+        """Let the workers of a paused release claim jobs again.
+
+        Args:
+            release: The value of the workers' `AWA_RELEASE`.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The updated release.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the release is unknown.
+        """
+    def retry(self, job_id: int) -> Job[Any]:
+        """Make a failed, cancelled, retryable or scheduled job available to run now.
+
+        The job keeps its ID and its errors. If it has no attempts left, it gets one more.
+
+        Args:
+            job_id: The job ID.
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state.
+            UniqueConflict: If another job holds the unique key that this job would need.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> job = await client.cancel(job.id)
+            >>> (await client.retry(job.id)).state.value
+            'available'
         """
     def retry_all_from_dlq(
         self,
@@ -931,11 +2148,35 @@ class Client:
         allow_all: bool = False,
         kept: list[int] | None = None,
     ) -> int:
-        """Retry all matching dead letters in a batch operation. Returns how many. `allow_all` is
-        required without a filter.
+        """Run all matching dead letters again, each with a full set of attempts.
 
-        The ids of those that stay because another job has their unique key are added to the list
-        `kept`.
+        The call submits a bulk operation and waits for it. If no maintenance leader is running, the
+        call runs the operation itself.
+
+        Args:
+            queue: Select the dead letters in this queue.
+            kind: Select the dead letters of this job kind.
+            fingerprint: Select the dead letters with this `fingerprint`, which similar errors
+                share.
+            reason: Select by why the job became a dead letter: "attempts_exhausted",
+                "terminal_error", "callback_failed", or the reason of a "move_to_dlq" operation.
+            before: Select the jobs that became dead letters before this time, with a time zone.
+            to_queue: The queue to run them in. None keeps each job's queue.
+            to_priority: The new priority, from 1 (first) to 4 (last). None keeps each job's
+                priority.
+            run_at: The earliest time to run, with a time zone. The default is now.
+            allow_all: Confirm that a call without conditions is meant to select every dead letter.
+            kept: A list to which the call appends the IDs of the dead letters that it couldn't
+                retry, for example because another job holds their unique key.
+
+        Returns:
+            The number of jobs that were enqueued again.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotConfirmed: If there is no condition, and `allow_all` isn't set.
+            Conflict: If the operation needs an approval, or somebody cancels it.
+            DatabaseError: If the operation fails. Jobs that it has changed stay changed.
         """
     def retry_external(
         self,
@@ -944,7 +2185,27 @@ class Client:
         *,
         by: str | None = None,
     ) -> CallbackResult:
-        """Retry the waiting job after a backoff. Without attempts left, it fails."""
+        """Retry a job that is waiting for a callback, after a backoff.
+
+        If the job has no attempts left, it fails permanently.
+
+        Args:
+            callback_id: The ID of the callback that the job's handler registered.
+            error: The error message, or a mapping with the message in "error" and any other
+                details.
+            by: The name to record as the sender of the response.
+
+        Returns:
+            A dict with the `job_id`, the job's current `state`, and the `outcome`. The outcome is
+            "applied", or "recorded" if the handler is still running and will receive the response
+            when it begins to wait.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the callback doesn't exist.
+            Conflict: If the callback already has a response or has expired, or if its job is no
+                longer waiting.
+        """
     def retry_from_dlq(
         self,
         job_id: int,
@@ -953,15 +2214,40 @@ class Client:
         priority: int | None = None,
         run_at: datetime | None = None,
     ) -> Job[Any]:
-        """Give a dead letter all its attempts again, optionally in another queue or later.
+        """Run a dead letter again, with a full set of attempts.
 
-        Raises NotFound, Conflict, and UniqueConflict if another job has its unique key.
+        Args:
+            job_id: The job ID.
+            queue: The queue to run it in. None keeps the job's queue.
+            priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
+            run_at: The earliest time to run, with a time zone. The default is now.
+
+        Returns:
+            The updated job, which is no longer a dead letter.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job isn't a dead letter.
+            UniqueConflict: If another job holds the unique key that this job would need.
         """
     def rule_jobs_page(
         self, rule_id: UUID | str, *, limit: int = PAGE_DEFAULT_ROWS, cursor: str | None = None
     ) -> tuple[list[RuleJob], str | None]:
-        """Return the jobs that a rule has affected or couldn't evaluate, by id, and the cursor of
-        the next page (None: the last page). Raises NotFound.
+        """Return one page of the jobs that a rule has affected or couldn't evaluate, by job ID.
+
+        Args:
+            rule_id: The rule's ID, or a unique prefix of at least four characters.
+            limit: The maximum number of results, from 1 to 1,000.
+            cursor: The cursor that was returned with the previous page, or None for the first page.
+
+        Returns:
+            The entries and the cursor of the next page, which is None on the last page. Each entry
+            has a `job_id` and an `outcome`: "held", "released", "changed" or "left_alone".
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the rule doesn't exist.
         """
     def set_approval_policy(
         self,
@@ -973,11 +2259,27 @@ class Client:
         trusted_roles: Sequence[str] = (),
         reason: str | None = None,
     ) -> None:
-        """Require an approval for operations that are `irreversible`, have the effect of one of
-        these `kinds`, or select `more_than` so many jobs. Without a condition, the policy is off.
+        """Choose which bulk operations need a second person's approval.
 
-        `trusted_roles` may name their callers, as `awa serve` does. Raises ValidationError, and
-        Forbidden unless the role owns the schema.
+        An operation that meets any of the conditions stays pending until another database user
+        calls `approve_batch_operation`. Each call replaces the whole policy, and a call without
+        conditions turns it off. The policy applies to operations that are submitted afterwards.
+
+        Args:
+            irreversible: Require an approval for operations that can't be undone.
+            kinds: Require an approval for these kinds of operation, and for others with the same
+                effect. For example, "cancel" also covers "dedupe" and `drain_queue`.
+            more_than: Require an approval for operations that select more than this many jobs.
+            expiry_seconds: How long a request waits for an answer before the operation is
+                cancelled. The default is 24 hours.
+            trusted_roles: Database roles that may act on behalf of named users. List the role of
+                `awa serve` here, so that its users can approve each other's operations.
+            reason: Why you make this change. The timeline shows this text.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            Forbidden: If your database role doesn't own the schema.
+            DatabaseError: If a database of a fleet is unreachable. Repeat the call when it is back.
         """
     def set_cron_job(
         self,
@@ -995,28 +2297,103 @@ class Client:
         database: str | None = None,
         **options: Unpack[JobOptions],
     ) -> CronJob:
-        """Create or replace a schedule, which stays until `remove_cron_job`.
+        """Create or replace a dynamic schedule, such as a report that a customer has configured.
 
-        The times and options are those of `periodic`. With `jitter`, it runs later by a part of
-        that many seconds, which depends only on its name. With `connection`, the change is part of
-        its transaction. It is an `awa.Transaction`, or a connection or session that `awa.bridge`
-        accepts. In a fleet, `key` or `database` places a schedule that has no `connection`. Raises
-        ValidationError, and Conflict for a name that a program declares.
+        Unlike a schedule from `periodic`, it is stored immediately, and exists until
+        `remove_cron_job` is called. The maintenance leader enqueues its jobs. Replacing a paused
+        schedule doesn't resume it.
+
+        Args:
+            name: The schedule's name.
+            cron_expr: A cron expression with five fields (minute, hour, day, month, weekday), or
+                six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
+                for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
+                run every 90 minutes, causes a `UserWarning`.
+            args: The job's arguments, as in `insert`.
+            timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
+                `ZoneInfo`.
+            missed: What to do about runs that were missed while no maintenance leader was running.
+                "coalesce" enqueues one job for all of them, and "catch_up" enqueues one for each.
+            start: The earliest time of a run, with a time zone. An interval counts from this time.
+            end: The latest time of a run, with a time zone.
+            jitter: The maximum delay of each run, in whole seconds or as a timedelta, up to a week.
+                The actual delay is derived from the name, so it is the same for every run. Use it
+                to spread out schedules that share an expression.
+            connection: Make the change in this transaction: an `awa.Transaction`, or a connection
+                or session that `awa.bridge` accepts.
+            key: In a fleet, the key that selects the database. It is ignored with `connection`.
+            database: In a fleet, the name of the database. It can't be combined with `connection`.
+            **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
+                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
+                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+
+        Returns:
+            The stored schedule, with its next run in `next_fire_at`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If a program declares a schedule with this name in its code.
+
+        Example:
+            >>> schedule = await client.set_cron_job(
+            ...     "report-acme", "0 9 * * 1-5", {"customer": "acme"}, kind="send_report"
+            ... )
+            >>> schedule["description"]
+            'At 09:00 on Monday through Friday'
         """
     def set_dlq(self, queue: str, enabled: bool) -> DlqSetting:
-        """Set whether failed jobs of a queue become dead letters from now on.
+        """Turn the dead-letter queue (DLQ) of a queue on or off.
 
-        The default is off.
+        While it is on, jobs that fail permanently are kept for review as dead letters. It is off by
+        default. Changing it doesn't affect jobs that have already failed.
+
+        Args:
+            queue: The queue name. The queue doesn't have to exist yet.
+            enabled: Whether failed jobs become dead letters.
+
+        Returns:
+            A dict with `queue` and `dlq_enabled`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
         """
     def set_enqueue_shards(self, queue: str, shards: int) -> QueueSettings:
-        """Spread new jobs of each priority over `shards` lanes (1 to 64). Waiting jobs keep their
-        lane.
+        """Split a busy queue into shards, so that more workers can claim jobs at the same time.
 
-        With more lanes, more workers can claim at the same time. Jobs with the same ordering key
-        stay in one. Raises Conflict while the queue has unfinished jobs with an ordering key.
+        New jobs of each priority are spread over the shards, and waiting jobs stay where they are.
+        Jobs are claimed in order only within a shard. Jobs with the same ordering key share a
+        shard.
+
+        Args:
+            queue: The queue name.
+            shards: The number of shards, from 1 to 64. A new queue has one.
+
+        Returns:
+            The queue's updated settings.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            Conflict: If the queue has unfinished jobs with an ordering key, because newer jobs
+                could overtake them.
         """
     def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
-        """Change the priority of a waiting job, 1 (first) to 4. Raises NotFound, Conflict."""
+        """Change the priority of an available, scheduled or retryable job.
+
+        To change many jobs, use `set_priority`.
+
+        Args:
+            job_id: The job ID.
+            priority: The new priority, from 1 (first) to 4 (last).
+
+        Returns:
+            The updated job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the job doesn't exist.
+            Conflict: If the job is in another state, or another transaction keeps it locked for
+                five seconds.
+        """
     def set_priority(
         self,
         priority: int,
@@ -1025,7 +2402,44 @@ class Client:
         allow_all: bool = False,
         **options: Unpack[OperationOptions],
     ) -> Operation:
-        """Submit an operation that changes the priority of waiting jobs, and return it."""
+        """Submit a bulk operation that changes the priority of waiting jobs.
+
+        It selects available, scheduled and retryable jobs. Use `preview_set_priority` to see them
+        first, and `undo_batch_operation` to restore their priorities.
+
+        This call only stores the operation. The maintenance leader carries it out, so a process
+        with the maintenance role must be running. Workers have that role by default, and a script
+        can take it with `await client.start(roles=["maintenance"])`.
+
+        Args:
+            priority: The jobs' new priority, from 1 (first) to 4 (last).
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+            **options: How the operation runs. `submit_batch_operation` explains each option in
+                full.
+
+                - `plan_token`: The token of a preview, which limits the operation to its jobs.
+                - `reason`: Why you make this change, for the timeline.
+                - `idempotency_key`: A text that makes it safe to repeat the call.
+                - `max_rows_per_second`: The maximum number of jobs to process per second.
+                - `max_jobs`: The maximum number of jobs to select.
+                - `not_before`: The earliest time to start, with a time zone.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+
+        Returns:
+            The new operation. Pass its `id` to `wait_batch_operation`. Its `warnings`, if present,
+            are also logged, and say for example that no maintenance leader is running.
+
+        Raises:
+            ValidationError: If an argument is invalid, the filter is empty without `allow_all`, or
+                `plan_token` comes from the preview of a different change.
+            Conflict: If a different request has used the same `idempotency_key`.
+            PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
+            PlanExpired: If `plan_token` has expired. Preview again for a new token.
+            TooSlow: If recounting the jobs of `plan_token` takes too long.
+        """
     def set_queue_limits(
         self,
         queue: str,
@@ -1035,11 +2449,32 @@ class Client:
         rate_period_seconds: float | None = None,
         reason: str | None = None,
     ) -> QueueSettings:
-        """Limit for all workers together how many jobs of a queue run at once, and how many start
-        within a period (1 second).
+        """Limit the concurrency or the rate of a queue, across all workers.
 
-        None removes a limit; missing ones don't change. Running jobs finish. Raises
-        ValidationError.
+        Pass None to remove a limit. A limit that you omit stays as it is. Lowering a limit doesn't
+        interrupt running jobs. In a fleet, the limits apply to each database separately.
+
+        Args:
+            queue: The queue name.
+            max_running: How many jobs may run at the same time, from 1 to 1,000,000.
+            rate_limit: How many jobs may start per period, from 1 to 1,000,000.
+            rate_period_seconds: The period of `rate_limit`, at least 0.1 seconds. The default is
+                one second, even if the previous rate limit had another period.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The queue's updated settings.
+
+        Raises:
+            ValidationError: If a value is invalid, no limit is given, or a period is given without
+                `rate_limit`.
+
+        Example:
+            >>> settings = await client.set_queue_limits(
+            ...     "mail", rate_limit=100, rate_period_seconds=60
+            ... )
+            >>> settings["rate_limit"], settings["max_running"]
+            (100, None)
         """
     def shutdown(self, timeout: float | None = None) -> int:
         """Stop claiming jobs, and wait for running handlers to finish.
@@ -1148,12 +2583,75 @@ class Client:
         allow_all: bool = False,
         **options: Unpack[SubmitOptions],
     ) -> Operation:
-        """Submit an operation, which the maintenance leader runs, and return it.
+        """Submit a bulk operation, which changes all matching jobs in the background.
 
-        An empty filter needs `allow_all=True`. Raises ValidationError with the invalid fields, and
-        Conflict if the idempotency key belongs to another request. With a plan token, jobs that
-        arrive after the preview are left out, and counted in `arrived_later`. It then also raises
-        PlanDrifted if many older jobs have begun to match, and PlanExpired.
+        This call only stores the operation. The maintenance leader carries it out, so a process
+        with the maintenance role must be running. Workers have that role by default, and a script
+        can take it with `await client.start(roles=["maintenance"])`.
+
+        The leader lists the matching jobs and changes them in chunks, each in its own transaction.
+        Workers keep running meanwhile, and a job that no longer qualifies when its chunk runs is
+        skipped. Call `wait_batch_operation` for the result, and `undo_batch_operation` to revert
+        it.
+
+        Args:
+            op_kind: The kind of operation. These are the kinds, with the main fields of their
+                specs:
+
+                - For waiting jobs: "move_queue" (`queue`, `priority`), "set_priority" (`priority`),
+                  "reschedule" (`run_at` or `shift_seconds`), "cancel" (`reason`, `running`),
+                  "dedupe" (`per`, `keep`), "add_tags" and "remove_tags" (`tags`),
+                  "set_max_attempts" (`max_attempts`) and "set_concurrency" (`limit`).
+                - To repair jobs: "edit_args" (`set`, `remove`, `rename`) and "set_kind" (`kind`).
+                - To run jobs again: "retry" (`max_attempts`, `spread_seconds`), and "rerun"
+                  (`queue`, `spread_seconds`) for completed jobs.
+                - For dead letters: "move_to_dlq" (`reason`) and "retry_from_dlq" (`queue`).
+                - For workflows: "signal" (`name`, `payload`).
+                - To delete jobs, which can't be undone: "discard", "purge_dlq" and "erase".
+            spec: The parameters of that kind, or `{}` if it needs none.
+            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
+                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            allow_all: Confirm that a missing or empty filter is meant to select every job.
+            **options: How the operation runs.
+
+                - `plan_token`: The token from a preview of the same kind, spec and filter, valid
+                  for an hour by default. Jobs that arrive after the preview are left out, and
+                  counted in `arrived_later`. Without a token, the operation selects the jobs that
+                  match when it starts.
+                - `reason`: Why you make this change. The timeline shows this text.
+                - `idempotency_key`: A text that identifies the request. Repeating the request with
+                  the same key returns the first operation instead of creating another.
+                - `max_rows_per_second`: The maximum number of jobs to process per second, up to
+                  1,000,000. There is no limit by default.
+                - `max_jobs`: The maximum number of jobs to select. There is no limit by default.
+                - `not_before`: The earliest time to start, with a time zone. The default is now.
+                - `hold_jobs`: Keep the matching jobs from starting until the operation reaches them
+                  or ends. The default is False. "rerun" and "signal" don't support it.
+                - `trial`: Make a canary run. With `{"jobs": 50, "min_success": 0.9}`, the operation
+                  first changes 50 jobs. It continues if 90% of them complete, and pauses otherwise.
+                  There is no trial by default.
+                - `priority`: The priority of the operation among other operations, from 1 (first)
+                  to 4 (last). The default is 2. It doesn't affect the jobs' priority.
+
+        Returns:
+            The new operation. Pass its `id` to `wait_batch_operation`. Its `warnings`, if present,
+            are also logged, and say for example that no maintenance leader is running.
+
+        Raises:
+            ValidationError: If an argument is invalid, the filter is empty without `allow_all`, or
+                `plan_token` comes from the preview of a different change.
+            Conflict: If a different request has used the same `idempotency_key`.
+            PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
+            PlanExpired: If `plan_token` has expired. Preview again for a new token.
+            TooSlow: If recounting the jobs of `plan_token` takes too long.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> operation = await client.submit_batch_operation(
+            ...     "add_tags", {"tags": ["audit"]}, {"queue": "mail"}, max_rows_per_second=500
+            ... )
+            >>> operation["state"]
+            'pending'
         """
     @overload
     def task(
@@ -1380,9 +2878,21 @@ class Client:
             5
         """
     def trigger_cron_job(self, name: str, *, reason: str | None = None) -> Job[Any]:
-        """Enqueue a schedule's job now, even while it is paused.
+        """Enqueue a schedule's job now, in addition to its regular runs.
 
-        Raises NotFound, UniqueConflict.
+        This also works while the schedule is paused.
+
+        Args:
+            name: The schedule's name.
+            reason: Why you make this change. The timeline shows this text.
+
+        Returns:
+            The enqueued job.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the schedule doesn't exist.
+            UniqueConflict: If the schedule's jobs are unique, and another job holds the key.
         """
     def undo_batch_operation(
         self,
@@ -1392,19 +2902,82 @@ class Client:
         also_ran: bool = False,
         **options: Unpack[SubmitOptions],
     ) -> Operation:
-        """Submit an operation that restores what another one changed, and return it.
+        """Submit a bulk operation that restores the jobs that an ended operation has changed.
 
-        A filter selects some of its jobs by their current values. Jobs that have been changed since
-        are skipped, but `also_ran` returns those of a move that have run and wait again. An undo
-        can be undone. Raises NotFound, and Conflict with the present state if the operation is
-        active, changed nothing, or was undone.
+        Jobs that have run or been changed since are skipped, so an undo doesn't overwrite later
+        work. The undo is an operation with its own ID, and can itself be undone. Use
+        `preview_undo_batch_operation` to see its jobs first.
+
+        This call only stores the operation. The maintenance leader carries it out, so a process
+        with the maintenance role must be running. Workers have that role by default, and a script
+        can take it with `await client.start(roles=["maintenance"])`.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
+                with their current values, so after a move, `queue` means the new queue.
+            also_ran: For a move, also move back the jobs that have run since and are waiting again,
+                for example for a retry.
+            **options: How the operation runs. `submit_batch_operation` explains each option in
+                full.
+
+                - `plan_token`: The token of a preview, which limits the operation to its jobs.
+                - `reason`: Why you make this change, for the timeline.
+                - `idempotency_key`: A text that makes it safe to repeat the call.
+                - `max_rows_per_second`: The maximum number of jobs to process per second.
+                - `max_jobs`: The maximum number of jobs to select.
+                - `not_before`: The earliest time to start, with a time zone.
+                - `hold_jobs`: Keep the jobs from starting until the operation reaches them.
+                - `trial`: Try the change on a sample first, such as `{"jobs": 50}`.
+                - `priority`: The priority of the operation itself, from 1 (first) to 4 (last).
+
+        Returns:
+            The new operation, whose `undo_of` is the ID of the original. Pass its `id` to
+            `wait_batch_operation`.
+
+        Raises:
+            ValidationError: If an argument is invalid.
+            NotFound: If the operation doesn't exist. Operations are deleted 90 days after they end,
+                by default.
+            Conflict: If the operation is still active, changed nothing, is irreversible, or is
+                already undone or being undone. Also if `also_ran` is set and it isn't a move.
+            PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
+            PlanExpired: If `plan_token` has expired. Preview again for a new token.
+            TooSlow: If recounting the jobs of `plan_token` takes too long.
+
+        Example:
+            >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
+            >>> await client.start(roles=["maintenance"])  # unless a worker is running
+            >>> move = await client.move_queue("slow", filter={"queue": "mail"})
+            >>> move = await client.wait_batch_operation(move["id"], timeout=60)
+            >>> undo = await client.undo_batch_operation(move["id"])
+            >>> undo = await client.wait_batch_operation(undo["id"], timeout=60)
+            >>> (await client.get_job(job.id)).queue
+            'mail'
+            >>> await client.shutdown()
         """
     def wait_batch_operation(
         self, operation_id: UUID | str, *, timeout: float | None = None
     ) -> Operation:
-        """Wait until an operation has ended, and return it, whatever its final state.
+        """Wait until a bulk operation has completed, failed or been cancelled.
 
-        It outlasts a failover. Raises NotFound, and TimeoutError after `timeout` seconds.
+        Waiting doesn't run the operation. A process with the maintenance role must be running: a
+        worker with the default roles, or this client after
+        `await client.start(roles=["maintenance"])`. The call also keeps waiting while the operation
+        is paused or needs an approval, and while the database fails over.
+
+        Args:
+            operation_id: The operation's ID, or a unique prefix of at least four characters.
+            timeout: How many seconds to wait. None waits indefinitely.
+
+        Returns:
+            The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
+            `processed` counts the changed jobs, and `skipped` and `errored` count the jobs that it
+            couldn't change or didn't need to.
+
+        Raises:
+            NotFound: If the operation doesn't exist.
+            TimeoutError: If the operation hasn't ended in time. It isn't cancelled.
         """
     def wait_job(self, job: Job[Any] | int, timeout: float | None = None) -> Job[Any]:
         """Wait until a job has completed, failed permanently or been cancelled.
