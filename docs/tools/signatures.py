@@ -5,13 +5,20 @@ import inspect
 import re
 from typing import Any
 
+from awa.core.outcome import Decision
+
 LINE_MAX_CHARS = 100
 MODULE_PREFIX = re.compile(r"\b(?:[a-z_]+\.)+(?=\w)")
 
 
 def signature_of(name: str, thing: Any) -> str | None:
-    """Return a signature, or None for a class that has no constructor of Awa's own."""
+    """Return a signature, or None for a class that has no constructor of Awa's own.
+
+    An error is shown with its base classes, because applications catch it rather than create it.
+    """
     is_class = inspect.isclass(thing)
+    if is_class and issubclass(thing, BaseException) and not issubclass(thing, Decision):
+        return f"class {name}({', '.join(base.__name__ for base in thing.__bases__)})"
     function = inspect.unwrap(thing.__init__ if is_class else thing)
     if not getattr(function, "__module__", "").startswith("awa."):
         return None

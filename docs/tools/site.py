@@ -28,6 +28,8 @@ DOCSTRINGS = {
         "returns_multiple_items": False,
         "returns_named_value": False,
     },
+    "docstring_section_style": "list",  # a table would mark those keys as required
+    "extensions": [str(ROOT / "docs/tools/site_examples.py")],
     "heading_level": 3,
     "inherited_members": True,
     "merge_init_into_class": True,

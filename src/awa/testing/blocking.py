@@ -79,7 +79,8 @@ def assert_enqueued_sync(
 
     Raises:
         AssertionError: If the expected jobs aren't found. The message lists the existing jobs.
-        ValidationError: If a condition is invalid.
+        ValueError: If `state` isn't a job state.
+        ValidationError: If another condition is invalid.
     """
     if isinstance(where, Client):
         return where._portal.run(assert_enqueued(where.aio, kind, **expected))

@@ -80,7 +80,8 @@ async def assert_enqueued(
 
     Raises:
         AssertionError: If the expected jobs aren't found. The message lists the existing jobs.
-        ValidationError: If a condition is invalid.
+        ValueError: If `state` isn't a job state.
+        ValidationError: If another condition is invalid.
 
     Example:
         >>> @client.task

@@ -59,7 +59,8 @@ class Ran:
 
     Attributes:
         job: The job. After `drain`, it has its new state, which is "failed" if no attempt is left.
-        outcome: "completed", "retried", "snoozed", "waiting", "cancelled" or "failed".
+        outcome: "completed", "retried", "snoozed", "waiting", "cancelled" or "failed". A
+            retryable error gives "retried" even on the last attempt.
         returned: The handler's return value, or the `RetryAfter`, `Snooze` or `Cancel` that it
             raised.
         exception: The handler's exception, or None.

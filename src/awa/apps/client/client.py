@@ -294,8 +294,8 @@ class AsyncClient(
     Programs without an event loop use `awa.Client`.
 
     Besides the errors that it lists, any method that queries the database can raise
-    `DatabaseError`, `SchemaNotMigrated` if `migrate` hasn't run, or `Forbidden` if the database
-    role lacks a privilege.
+    `SchemaNotMigrated` if `migrate` hasn't run, or `DatabaseError`, for example if the database is
+    unreachable or the role lacks a privilege.
     """
 
 
