@@ -129,10 +129,11 @@ def draft_call(
     options: JobOptions,
 ) -> Call:
     """Name, check and encode the arguments of a call. Raises ValidationError."""
-    given = signature.bind(args, kwargs)
-    shape = signature.shape(given, (args, kwargs))
-    values, text, shape = signature.encode(given, shape, is_call=True)
-    return Call(task, values, text, options, shape=shape, keyed=signature.keyed_form(given, text))
+    arguments = signature.bind(args, kwargs)
+    shape = signature.shape(arguments, (args, kwargs))
+    values, args_json, shape = signature.encode(arguments, shape, is_call=True)
+    keyed = signature.keyed_form(arguments, args_json)
+    return Call(task, values, args_json, options, shape=shape, keyed=keyed)
 
 
 def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob:
@@ -142,15 +143,15 @@ def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob
     args, text, shape = _encode_arguments(job, options, kind, task)
     if len(text) > ARGS_MAX_BYTES:
         raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(text)}")
-    complete = complete_options(_with_shape(options, shape), kind, task, tasks)
+    job_options = complete_options(_with_shape(options, shape), kind, task, tasks)
     if task is not None and task.debounce is not None:
-        task.debounce.add_keys(complete, args, options)
+        task.debounce.add_keys(job_options, args, options)
     else:
-        _check_unique_fields(args, text, complete.get("unique_opts"))
-        _add_concurrency(complete, args, None if task is None else task.concurrency)
-    if "sequential" in complete:
-        store_order(complete)
-    return NewJob(text, complete)
+        _check_unique_fields(args, text, job_options.get("unique_opts"))
+        _add_concurrency(job_options, args, None if task is None else task.concurrency)
+    if "sequential" in job_options:
+        store_order(job_options)
+    return NewJob(text, job_options)
 
 
 def _unwrap_drafts(job: object, options: Options) -> tuple[object, Options]:
@@ -245,8 +246,8 @@ def prepare_alike(
             if args_type is Draft or is_function or _differ_in_details(jobs, types):
                 return None
             options = _with_shape(options, _shape_of_object(first, kind))
-        complete = complete_options(options, kind, task, tasks)
-        if DEPENDENT & complete.keys() or (task is not None and task.concurrency is not None):
+        job_options = complete_options(options, kind, task, tasks)
+        if DEPENDENT & job_options.keys() or (task is not None and task.concurrency is not None):
             return None
         texts, is_checked = (
             ([job.json for job in jobs], True) if args_type is Call else encode_all(args_type, jobs)
@@ -257,7 +258,7 @@ def prepare_alike(
         return None
     if not is_checked:
         warn_of_changes(kind, jobs, texts, _handler_type(task))
-    return complete, texts
+    return job_options, texts
 
 
 def _differ_in_details(jobs: Sequence[Any], types: set[type[Any]]) -> bool:
@@ -288,19 +289,21 @@ def complete_options(
     defaults = task.defaults if task is not None else {} if tasks is None else tasks.defaults
     if task is not None and task.is_workflow:
         options = options | {"metadata": options.get("metadata", {}) | {WORKFLOW_KEY: True}}
-    complete = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
-    if "expires" in complete:
-        if complete.get("unique_opts", {}).get("on_conflict") == "replace":
+    job_options = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
+    if "expires" in job_options:
+        if job_options.get("unique_opts", {}).get("on_conflict") == "replace":
             why = "because a replaced job keeps the time of its first enqueue"
             raise invalid_field("expires", f'can\'t be combined with on_conflict "replace", {why}')
-        expires = check_metadata({EXPIRES_KEY: complete.pop("expires")})
-        complete["metadata"] = complete.get("metadata", {}) | expires
+        expires = check_metadata({EXPIRES_KEY: job_options.pop("expires")})
+        job_options["metadata"] = job_options.get("metadata", {}) | expires
     # A workflow links its children itself.
     if (link := link_to_parent()) and context.CURRENT_REPLAY.get() is None:
-        complete["metadata"] = complete.get("metadata", {}) | link
+        job_options["metadata"] = job_options.get("metadata", {}) | link
     if context.hooks and (values := context.current()):
-        complete["metadata"] = check_metadata({context.KEY: values, **complete.get("metadata", {})})
-    return complete
+        job_options["metadata"] = check_metadata(
+            {context.KEY: values, **job_options.get("metadata", {})}
+        )
+    return job_options
 
 
 def task_of(kind: str | None, tasks: Tasks | None) -> Task[Any] | None:
@@ -333,13 +336,15 @@ def _check_unique_fields(args: object, text: bytes, unique_opts: Mapping[str, An
 
     With a misspelt field, all jobs of the kind would be duplicates.
     """
-    named = (unique_opts or {}).get("by_args")
-    if not isinstance(named, list) or not isinstance(known := json.loads(text), dict):
+    unique_fields = (unique_opts or {}).get("by_args")
+    if not isinstance(unique_fields, list):
+        return
+    if not isinstance(encoded_args := json.loads(text), dict):
         return  # the database rejects arguments without fields
-    for field in named:
-        if field not in known:
+    for field in unique_fields:
+        if field not in encoded_args:
             owner = "these arguments" if isinstance(args, Mapping) else type(args).__name__
             raise invalid_field(
                 "unique_opts.by_args",
-                f"{field!r} is not a field of {owner}; {suggestion(field, known)}",
+                f"{field!r} is not a field of {owner}; {suggestion(field, encoded_args)}",
             )
