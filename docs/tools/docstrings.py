@@ -28,7 +28,7 @@ def sections(docstring: str) -> dict[str, str]:
 
 def entries(section: str) -> list[tuple[str, str]]:
     """Return the names and descriptions in a section such as "Args"."""
-    return [(name, " ".join(text.split())) for name, text in ENTRY.findall(section)]
+    return ENTRY.findall(section)
 
 
 def as_markdown(docstring: str) -> str:
@@ -44,9 +44,16 @@ def as_markdown(docstring: str) -> str:
                 first, *others = text.split("\n\n")
                 parts += [wrapped(f"**{heading}:** {' '.join(first.split())}"), *others]
             case _:
-                items = [bullet(f"`{name}`: {about}") for name, about in entries(text)]
+                items = [_list_item(name, about) for name, about in entries(text)]
                 parts += [
                     f"**{'Parameters' if heading == 'Args' else heading}:**",
-                    "\n".join(items),
+                    "\n".join(items).rstrip(),
                 ]
     return "\n\n".join(parts)
+
+
+def _list_item(name: str, description: str) -> str:
+    """Return an entry as a list item. Further paragraphs and nested lists keep their layout."""
+    first, _, rest = description.partition("\n\n")
+    item = bullet(f"`{name}`: {' '.join(first.split())}")
+    return f"{item}\n\n{rest}\n" if rest else item

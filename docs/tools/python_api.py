@@ -3,9 +3,9 @@
 import importlib
 import inspect
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import Any
+from typing import Any, get_args, get_origin, get_type_hints
 
 from docs.tools.docstrings import as_markdown, docstring_of, entries, sections
 from docs.tools.markup import code_list, wrapped
@@ -112,6 +112,34 @@ def operating(full: bool) -> str:
     return "\n\n".join(parts)
 
 
+def result_types(full: bool) -> str:
+    """Return the types that the client's methods return, except those that `awa` exports."""
+    kinds = {
+        kind.__name__: kind
+        for name, method in inspect.getmembers(awa.AsyncClient, inspect.isfunction)
+        if not name.startswith("_")
+        for kind in _classes_in(get_type_hints(method)["return"])
+        if kind.__module__.startswith("awa.") and kind.__name__ not in awa.__all__
+    }
+    parts = []
+    for name, kind in sorted(kinds.items()):
+        if full:
+            parts.append(f'::: {kind.__module__}.{name}\n    options: {{"members": false}}')
+        else:
+            parts += [f"### `{name}`", as_markdown(docstring_of(kind))]
+        if not _fields_in_docstring(kind):
+            parts.append(wrapped(f"Fields: {code_list(_members(kind))}"))
+    return "\n\n".join(parts)
+
+
+def _classes_in(annotation: Any) -> Iterator[type]:
+    """Yield the classes that an annotation such as `list[Operation]` mentions."""
+    if inspect.isclass(kind := get_origin(annotation) or annotation):
+        yield kind
+    for argument in get_args(annotation):
+        yield from _classes_in(argument)
+
+
 def _members_from(package: str) -> dict[str, type]:
     """Return the client's members that a package defines, each with its class."""
     prefix = f"awa.{package}.client"
@@ -206,4 +234,5 @@ PARTS: dict[str, Callable[[bool], str]] = {
     },
     **{f"api_{page}": partial(modules, page) for page in MODULES},
     "api_operating": operating,
+    "api_result_types": result_types,
 }
