@@ -130,6 +130,6 @@ async def _serve(port: int, children: Children) -> dict[str, str]:
                 return dict(orjson.loads(line))
         await asyncio.sleep(POLL_INTERVAL_S / 5)
     raise AwaError(
-        f"the console did not respond on port {port} within {START_MAX_S:g} s",
+        f"the console did not respond within {START_MAX_S:g} s",
         hint="try again, or choose another --port",
     )

@@ -1,7 +1,7 @@
 """Run `awa` commands as separate processes.
 
 Each has its own process group, so that Ctrl-C reaches only the parent, which then stops them
-gracefully. The kernel stops them if the parent is killed.
+gracefully. They stop by themselves if the parent is killed.
 """
 
 import os
@@ -18,13 +18,15 @@ from awa.core.errors import AwaError
 STOP_TIMEOUT_S: Final = 20.0
 _LOG_LINES: Final = 15
 
-# The child calls prctl(PR_SET_PDEATHSIG, SIGTERM) itself, because code between fork and exec isn't
-# safe.
+# The child's standard input is a pipe to which nothing is written. It ends when the parent does.
 _BOOT: Final = """
-import sys
-if sys.platform == "linux":
-    import ctypes, signal
-    ctypes.CDLL(None).prctl(1, signal.SIGTERM)
+import os, signal, sys, threading
+
+def stop_with_parent():
+    os.read(0, 1)
+    os.kill(os.getpid(), signal.SIGTERM)
+
+threading.Thread(target=stop_with_parent, daemon=True).start()
 from awa.__main__ import main
 sys.exit(main())
 """
@@ -54,7 +56,7 @@ class Children:
             self._running[name] = subprocess.Popen(
                 [sys.executable, "-c", _BOOT, *arguments],
                 env=self._environment | environment,
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
@@ -66,7 +68,7 @@ class Children:
         process = self._running.pop(name)
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        process.communicate()  # also closes the pipe
 
     def check(self) -> None:
         """Raise an error with the end of its log if a process has ended by itself."""
@@ -87,3 +89,6 @@ class Children:
                 process.wait(STOP_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 self.kill(name)
+            else:
+                assert process.stdin is not None
+                process.stdin.close()
