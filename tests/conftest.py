@@ -10,6 +10,7 @@ those marked `lanes`.
 import gc
 import os
 import signal
+import sysconfig
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -128,6 +129,9 @@ def pytest_configure() -> None:
             name.startswith("AWA_") and not name.startswith(TEST_VARIABLES)
         ):
             del os.environ[name]
+    # Suggested commands begin with plain `awa` only if the shell would find this installation.
+    os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+    os.environ.pop("UV", None)
     # A test run in the background ignores Ctrl-C, and its programs would inherit that.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)

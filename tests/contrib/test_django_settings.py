@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from psycopg.conninfo import conninfo_to_dict
@@ -82,7 +83,9 @@ def manage(tmp_path, database_url):
     return run
 
 
-def test_every_process_of_the_worker_has_the_settings_of_its_command(manage, database_url):
+def test_every_process_of_the_worker_has_the_settings_of_its_command(
+    manage, database_url, tmp_path
+):
     with awa.Client(database_url) as client:
         jobs = [
             client.insert({}, kind=kind, max_attempts=1) for kind in ("in_thread", "in_process")
@@ -90,7 +93,7 @@ def test_every_process_of_the_worker_has_the_settings_of_its_command(manage, dat
         log = manage("awa_worker", "--burst", "--roles=worker", "--skip-checks", "-v", "3")
         assert [client.result(job, 0) for job in jobs] == ["awa_worker"] * 2
     assert "a detail" in log
-    assert "run: manage.py awa job retry 1" in log
+    assert f"run: {Path(sys.executable).name} {tmp_path}/manage.py awa job retry 1" in log
 
 
 LIMITED = """

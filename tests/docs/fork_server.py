@@ -89,6 +89,7 @@ def _take_the_place_of(caller: socket.socket) -> None:
         os.close(stream)
     with caller.makefile() as request:
         sys.argv[:], environment, folder = json.load(request)
+    sys.argv[0] = str(Path(sys.argv[0]).with_name("awa"))  # the program on the PATH
     os.environ.update(environment)
     os.chdir(folder)
     # The old objects remember whether their streams were files.

@@ -25,7 +25,8 @@ class Log(logging.LoggerAdapter[logging.Logger]):
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         """Log a message. If that fails, write it to stderr."""
         if respellers:
-            msg, args = _respelled(msg), tuple(map(_respelled, args))
+            msg = _respelled_format(msg) if args and type(msg) is str else _respelled(msg)
+            args = tuple(map(_respelled, args))
         if "extra" in options:
             options["extra"] = {_FIELDS: options["extra"]}
         if level >= logging.WARNING:
@@ -40,6 +41,11 @@ class Log(logging.LoggerAdapter[logging.Logger]):
                 record.msg = f"{msg} (the application's logging failed with {cause})"
                 with suppress(ValueError):  # the application has closed stderr
                     logging.lastResort.handle(record)
+
+
+def _respelled_format(template: str) -> str:
+    """Respell a format string. A percent sign in an inserted path or URL isn't a placeholder."""
+    return respelled(template.replace("%", "\0")).replace("%", "%%").replace("\0", "%")
 
 
 def _respelled(part: object) -> object:

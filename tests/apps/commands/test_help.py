@@ -2,6 +2,8 @@
 
 import re
 import shlex
+import subprocess
+import sys
 
 import pytest
 
@@ -52,3 +54,14 @@ def test_examples_are_accepted(awa):
         if f"bulk {name}" not in older.COMMANDS:
             (words,) = examples(f"awa bulk {name}")
             assert awa(*words[1:], "--preview").code == 0, words
+
+
+@pytest.mark.parametrize("words", [[], ["bulk"], ["bulk", "continue"]])
+def test_help_command_prints_the_same_page_as_the_option(bare, words):
+    ran = bare("help", *words)
+    assert (ran.code, ran.out) == (0, bare(*words, "--help").out)
+
+
+def test_help_works_without_docstrings():
+    command = [sys.executable, "-OO", "-m", "awa", "queue", "--help"]
+    assert "pause" in subprocess.check_output(command, text=True)

@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -18,10 +19,12 @@ import psutil
 import psycopg
 import pytest
 
+from awa.apps.commands.demo import _usable_port
 from awa.embedded.folder import DataFolder
 from awa.embedded.process import shut_down
 from awa.embedded.temporary import memory_base, temporary_base
 from tests.fixtures.processes import is_alive
+from tests.fixtures.waiting import until
 
 TIMEOUT_S = 240
 
@@ -77,7 +80,7 @@ def test_demo_is_short_and_ends_with_the_next_step() -> None:
     assert (process.returncode, err) == (0, "")
     story = [line for line in out.splitlines() if " of " not in line or "/s" not in line]
     assert len(story) <= 60  # without progress; a terminal of 80 columns wraps some more
-    assert story[-1].endswith("make dev")
+    assert story[-1].endswith("run: awa dev")
 
 
 @pytest.mark.long
@@ -152,6 +155,33 @@ def test_dev_console_shows_example_data(place: Path, reserved_port: int) -> None
     assert process.returncode == 130
 
 
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGKILL], ids=["hangup", "kill"])
+def test_worker_ends_with_dev_and_a_hangup_also_stops_the_server(place: Path, number) -> None:
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, signal.SIG_DFL))
+        dev = program(
+            "--json", "dev", "--no-api", AWA_DATA_DIR=str(place / "dev"), TMPDIR=str(place)
+        )
+        process = stack.enter_context(dev)
+        running = next(lines(process))
+        process.send_signal(number)
+        process.communicate(timeout=TIMEOUT_S)
+    until(lambda: not is_alive(running["worker_pid"]))
+    assert (place / "dev/pgdata/postmaster.pid").exists() == (number == signal.SIGKILL)
+
+
+def test_taken_port_is_replaced_only_if_it_is_the_default() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        assert _usable_port(port, is_default=True) == 0
+        with program("dev", f"--port={port}") as process:
+            _, err = process.communicate(timeout=TIMEOUT_S)
+    assert process.returncode == 1
+    assert "another --port" in err
+
+
 @pytest.fixture
 def place() -> Iterator[Path]:
     """An empty folder that the embedded server's user can access."""
@@ -164,25 +194,25 @@ def place() -> Iterator[Path]:
 
 
 def _wait_for_completed(url: str) -> None:
-    until = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + TIMEOUT_S
     with psycopg.connect(url, autocommit=True) as conn:
         while not conn.execute("SELECT 1 FROM awa.attempt_closures").fetchone():
-            assert time.monotonic() < until, "no job was completed"
+            assert time.monotonic() < deadline, "no job was completed"
             time.sleep(0.1)
 
 
 def _try_a_schedule(api: str, token: str) -> None:
     """Trigger a schedule that the worker has declared, and wait for its job."""
-    until = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + TIMEOUT_S
     with httpx.Client(
         base_url=api, headers={"Authorization": f"Bearer {token}"}, timeout=60
     ) as asking:
-        _fire_and_wait(asking, until)
+        _fire_and_wait(asking, deadline)
 
 
-def _fire_and_wait(asking: httpx.Client, until: float) -> None:
+def _fire_and_wait(asking: httpx.Client, deadline: float) -> None:
     while len(asking.get("/api/cron").json()["items"]) < 2:
-        assert time.monotonic() < until, "no schedule was declared"
+        assert time.monotonic() < deadline, "no schedule was declared"
         time.sleep(0.1)
     fired = asking.post("/api/cron/backlog-on-workdays/trigger")
     assert fired.status_code == 200, fired.text
@@ -190,6 +220,6 @@ def _fire_and_wait(asking: httpx.Client, until: float) -> None:
         job = asking.get(f"/api/jobs/{fired.json()['job_id']}").json()
         if job["state"] == "completed":
             break
-        assert time.monotonic() < until, job
+        assert time.monotonic() < deadline, job
         time.sleep(0.1)
     assert job["args"] == {"for": "the morning mail"}

@@ -1,7 +1,6 @@
 """`awa demo` and `awa dev`."""
 
 import asyncio
-import os
 import shlex
 from dataclasses import asdict
 from functools import partial
@@ -19,14 +18,16 @@ from awa.apps.demo.dev import MAIL_QUEUE, MISSPELLED_QUEUE, Running, run_dev, ru
 from awa.apps.demo.load import Plan
 from awa.apps.demo.stage import Stage
 from awa.core.db.run import Row
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, install_hint
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import embedded_data_dir
-from awa.toolkit.cli.signals import take_sigterm_for_ctrl_c
+from awa.toolkit.cli.signals import take_hangup_for_ctrl_c, take_sigterm_for_ctrl_c
 from awa.toolkit.cli.values import wrong
+from awa.toolkit.hints import Spelling, program_prefix, respelling
+from awa.toolkit.sockets import listen
 
 
 class AccountingMismatch(AwaError):
@@ -47,14 +48,15 @@ def demo(
     """
     stage = Stage(_begin(context, "the demo"))
     try:
-        comes_out = _play(stage, rounds)
+        with respelling(str):  # these commands are for reading, as their database is temporary
+            comes_out = _play(stage, rounds)
     except KeyboardInterrupt:
         raise Interrupted(
             "Interrupted. The demo has stopped its processes and deleted its data."
         ) from None
     if not comes_out:
         raise AccountingMismatch("some totals don't match; see the lines marked FAIL")
-    stage.out.say("\nTo solve an incident yourself in the web console, run: make dev", style="bold")
+    stage.out.say("\nTo solve an incident yourself in the web console, run: awa dev", style="bold")
 
 
 def _play(stage: Stage, rounds: int) -> bool:
@@ -71,7 +73,13 @@ NOTICE_STYLES: Final = {"note": "blue", "warning": "yellow", "problem": "red", "
 def dev(
     context: typer.Context,
     port: Annotated[
-        int, typer.Option(help="The port of the console and the HTTP API.", min=1, max=65535)
+        int,
+        typer.Option(
+            help="The port of the console and the HTTP API. If the default is taken, "
+            "a free port is used.",
+            min=1,
+            max=65535,
+        ),
     ] = 8080,
     *,
     api: Annotated[
@@ -92,7 +100,12 @@ def dev(
     from awa.embedded.postgres import start_server
 
     out = _begin(context, "awa dev")
-    served_port = port if api and find_spec("uvicorn") is not None else None
+    served_port = None
+    if api and find_spec("uvicorn") is None:
+        out.say(f"The console isn't installed; {install_hint('server')}", style="yellow")
+    elif api:
+        source = context.get_parameter_source("port")
+        served_port = _usable_port(port, is_default=source is not None and source.name == "DEFAULT")
     if night:
         _night(out, served_port)
     try:
@@ -101,10 +114,24 @@ def dev(
             TemporaryDirectory(prefix="awa-dev-") as folder,
         ):
             out.say(f"PostgreSQL {server.binaries.version} runs in {server.data_dir}.")
-            announce = partial(_announce, out)
+            spelling = Spelling(program_prefix(embedded=True), "--embedded")
+            spelling.pass_on()
+            announce = partial(_announce, out, spelling)
             asyncio.run(run_dev(server.url(), Path(folder), port=served_port, announce=announce))
     except KeyboardInterrupt:
         raise Interrupted("Stopped. The data is kept for the next start.") from None
+
+
+def _usable_port(port: int, *, is_default: bool) -> int:
+    """Return the port if it is free. A default that is taken becomes 0, which is any free port."""
+    try:
+        listen("127.0.0.1", port).close()
+    except AwaError as problem:
+        if is_default:
+            return 0
+        hint = "choose another --port, or leave the option out to use a free port"
+        raise AwaError(problem.message, hint=hint) from None
+    return port
 
 
 def _night(out: Output, port: int | None) -> None:
@@ -113,9 +140,11 @@ def _night(out: Output, port: int | None) -> None:
 
     try:
         with temporary_server() as server, TemporaryDirectory(prefix="awa-night-") as folder:
-            asyncio.run(
-                run_night(server.url(), Path(folder), port=port, tell=partial(_print_event, out))
-            )
+            spelling = Spelling(program_prefix(), shlex.join(["--database-url", server.url()]))
+            spelling.pass_on()
+            tell = partial(_print_event, out)
+            with respelling(spelling.apply):
+                asyncio.run(run_night(server.url(), Path(folder), port=port, tell=tell))
     except KeyboardInterrupt:
         raise Interrupted("Stopped. The night's data is deleted.") from None
 
@@ -134,7 +163,7 @@ def _print_event(out: Output, event: Row) -> None:
             out.say(f"\n{event['text']}", style="bold")
         case "morning":
             counts = f"{quantity(event['completed'])} completed, and {event['failed']:,} failed"
-            out.say(f"\nMorning. {counts}. The timeline (awa events) has:", style="bold")
+            out.say(f"\nMorning. {counts}. The timeline has:", style="bold")
             for row in event["timeline"]:
                 _indented(out, f"{row['at'].astimezone():%H:%M:%S}  {row['description']}", 2)
             out.say("\nThe console keeps running. Ctrl-C stops everything and deletes the data.")
@@ -149,24 +178,22 @@ def _indented(out: Output, text: str, columns: int, style: str = "") -> None:
     out.show(Padding(Text(text, style), (0, 0, 0, columns), expand=False))
 
 
-def _announce(out: Output, running: Running) -> None:
+def _announce(out: Output, spelling: Spelling, running: Running) -> None:
     if out.as_json:
         out.json(asdict(running))
         return
     if running.console:
         out.literally(f"Console   {running.login_url or running.console}", style="bold")
     out.literally(f"Database  {running.url}")
-    folder = os.getenv("AWA_DATA_DIR")
-    awa = (f"AWA_DATA_DIR={shlex.quote(folder)} " if folder else "") + "awa --embedded"
     if running.stuck:
         out.say(
             f"\nThe misspelled queue {MISSPELLED_QUEUE} holds {quantity(running.stuck)}. "
             "Move them in the console, and then undo the move. Or use another terminal:"
         )
-        move = f"{awa} bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
-        out.literally(f"  {move}", style="cyan")
+        move = f"awa bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
+        out.literally(spelling.apply(f"  {move}"), style="cyan")
     out.say("\nA workflow prepares a release, and will ask for your approval:")
-    out.literally(f"  {awa} workflow show {running.workflow_id}", style="cyan")
+    out.literally(spelling.apply(f"  awa workflow show {running.workflow_id}"), style="cyan")
     out.say("\nTo see Awa contain a crash, an outage and two floods, run: awa dev --night")
     out.say("Ctrl-C stops everything and keeps the data.")
 
@@ -178,4 +205,5 @@ def _begin(context: typer.Context, command: str) -> Output:
         option = "--database-url" if options.database_url else "--database"
         raise wrong(option, f"{command} starts its own server", f"leave out {option}")
     take_sigterm_for_ctrl_c()
+    take_hangup_for_ctrl_c()
     return Output(as_json=options.as_json)

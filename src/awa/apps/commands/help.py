@@ -36,12 +36,17 @@ def show(command: Any, context: Any, _formatter: Any) -> None:
     blocks = [
         *(_wrapped(text) for text in (command.help or "").split("\n\n")),
         _section("Usage", [" ".join([*usage, "[OPTIONS]"])]),
-        *_panels([(one, "Commands", one.name, one.help.partition("\n\n")[0]) for one in inner]),
+        *_panels([(one, "Commands", one.name, _summary(one)) for one in inner]),
         _section("Examples" if examples[1:] else "Example", examples),
         *_panels(parameters),
         *(_wrapped(line) for line in epilog if not line.startswith("$ ")),
     ]
     typer.echo("\n\n".join("\n".join(lines) for lines in blocks if any(lines)))
+
+
+def _summary(command: Any) -> str:
+    """Return the first paragraph of a command's help. `python -OO` removes docstrings."""
+    return str(command.help or "").partition("\n\n")[0]
 
 
 def _section(title: str, lines: list[str]) -> list[str]:

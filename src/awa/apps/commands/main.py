@@ -13,12 +13,13 @@ from awa.apps.commands.table import Commands
 from awa.toolkit.cli import errors
 from awa.toolkit.cli.errors import report_error
 from awa.toolkit.cli.options import check_options, take_options
-from awa.toolkit.cli.suggestions import suggesting
+from awa.toolkit.cli.suggestions import as_started, suggesting
 
 EPILOG = (
     "$ awa bulk move 'kind:send_newsletter' --to slow --preview\n"
     "$ awa bulk retry 'queue:email state:failed age:<1h'\n"
     "$ awa bulk undo OPERATION_ID\n"
+    "To see the options of a command, run: awa help COMMAND\n"
     "The database options and --json can be anywhere in the command. The URL also comes from "
     'AWA_DATABASE_URL, DATABASE_URL or a context file (.awa/context.toml: database_url = "…").'
 )
@@ -38,7 +39,9 @@ app = typer.Typer(
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a command line, and return its exit code."""
     options, rest = take_options(sys.argv[1:] if arguments is None else arguments)
-    with suggesting(options):
+    if rest[:1] == ["help"]:
+        rest = [*(word for word in rest if word != "help"), "--help"]
+    with suggesting(options), as_started(options):
         try:
             check_options(options)
             given = replace(options, arguments=tuple(rest))

@@ -40,7 +40,7 @@ from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
 from awa.toolkit.fleet import Target
-from awa.toolkit.hints import command, for_database
+from awa.toolkit.hints import command, for_console, for_database
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form
@@ -291,7 +291,7 @@ def _commands(
     return [
         Command(
             "Command line",
-            for_database(line, database),
+            for_console(for_database(line, database)),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command(

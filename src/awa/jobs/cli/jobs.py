@@ -140,8 +140,8 @@ _COLUMNS = (
     Column("attempts", "TRY", right=True),
     Column("run_at", "RUN AT"),
     Column("waits", "WORKFLOW", elastic=True, wrap=True),
-    Column("tags", "TAGS", elastic=True),
-    Column("args", "ARGUMENTS", elastic=True),
+    Column("tags", "TAGS", elastic=True, minor=True),
+    Column("args", "ARGUMENTS", elastic=True, minor=True),
 )
 
 

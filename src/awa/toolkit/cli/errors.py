@@ -107,7 +107,7 @@ def report_error(error: BaseException, *, as_json: bool, debug: bool) -> int:
         text = escaped_json(orjson.dumps(report.as_error_object(), default=str).decode())
     else:
         text = _plain_text(report)
-    _write(without_passwords(text))
+    _write(without_passwords(text), as_json=as_json)
     return report.status
 
 
@@ -209,19 +209,16 @@ def _plain_text(report: ErrorReport) -> str:
     ]
     if report.hint:
         lines.append(f"Hint: {_hint(report.hint)}")
-    return label + printable(respelled("\n".join(lines)))
+    return label + printable("\n".join(lines))
 
 
-def _write(text: str) -> None:
-    """Write to stderr, wrapped on a terminal."""
-    if sys.stderr.isatty():
-        width = get_terminal_size().columns
-        lines = [
-            line if offers_command(line) else fill(line, width, break_long_words=False)
-            for line in text.splitlines()
-        ]
-        text = "\n".join(lines)
-    print(text, file=sys.stderr)
+def _write(text: str, *, as_json: bool) -> None:
+    """Write to stderr. On a terminal, lines without a command are wrapped."""
+    for line in text.split("\n"):
+        shown = line if as_json else respelled(line)
+        if sys.stderr.isatty() and shown == line and not offers_command(line):
+            shown = fill(line, get_terminal_size().columns, break_long_words=False)
+        print(shown, file=sys.stderr)
 
 
 def _red(text: str) -> str:

@@ -56,6 +56,8 @@ class Column:
     """An id or a name, shown without separators."""
     elastic: bool = False
     """May be shortened on a narrow terminal."""
+    minor: bool = False
+    """Is shortened before the other elastic columns."""
 
 
 class _Console(Console):
@@ -96,8 +98,10 @@ class Output:
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
-            for line in without_passwords(self._as_typed(words)).split("\n"):
-                self.console.print(Text(line, style or ""), soft_wrap=offers_command(line))
+            for line in without_passwords(self._in_database(words)).split("\n"):
+                typed = respelled(line)
+                has_command = typed != line or offers_command(line)
+                self.console.print(Text(typed, style or ""), soft_wrap=has_command)
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
@@ -235,6 +239,10 @@ def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: i
     elastic = [index for index, column in enumerate(columns) if column.elastic]
     rigid = sum(need for index, need in enumerate(needs) if index not in elastic)
     left = width - rigid - (len(columns) - 1) * GAP_WIDTH
+    for index in reversed(elastic):
+        if columns[index].minor:
+            available = left - sum(needs[other] for other in elastic if other != index)
+            needs[index] = min(needs[index], max(available, ELASTIC_MIN_WIDTH))
     # Starting with the narrowest, because wider columns can use what it leaves.
     for rank, index in enumerate(sorted(elastic, key=needs.__getitem__)):
         share = max(left // (len(elastic) - rank), ELASTIC_MIN_WIDTH)

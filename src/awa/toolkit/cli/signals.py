@@ -93,6 +93,18 @@ def take_sigterm_for_ctrl_c() -> None:
     signal.signal(signal.SIGTERM, _as_ctrl_c)
 
 
+def take_hangup_for_ctrl_c() -> None:
+    """Treat a closed terminal like Ctrl-C, unless the program was started with nohup."""
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:
+        signal.signal(signal.SIGHUP, _on_hangup)
+
+
+def _on_hangup(*_: object) -> None:
+    # Both the shell and the kernel send SIGHUP, and a second Ctrl-C would cut the cleanup short.
+    signal.signal(signal.SIGHUP, lambda *_: None)
+    _as_ctrl_c()
+
+
 def _as_ctrl_c(*_: object) -> None:
     # Shells without job control let background programs ignore Ctrl-C.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

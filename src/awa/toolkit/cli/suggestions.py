@@ -4,7 +4,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Final
 
@@ -30,6 +30,15 @@ def suggesting(options: Options) -> Iterator[None]:
         yield
     finally:
         _chosen.reset(token)
+
+
+def as_started(options: Options) -> AbstractContextManager[None]:
+    """Begin suggested commands with the words that start this program, during the block."""
+    if respellers:  # manage.py has its own prefix
+        return nullcontext()
+    prefix = "awa" if options.as_json else hints.program_prefix(embedded=options.embedded)
+    spelling = hints.Spelling.inherited() or hints.Spelling(prefix)
+    return nullcontext() if spelling == hints.Spelling("awa") else hints.respelling(spelling.apply)
 
 
 def in_same_database(text: str, database: str | None = None) -> str:

@@ -27,7 +27,7 @@ from markupsafe import Markup, escape
 from awa.core.units import formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
-from awa.toolkit.hints import for_database, offers_command
+from awa.toolkit.hints import for_console, for_database, offers_command
 from awa.toolkit.http.context import shown_to
 
 # A notice about the last form. It is sent in a cookie and shown once.
@@ -174,13 +174,19 @@ def sentence(text: str) -> str:
     text = text.strip()
     has_end = text.endswith((".", "?", "!", ":")) or offers_command(text)  # which gets copied
     first = text[:1] if text.startswith("awa ") else text[:1].upper()
-    return f"{first}{text[1:]}" + ("" if has_end else ".")
+    return for_console(f"{first}{text[1:]}") + ("" if has_end else ".")
 
 
 @pass_context
 def in_database(page: Context, text: str) -> str:
     """Limit the commands in a text to the fleet's database that the page shows."""
-    return for_database(text, page["database"])
+    return for_console(for_database(text, page["database"]))
+
+
+@pass_context  # which keeps Jinja from filtering a literal once, when it compiles the template
+def pasteable(_page: Context, text: str) -> str:
+    """Spell the commands in a text as the user of `awa dev` has to type them."""
+    return for_console(text)
 
 
 FILTERS: Final[dict[str, Callable[..., Any]]] = {
@@ -189,6 +195,7 @@ FILTERS: Final[dict[str, Callable[..., Any]]] = {
     "limit_words": formatting.limit_words,
     "sentence": sentence,
     "in_database": in_database,
+    "pasteable": pasteable,
     "num": formatting.number,
     "age": formatting.age,
     "span": formatting.span,

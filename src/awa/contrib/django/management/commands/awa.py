@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-import re
+import shlex
 import sys
 from argparse import REMAINDER, ArgumentParser
 from functools import partial
@@ -15,19 +15,14 @@ from django.db import connections
 
 from awa.apps.commands.main import main
 from awa.apps.commands.script import Script
-from awa.apps.commands.table import PANELS
 from awa.apps.supervisor.link import PLACE_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
 from awa.contrib.django.test_runs import is_test_run
 from awa.core.errors import respellers
 from awa.toolkit.cli.options import URL_VARIABLES, take_options
+from awa.toolkit.hints import Spelling, script_prefix
 
 DEBUG_VERBOSITY: Final = 3
-_COMMANDS: Final = {"--help", "batch-ops", *(name for rows in PANELS.values() for name in rows)}
-_QUOTED_OR_AWA: Final = re.compile(
-    r"""(?<!\w)'[^'\n]*'|"[^"\n]*"|(?<![\w./-])(?<!manage\.py )awa"""
-    r"(?:(?P<worker> worker run MODULE:CLIENT)|(?= (?P<command>[\w-]+)))"
-)
 
 
 class ScriptCommand(BaseCommand):
@@ -68,7 +63,8 @@ class Command(ScriptCommand):
         late.add_argument("-v", "--verbosity", type=int, default=options["verbosity"])
         end = args.index("--") if "--" in args else len(args)
         given, command = late.parse_known_args(args[:end])
-        options["database"] = given.database or options["database"]
+        for name in ("database", "settings", "pythonpath"):
+            options[name] = getattr(given, name) or options.get(name)
         options["verbosity"] = given.verbosity
         run_awa([*command, *args[end:]] or ["--help"], options)
 
@@ -94,9 +90,15 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
     # After `call_command`, worker processes don't run manage.py, but must find the same modules.
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
     is_debug = options["traceback"] or options["verbosity"] >= DEBUG_VERBOSITY
-    if take_options(command)[0].database_url is None:  # otherwise it isn't the project's database
-        option = "" if alias == main_database() else f" --database {alias}"
-        respellers.append(partial(_respell, option))
+    global_options, _ = take_options(command)
+    if global_options.database_url is None:  # otherwise it isn't the project's database
+        repeated = [] if alias == main_database() else ["--database", alias]
+        prefix = "manage.py"
+        if (script := Script.current) and not global_options.as_json:
+            prefix = script_prefix(script.argv[0], script.module)
+            names = filter(options.get, ("settings", "pythonpath"))
+            repeated += [f"--{name}={options[name]}" for name in names]
+        respellers.append(partial(_respell, prefix, repeated))
     url_variable = URL_VARIABLES[0]
     own_url = os.environ.get(url_variable)
     try:
@@ -125,7 +127,9 @@ def _check_in_test(command: list[str], alias: str) -> None:
     """Raise an error if a test's command could reach a real database."""
     given, words = take_options(command)
     words = [word for word in words if word != "--"]
-    if words[:1] == ["celery"] or {"--help", "-h", "--version"}.intersection(words[-1:]):
+    if words[:1] in (["celery"], ["help"]) or {"--help", "-h", "--version"}.intersection(
+        words[-1:]
+    ):
         return  # these use no database
     if words[:2] == ["worker", "run"]:
         refuse_worker_in_tests()
@@ -135,12 +139,7 @@ def _check_in_test(command: list[str], alias: str) -> None:
         connections[alias].cursor().close()
 
 
-def _respell(option: str, text: str) -> str:
+def _respell(prefix: str, options: list[str], text: str) -> str:
     """Let the commands that a text suggests run through manage.py. Quoted values don't change."""
-
-    def through_script(match: re.Match[str]) -> str:
-        if match["worker"]:
-            return f"manage.py awa_worker{option}"
-        return f"manage.py awa{option}" if match["command"] in _COMMANDS else match[0]
-
-    return _QUOTED_OR_AWA.sub(through_script, text)
+    awa, worker = (f"{prefix} {shlex.join([name, *options])}" for name in ("awa", "awa_worker"))
+    return Spelling(awa).apply(text).replace(f"{awa} worker run MODULE:CLIENT", worker)
