@@ -1,8 +1,7 @@
 """`make bench`: run measurements, print their table, and compare them with the last release.
 
-ROWS=drain,wal selects rows. ROWS=headline selects those of the README, and ROWS=backlogs the same
-without `steady`. QUICK=1 uses small sizes, and ROUNDS=7 repeats more often. LZ4_PG_BIN is the bin
-folder of a PostgreSQL with lz4.
+ROWS=drain,cancel selects rows, and ROWS=release selects all rows that are published. QUICK=1 uses
+small sizes, and ROUNDS=7 repeats more often. LZ4_PG_BIN is the bin folder of a PostgreSQL with lz4.
 
 AGAINST is the commit to compare with, or `none`. Quick and published runs compare only if it is set.
 
@@ -26,17 +25,16 @@ from awa.embedded.temporary import temporary_server
 from bench import table
 from bench.arena import LZ4_PG_BIN, SERVER_SETTINGS, Arena, lz4_binaries
 from bench.peers import BenchError, compile_source, node_systems, released
-from bench.publish import BUDGETS, NUMBERS, ROOT, check_run, publish, read_runs
-from bench.published import BACKLOGS, STEADY
+from bench.publish import LZ4_ROW, NUMBERS, PUBLISHED_ROUNDS, ROOT, check_run, publish, read_runs
 from bench.regressions import Figures, measure_with, regressions
-from bench.rows import LINES, PUBLISHED_ROUNDS, ROWS, all_rounds
+from bench.rows import LINES, RELEASE_ROWS, ROWS
 from bench.wanted import Figure, Verdict
 from tests.upgrades.releases import OLDER_COMMIT
 
 PIPED_COLUMNS = 190
 ROUNDS = 3
 NO_RELEASE = "none"
-GROUPS = {"headline": (STEADY, *BACKLOGS), "backlogs": BACKLOGS}
+GROUPS = {"release": RELEASE_ROWS}
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -52,7 +50,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         status = _run(asked, console) if asked.rows else 0
         if asked.publish:
             publish([*asked.kept, *([asked.keep] if asked.rows else [])])
-            console.print(f"published in {ROOT / NUMBERS} and {ROOT / BUDGETS}", soft_wrap=True)
+            console.print(f"published in {ROOT / NUMBERS}", soft_wrap=True)
     except BenchError as problem:
         print(problem, file=sys.stderr)
         return 2
@@ -63,8 +61,10 @@ def _check_before_publishing(asked: argparse.Namespace) -> None:
     """Raise BenchError now, instead of after a long run."""
     read_runs(asked.kept)
     check_run(asked.rows, asked.rounds)
-    if set(BACKLOGS) <= set(asked.rows) and not (lz4_binaries() and node_systems()):
-        raise BenchError(f"publishing the headline rows needs {LZ4_PG_BIN} and Node.js 22.18")
+    if LZ4_ROW in asked.rows and not lz4_binaries():
+        raise BenchError(f"publishing the row {LZ4_ROW} needs {LZ4_PG_BIN}")
+    if {LZ4_ROW, "drain"}.intersection(asked.rows) and not node_systems():
+        raise BenchError("publishing a drain needs Node.js 22.18 or newer, for Graphile Worker")
 
 
 def _run(asked: argparse.Namespace, console: Console) -> int:
@@ -72,10 +72,10 @@ def _run(asked: argparse.Namespace, console: Console) -> int:
     conditions = {"quick": asked.quick, "rounds": 1 if asked.quick else asked.rounds}
     console.print(f"keeping the results in {asked.keep}", soft_wrap=True)
     compile_source(ROOT / "src")
-    keep = partial(table.keep, asked.keep, **conditions)
+    keep = partial(table.keep, asked.keep, version=table.awa_version(), **conditions)
     verdicts = measure(asked.rows, console=console, keep=keep, **conditions)
     scale = "scaled down, only to check that the rows run" if asked.quick else "full size"
-    table.show(console, verdicts, title=f"Budgets, {scale}")
+    table.show(console, verdicts, title=f"Results, {scale}")
     worse = 0
     if asked.against != NO_RELEASE:
         with released(asked.against) as release:
@@ -131,7 +131,7 @@ def measure(
     """
     figures: dict[str, Figure] = {}
     problems = dict.fromkeys(rows, table.UNFINISHED)
-    lines = [line for line in LINES if line.row in rows]
+    lines = [line for row in rows for line in LINES if line.row == row]
     verdicts: list[Verdict] = []
     with temporary_server(settings=SERVER_SETTINGS, base=base) as server:
         arena = Arena(
@@ -141,7 +141,7 @@ def measure(
             began = time.monotonic()
             console.print(row, style="bold")
             try:
-                figures |= all_rounds(row, arena)
+                figures |= ROWS[row](arena)
                 problems[row] = ""
             except Exception as error:  # reported, and the other rows still run
                 problems[row] = str(error) if isinstance(error, BenchError) else repr(error)
@@ -169,7 +169,7 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     if asked.kept and not asked.publish:
         parser.error("FROM needs PUBLISH=1")
     if not asked.rows and not asked.kept:
-        asked.rows = list(ROWS)
+        asked.rows = list(RELEASE_ROWS if asked.publish else ROWS)
     if asked.rounds is None:
         asked.rounds = PUBLISHED_ROUNDS if asked.publish else ROUNDS
     asked.against = asked.against or (NO_RELEASE if asked.publish or asked.quick else OLDER_COMMIT)

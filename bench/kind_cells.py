@@ -1,11 +1,10 @@
-"""What the rows `kinds` and `sequence` measure, and their lines of the budget."""
+"""What the rows `kinds` and `sequence` measure."""
 
 from dataclasses import dataclass
 from typing import Any
 
 from awa.batch.kinds import KINDS
 from awa.core.states import JobState
-from bench.wanted import Line, at_most
 
 FLOOR = "floor"
 UNDO = "undo"
@@ -86,33 +85,9 @@ CELLS = (
         Cell(name, DEAD_LETTER if kind.source.letters else state.value)
         for name, kind in KINDS.items()
         for state in JobState
-        if state in kind.eligible and name != "signal"  # it has the row `workflow-repairs`
+        if state in kind.eligible and name != "signal"  # it applies only to workflows
     ),
     Cell("retry", "available"),
     *(Cell(name, DEAD_LETTER) for name, kind in KINDS.items() if kind.source.letters is None),
 )
 STEPS = tuple(Cell(kind, state) for kind, state in SEQUENCE)
-
-KIND_LINES = (
-    *(
-        Line(f"{name}, {args}", "kinds", f"{name}, {args} arguments", of=FLOOR)
-        for cell in CELLS
-        for name in cell.names
-        for args in ARGUMENTS
-    ),
-    *(
-        Line(
-            f"sequence-{n}",
-            "sequence",
-            f"operation {n} on the same jobs: {step.names[0]}",
-            of=FLOOR,
-        )
-        for n, step in enumerate(STEPS, 1)
-    ),
-    Line(
-        "sequence-growth",
-        "sequence",
-        "of ten operations on the same jobs, the one that grows most with their number",
-        (at_most(12, of="a tenth"),),
-    ),
-)

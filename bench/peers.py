@@ -29,7 +29,7 @@ RUN_TIMEOUT_S = 900
 STOP_TIMEOUT_S = 10
 NODE = "node"
 NODE_MIN_VERSION = (22, 18)
-STEADY_RUNNER = "steady_runner"  # one program for all systems
+TRAFFIC_RUNNER = "traffic_runner"  # one program for all systems
 SEQUENTIAL_RUNNER = "sequential_runner"
 STAND_INS = "BENCH_STAND_INS"
 OTHER_SOURCE = "BENCH_OTHER_SOURCE"
@@ -77,7 +77,7 @@ class System:
         """Return Awa's program under the name of this system, for tests without the other
         packages.
         """
-        runner = self.runner if self.runner in (STEADY_RUNNER, SEQUENTIAL_RUNNER) else AWA.runner
+        runner = self.runner if self.runner in (TRAFFIC_RUNNER, SEQUENTIAL_RUNNER) else AWA.runner
         return replace(AWA, name=self.name, runner=runner) if os.environ.get(STAND_INS) else self
 
 
@@ -88,10 +88,6 @@ AWA_PG = System("awa-pg", "awa_pg_runner", ("awa-pg==0.6.9",))
 OBAN = System("Oban", "oban_runner", ("oban==0.7.0",), "python3.12")
 GRAPHILE = System("Graphile Worker", "graphile_runner", ("graphile-worker@0.18.0",), NODE)
 PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate==3.10.0",))
-DBOS = System("DBOS", "dbos_runner", ("dbos==3.9.0",))
-ABSURD = System(
-    "Absurd", "absurd_runner", ("absurd-sdk==0.5.1", "absurdctl==0.5.1", "psycopg[binary]==3.3.11")
-)
 
 
 def node_systems() -> tuple[System, ...]:

@@ -4,32 +4,25 @@ import re
 from collections.abc import Mapping
 from html import escape
 
-from bench.published import Published, Shown, markdown_table
+from bench.published import RELEASE_LINES, Published, PublishedFigure, markdown_table
 
 RANGE = re.compile(r"\((\S+) to (\S+)\)")
-README_OPENING = "The [benchmarks](docs/explain/numbers.md)"
-README_INTRODUCTION = (
-    f"{README_OPENING} run on two cores. A lead is bold only if the rounds' ranges don't overlap.\n"
-    "Awa's enqueues and completions wait for the disk, but its claims and chunks of bulk changes don't."
-)
-# The lines of a row have the same figure for Awa. Those that weren't measured are left out.
+# The lines of a row have the same figure for Awa. Lines that weren't measured are left out.
 README_ROWS = {
-    **{
-        f"30 jobs/s, {what}": (f"steady-{key}-procrastinate", f"steady-{key}-pgqueuer")
-        for key, what in (
-            ("cpu-1", "1 worker: database CPU per job"),
-            ("cpu-16", "16 workers: database CPU per job"),
-            ("p50-4", "4 workers: time until a job starts"),
-        )
-    },
-    "Backlog of 10 KB jobs, async functions, default settings": ("real-async-pglz",),
-    "Backlog of 10 KB jobs, tuned, server without lz4": ("real-graphile-pglz",),
-    "Cancel 100,000 jobs (Awa records an undo)": ("cancel",),
+    "Database CPU per job at 30 jobs/s, 1 worker, a day of history": (
+        "traffic-cpu-day-procrastinate",
+        "traffic-cpu-day-pgqueuer",
+    ),
+    "Database CPU per job at 30 jobs/s, 4 workers": ("traffic-cpu-4-pgqueuer",),
+    "Database CPU per unique job at 30 jobs/s, 1 worker": ("options-unique",),
+    "Median time until a job starts, 4 workers": ("traffic-p50-4-pgqueuer",),
+    "Backlog of 10 KB jobs, default settings, async handlers, server with lz4": ("real-async",),
+    "Backlog of 10 KB jobs, tuned, server with lz4": ("real-graphile",),
+    "Cancel 100,000 jobs (Awa also records an undo)": ("cancel",),
 }
 # Each group has a bar for Awa, and one for the reference of each line.
 GROUPS = {
-    "Throughput, real payloads, with lz4": ("real-graphile-lz4", "real-pgqueuer-lz4"),
-    "Throughput, real payloads, without lz4": ("real-graphile-pglz", "real-pgqueuer-pglz"),
+    "Throughput, 10 KB jobs, server with lz4": ("real-graphile", "real-pgqueuer"),
     "Throughput, empty jobs": ("drain-graphile", "drain-pgqueuer", "drain-awa-pg"),
 }
 WIDTH, BARS_X, BARS_WIDTH, LINE_HEIGHT = 640, 140, 420, 26
@@ -40,16 +33,19 @@ def readme_table(published: Published) -> str:
     """Return a few figures of Awa and of other queues, whichever is better."""
     rows = []
     for what, keys in README_ROWS.items():
-        if lines := [published.lines[key] for key in keys if key in published.lines]:
-            unit = lines[0].amount.split()[1]
-            cells = {"": lines[0].amount} | dict(line.reference.rsplit(": ", 1) for line in lines)
+        if measured := [key for key in keys if key in published]:
+            amount = published[measured[0]].amount
+            unit = amount.split()[1]
+            cells = {"": amount} | {
+                RELEASE_LINES[key].reference: published[key].reference for key in measured
+            }
             best = _clearly_best(cells, is_rate=unit.endswith("/s"))
             first, *others = (
                 ("{} **{} {}**" if name == best else "{} {} {}").format(name, cell.split()[0], unit)
                 for name, cell in cells.items()
             )
             rows.append((what, first, ", ".join(others)))
-    return f"{README_INTRODUCTION}\n\n{markdown_table(('measurement', 'Awa', 'others'), rows)}"
+    return markdown_table(("measurement", "Awa", "other queues"), rows)
 
 
 def _clearly_best(cells: Mapping[str, str], *, is_rate: bool) -> str | None:
@@ -70,9 +66,9 @@ def chart(published: Published) -> str:
     """
     shapes, y = [], 0
     for title, keys in GROUPS.items():
-        if not (lines := [published.lines[key] for key in keys if key in published.lines]):
+        if not (others := [_compared(key, published[key]) for key in keys if key in published]):
             continue
-        bars = [("Awa", 100.0), *map(_compared, lines)]
+        bars = [("Awa", 100.0), *others]
         scale = BARS_WIDTH / max(percent for _, percent in bars)
         y += LINE_HEIGHT + 6
         shapes.append(f'<text x="16" y="{y}" font-weight="bold">{escape(title)}</text>')
@@ -93,10 +89,9 @@ def chart(published: Published) -> str:
     return "\n".join([start, background, *shapes, "</svg>\n"])
 
 
-def _compared(line: Shown) -> tuple[str, float]:
+def _compared(key: str, figure: PublishedFigure) -> tuple[str, float]:
     """Return the name of the other queue, and its rate as a percentage of Awa's."""
-    name, _, rate = line.reference.rpartition(": ")
-    return name, 100 * _number(rate) / _number(line.amount)
+    return RELEASE_LINES[key].reference, 100 * _number(figure.reference) / _number(figure.amount)
 
 
 def _number(text: str) -> float:

@@ -4,6 +4,8 @@ import json
 import os
 import platform
 import re
+import subprocess
+import tomllib
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -25,7 +27,7 @@ COLOURS = {"met": "green", "missed": "yellow", "failed": "red", "not run": "yell
 def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
     """Print every line, and the notes below the table."""
     table = Table(title=title, title_justify="left", show_edge=False, pad_edge=False)
-    for name in ("row", "what", "measured", "against", "ratio", "wanted", ""):
+    for name in ("row", "what", "measured", "against", "ratio", "budget", ""):
         table.add_column(name, justify="right" if name in ("measured", "ratio") else "left")
     for verdict in verdicts:
         table.add_row(
@@ -43,6 +45,16 @@ def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
             console.print(f"{verdict.line.key}: {note}", highlight=False, soft_wrap=True)
 
 
+def awa_version() -> str:
+    """Return the version of this checkout. In a Git repository, it includes the commit."""
+    root = Path(__file__).parents[1]
+    version: str = tomllib.loads((root / "pyproject.toml").read_text("utf-8"))["project"]["version"]
+    if not (root / ".git").exists():
+        return version
+    commit = subprocess.check_output(["git", "rev-parse", "--short=8", "HEAD"], cwd=root, text=True)
+    return f"{version} (commit {commit.strip()})"
+
+
 def new_path() -> Path:
     """Return the path of a new file in bench/results."""
     return RESULTS / f"{datetime.now(UTC):%Y%m%d-%H%M%S}.json"
@@ -52,6 +64,7 @@ def keep(
     path: Path,
     verdicts: Sequence[Verdict],
     *,
+    version: str,
     quick: bool,
     rounds: int,
     server: str,
@@ -68,7 +81,12 @@ def keep(
         }
         for v in verdicts
     ]
-    run = {"at": datetime.now(UTC).isoformat(), "quick": quick, "rounds": rounds}
+    run = {
+        "at": datetime.now(UTC).isoformat(),
+        "version": version,
+        "quick": quick,
+        "rounds": rounds,
+    }
     document = run | {"machine": _machine(server), "lz4_server": lz4_server, "lines": lines}
     path.parent.mkdir(exist_ok=True)
     path.write_text(json.dumps(document, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
@@ -78,7 +96,7 @@ def read(path: Path) -> dict[str, Any]:
     """Return a run that `keep` has written. Raises BenchError."""
     try:
         run: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
-        _ = run["quick"], run["rounds"], run["machine"]["server"], run["lz4_server"]
+        _ = run["version"], run["quick"], run["rounds"], run["machine"]["server"], run["lz4_server"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise BenchError(f"can't read a run from {path}: {error!r}") from error
     return run
@@ -115,8 +133,14 @@ def reference(verdict: Verdict) -> str:
     figure = verdict.figure
     if figure is None or figure.reference is None:
         return ""
-    rounds = _range(figure.reference_samples, _number)
-    return f"{verdict.line.reference}: {_number(figure.reference)}{rounds}"
+    return f"{verdict.line.reference}: {reference_amount(figure)}"
+
+
+def reference_amount(figure: Figure) -> str:
+    """Return the value of the reference, and the range of its rounds."""
+    if figure.reference is None:
+        return ""
+    return f"{_number(figure.reference)}{_range(figure.reference_samples, _number)}"
 
 
 def ratio(figure: Figure | None) -> str:

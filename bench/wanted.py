@@ -1,4 +1,4 @@
-"""The limits of the budget, and whether a value meets them."""
+"""The lines of the results, their measured figures, and their budgets."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -33,9 +33,10 @@ class Limit:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A line of the budget table. One of its limits has to be met. Without limits, it is only for
-    comparison. `of` names the reference if no limit does. `ratio_only` publishes no values,
-    because one of them repeats another line's measurement. `repeats_reference` leaves out only the
+    """The description of one figure in the results.
+
+    One of its `limits` has to be met, and a line without limits is only for comparison. `of` names
+    the reference if no limit does. Set `repeats_reference` if another line already publishes the
     reference's value.
     """
 
@@ -44,7 +45,6 @@ class Line:
     what: str
     limits: tuple[Limit, ...] = ()
     of: str = ""
-    ratio_only: bool = False
     repeats_reference: bool = False
 
     @property

@@ -1,8 +1,7 @@
-"""The measurements of the benchmark. Each module returns the values for its lines of the budget.
+"""The measurements of the benchmark.
 
 A module registers itself. Its function `measure` is the row that has the module's name, with
-hyphens, and `measure_name` is the row `name`. The lines are in `bench.budget`, or in the module's
-own `LINES`. Its `SECTION` is the heading under which they are published.
+hyphens, and `measure_name` is the row `name`. The module's `LINES` describe its figures.
 """
 
 import os
@@ -11,20 +10,21 @@ from importlib import import_module
 from pkgutil import iter_modules
 from types import ModuleType
 
-from bench import budget
 from bench.arena import Arena
 from bench.peers import OTHER_SOURCE
 from bench.wanted import Figure, Line
 
 Row = Callable[[Arena], dict[str, Figure]]
 
-PUBLISHED_ROUNDS = 5  # the fewest with which a row is published
-# Rows whose function measures one round. Most are long, so only a run to publish repeats them.
-SINGLE_ROUND = (
-    *("backlog", "breaker", "breaker-quota", "breaker-slow", "crashes", "dead-rows", "fair"),
-    *("fair-backlog", "fair-shares", "far", "far-export", "idle", "idle-poll", "migrate", "pages"),
-    *("profile", "schedules", "small-idle"),
-)
+# The rows that are published for each release, under their headings in docs/explain/numbers.md.
+RELEASE_SECTIONS = {
+    "Ordinary traffic": ("traffic", "workers"),
+    "Jobs with options": ("options",),
+    "Backlogs": ("payloads", "drain"),
+    "Bulk operations": ("cancel", "operations", "move", "export"),
+    "Searches": ("searches",),
+}
+RELEASE_ROWS = tuple(row for rows in RELEASE_SECTIONS.values() for row in rows)
 
 
 def _modules() -> Iterator[tuple[str, ModuleType]]:
@@ -38,32 +38,13 @@ def _modules() -> Iterator[tuple[str, ModuleType]]:
 
 
 _MODULES = dict(_modules())
-_MEASURES: dict[str, Row] = {
+ROWS: dict[str, Row] = {
     (name.removeprefix("measure").lstrip("_") or file).replace("_", "-"): function
     for file, module in _MODULES.items()
     for name, function in vars(module).items()
     if name.partition("_")[0] == "measure"
     and getattr(function, "__module__", None) == module.__name__
 }
-LINES: tuple[Line, ...] = (
-    *budget.LINES,
-    *(line for module in _MODULES.values() for line in getattr(module, "LINES", ())),
+LINES: tuple[Line, ...] = tuple(
+    line for module in _MODULES.values() for line in getattr(module, "LINES", ())
 )
-# In the order of the lines.
-ROWS: dict[str, Row] = {
-    line.row: _MEASURES[line.row] for line in LINES if line.row in _MEASURES
-} | _MEASURES
-SECTION_OF: dict[str, str] = {
-    line.row: module.SECTION
-    for module in _MODULES.values()
-    if hasattr(module, "SECTION")
-    for line in module.LINES
-}
-
-
-def all_rounds(row: str, arena: Arena) -> dict[str, Figure]:
-    """Measure a row, and repeat it if its function doesn't."""
-    if row not in SINGLE_ROUND or arena.rounds < PUBLISHED_ROUNDS:
-        return ROWS[row](arena)
-    rounds = [ROWS[row](arena) for _ in range(arena.rounds)]
-    return {key: Figure.of_rounds([one[key] for one in rounds]) for key in rounds[0]}

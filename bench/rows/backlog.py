@@ -12,11 +12,21 @@ from bench.figures import in_turns, median, rate
 from bench.peers import AWA
 from bench.rows.engine import claim, complete, enqueue, register
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least
 
 QUEUE = "bench"
 CLAIM_JOBS = 500
 LOOK_UPS = 200
+
+LINES = (
+    Line(
+        "backlog",
+        "backlog",
+        "claim rate with a backlog of 10 million",
+        (at_least(0.8, of="100,000"),),
+    ),
+    Line("get-job", "backlog", "look-up of a job by id among 10 million, median"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

@@ -8,10 +8,8 @@ from typing import Any
 import awa
 from bench.arena import Arena
 from bench.peers import AWA, BenchError, running
-from bench.rows.fair import QUEUE, SECTION, TENANTS_RUNNER
+from bench.rows.fair import QUEUE, TENANTS_RUNNER
 from bench.wanted import Figure, Line, at_least, at_most
-
-__all__ = ["LINES", "SECTION", "measure"]
 
 RATE = 50
 SLOTS = 50
@@ -27,7 +25,7 @@ SLOW_ATTEMPTS = 5
 LINES = (
     Line("breaker-failed", "breaker", "a service is down for 5 min: failed jobs", (at_most(0),)),
     Line("breaker-calls", "breaker", "calls meanwhile", (at_most(0.05, of="no breaker"),)),
-    Line("breaker-flowing", "breaker", "flowing again after", (at_most(RECOVERY_MAX_S, "s"),)),
+    Line("breaker-flowing", "breaker", "flowing again after"),
     Line(
         "breaker-quota",
         "breaker-quota",

@@ -16,8 +16,7 @@ from bench.peers import AWA
 from bench.rows.steps import fill
 from bench.wanted import Figure, Limit, Line
 
-SECTION = "Batch operations"
-HANDLERS = ("async", "plain")
+HANDLERS = ("async", "sync")
 WORK = {"cancel": "Cancel", "export": "Export"}
 HANDLER_S = 0.02
 WORK_JOBS = 5_000  # keep the handlers busy for 100 s

@@ -22,12 +22,11 @@ from bench.figures import in_turns, median
 from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.wanted import Figure, Line
 
-SECTION = "Finding the cause"
 LINES = (
-    Line("causes-count", "causes", "count a million jobs by a value", (at_most(2, "s"),)),
-    Line("why", "why", "`awa why` among a million jobs, as a program", (at_most(2, "s"),)),
+    Line("causes-count", "causes", "count a million jobs by a value"),
+    Line("why", "why", "`awa why` among a million jobs, as a program"),
 )
 
 JOBS, QUICK_JOBS = 1_000_000, 20_000

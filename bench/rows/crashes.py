@@ -12,7 +12,6 @@ from bench.arena import Arena
 from bench.peers import AWA
 from bench.wanted import Figure, Limit, Line
 
-SECTION = "Difficult conditions"
 CRASHING_JOBS = 200
 HEALTHY_JOBS = 30_000  # enough for 75 s
 QUEUES = ("--queue", "mail=20", "--queue", "images=20")

@@ -4,7 +4,16 @@ from bench.arena import Arena
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_most
+
+LINES = (
+    Line(
+        "dead-rows",
+        "dead-rows",
+        "dead rows in the job tables after 100,000 jobs",
+        (at_most(0, "rows"),),
+    ),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

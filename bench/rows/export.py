@@ -8,10 +8,15 @@ from time import perf_counter
 
 import awa
 from bench.arena import Arena
-from bench.figures import in_turns, median
+from bench.figures import in_turns
 from bench.peers import AWA
 from bench.rows.steps import fill
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least
+
+LINES = (
+    Line("export-ndjson", "export", "export as JSON lines", (at_least(0.33, of="COPY"),)),
+    Line("export-csv", "export", "export as CSV", of="COPY", repeats_reference=True),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
@@ -22,8 +27,8 @@ def measure(arena: Arena) -> dict[str, Figure]:
         arena.settle()
         runs = {form: partial(_export_s, url, form, count) for form in ("ndjson", "csv")}
         seen = in_turns(arena.rounds, {**runs, "copy": partial(_copy_s, arena, url)})
-    per_s = {name: count / median(times) for name, times in seen.items()}
-    return {f"export-{form}": Figure(per_s[form], "jobs/s", per_s["copy"]) for form in runs}
+    rates = {name: [count / seconds for seconds in times] for name, times in seen.items()}
+    return {f"export-{form}": Figure.of(rates[form], "jobs/s", rates["copy"]) for form in runs}
 
 
 def _export_s(url: str, form: str, count: int) -> float:

@@ -13,7 +13,6 @@ from bench.peers import AWA, BenchError, System, run, running
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_least, at_most
 
-SECTION = "Rules for each value"
 TENANTS_RUNNER = System("awa", "awa_tenants_runner")
 QUEUE = "bench"
 FAIR = ("fair", {"per": "tag:tenant"}, {"queue": QUEUE})
@@ -42,7 +41,6 @@ LINES = (
         "fair-drain",
         "drain with a closed breaker and a fair rule",
         (at_least(0.8, of="no rule"),),
-        ratio_only=True,
     ),
 )
 

@@ -10,10 +10,21 @@ from bench.figures import rate
 from bench.peers import AWA, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least
 
 QUEUE = "bench"
 BUSY_SESSIONS = 16
+
+LINES = (
+    Line(
+        "far-5ms",
+        "far",
+        "batch move of 50,000 jobs with round trips of 5 ms",
+        (at_least(0.5, of="local"),),
+    ),
+    Line("far-20ms", "far", "the same with round trips of 20 ms", of="local"),
+    Line("busy-server", "far", "the same beside 16 pgbench clients", of="local"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
@@ -43,7 +54,7 @@ def _move(arena: Arena, jobs: int, round_trip_s: float = 0.0, sessions: int = 0)
             leader.event("ready")
             moved = run(AWA, "move", url)
     if moved["processed"] != jobs:
-        raise BenchError(f"the move of {jobs:,} jobs ended so: {moved}")
+        raise BenchError(f"the move of {jobs:,} jobs is incomplete: {moved}")
     arena.say(f"{round_trip_s * 1000:.0f} ms, {sessions} busy sessions: {moved['seconds']:.2f} s")
     return rate(jobs, moved["seconds"])
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bench.arena import Arena
-from bench.peers import AWA, PGQUEUER, PROCRASTINATE, STEADY_RUNNER, BenchError, System, run
+from bench.peers import AWA, PGQUEUER, PROCRASTINATE, TRAFFIC_RUNNER, BenchError, System, run
 from bench.rows.engine import register
 from bench.statements import statement
 
@@ -66,7 +66,7 @@ def _write_peer(arena: Arena, url: str, system: System, name: str) -> None:
 
 
 def _install(url: str, system: System) -> None:
-    run(replace(system, runner=STEADY_RUNNER), "install", url, library=system.name)
+    run(replace(system, runner=TRAFFIC_RUNNER), "install", url, library=system.name)
 
 
 def _day(jobs: int) -> dict[str, Any]:

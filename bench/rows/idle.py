@@ -6,11 +6,22 @@ from functools import partial
 from bench.arena import Arena
 from bench.figures import in_turns
 from bench.peers import AWA, OBAN, PGQUEUER, System, running
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_most
 
 DATABASE = "bench"
 SETTLE_S = 20
 MINUTE_S = 60
+
+LINES = (
+    Line(
+        "idle-commits",
+        "idle",
+        "commits per minute of an idle worker with maintenance",
+        (at_most(60),),
+        of="PgQueuer",
+    ),
+    Line("idle-cpu", "idle", "CPU time of worker and server per idle minute", of="PgQueuer"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

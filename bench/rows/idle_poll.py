@@ -4,11 +4,18 @@ from bench.arena import Arena
 from bench.figures import median, percentile
 from bench.peers import AWA
 from bench.rows.engine import claim, complete, enqueue, register
-from bench.wanted import Figure
+from bench.wanted import Figure, Line
 
 QUEUE = "bench"
 POLL_JOBS = 500
 POLLS = 1_000
+
+LINES = (
+    Line(
+        "idle-poll", "idle-poll", "claim in an idle queue with 1 million uncommitted jobs, median"
+    ),
+    Line("idle-poll-p99", "idle-poll", "the same, 99th percentile of 1,000 claims"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

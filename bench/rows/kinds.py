@@ -36,7 +36,7 @@ from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
 from bench.rows.steps import real_arguments
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_most
 
 QUEUE = "bench"
 FILL_JOBS = 1_000
@@ -56,6 +56,30 @@ OUTCOMES = {
 }
 
 Operate = Callable[[Sequence[Cell], str, int], Awaitable[list[float]]]
+
+LINES = (
+    *(
+        Line(f"{name}, {args}", "kinds", f"{name}, {args} arguments", of=FLOOR)
+        for cell in CELLS
+        for name in cell.names
+        for args in ARGUMENTS
+    ),
+    *(
+        Line(
+            f"sequence-{n}",
+            "sequence",
+            f"operation {n} on the same jobs: {step.names[0]}",
+            of=FLOOR,
+        )
+        for n, step in enumerate(STEPS, 1)
+    ),
+    Line(
+        "sequence-growth",
+        "sequence",
+        "of ten operations on the same jobs, the one that grows most with their number",
+        (at_most(12, of="a tenth"),),
+    ),
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ from bench.rows import lived_in, pages
 from bench.rows.engine import claim, complete, enqueue
 from bench.rows.lived_in import Session
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_most
 
 QUERIES = {
     "plain": "select state, count(*) from plain_jobs group by state",
@@ -36,6 +36,33 @@ QUERIES = {
 CLAIMS = 60
 
 Times = dict[str, float]
+
+LINES = (
+    Line(
+        "lived-counts",
+        "lived",
+        "count by state in awa.jobs after 150,000 jobs with single claims",
+        (at_most(20, of="a plain table"),),
+    ),
+    Line(
+        "lived-available",
+        "lived",
+        "the same database: available jobs in awa.jobs",
+        (at_most(1.5, of="a tenth of the history"),),
+    ),
+    Line(
+        "lived-claim",
+        "lived",
+        "the same database: claim and complete a job",
+        (at_most(1.5, of="a tenth of the history"),),
+    ),
+    Line(
+        "lived-growth",
+        "lived",
+        "the same database: the query, page, preview or prune that grows most",
+        (at_most(12, of="a tenth of the history"),),
+    ),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

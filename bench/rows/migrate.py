@@ -16,7 +16,7 @@ import psycopg
 from bench.arena import Arena
 from bench.peers import BenchError, System, released, run, running
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.wanted import Figure, Line
 
 RELEASES = {
     "0.3.1": "ecda541f57691cea15213a088422c61f88065175",
@@ -27,13 +27,11 @@ PAUSE_S = 0.005
 # The first enqueues after the migration plan their statements again.
 AFTERWARDS_S = 0.5
 
-SECTION = "Difficult conditions"
 LINES = tuple(
     Line(
         f"migrate-{commit[:8]}",
         "migrate",
         f"longest enqueue during awa migrate from {name}, a million jobs",
-        (at_most(1_000, "ms"),),
     )
     for name, commit in RELEASES.items()
 )

@@ -13,18 +13,36 @@ from typing import Any
 
 from bench.arena import Arena
 from bench.figures import median, percentile, rate
-from bench.peers import AWA, AWA_PG, BenchError, run, running
+from bench.peers import AWA, BenchError, run, running
 from bench.rows.engine import enqueue
-from bench.rows.latency import RATE, WARM_UP_JOBS
-from bench.rows.steps import fill
+from bench.rows.steps import WARM_UP_JOBS
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least, at_most
 
 QUEUE = "bench"
 OTHER = "other"
+RATE = 100
 SCAN_MAX_S = 120
-LOOK_S = 0.05
+POLL_S = 0.05
 UPDATES_PER_MOVE = 2
+
+LINES = (
+    Line("move-rate", "move", "move a million jobs", (at_least(0.25, of="plain UPDATE"),)),
+    Line("move-chunk", "move", "during that move: p99 duration of a chunk"),
+    Line(
+        "move-pickup-p50",
+        "move",
+        "during that move: median pickup latency of another queue",
+        (at_most(2, of="without the operation"),),
+    ),
+    Line(
+        "move-pickup",
+        "move",
+        "during that move: p99 pickup latency of another queue",
+        (at_most(2, of="without the operation"),),
+    ),
+    Line("move-pause", "move", "during that move: longest time between two chunks"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,23 +55,17 @@ class Moved:
 
 @dataclass(frozen=True, slots=True)
 class UnderLoad:
-    """Pickup latencies of the other queue with and without the operation, and the operation's
-    speed.
-    """
+    """Pickup latencies of the other queue with and without the operation."""
 
     alone_ms: list[float]
     scanning_ms: list[float]
     moving_ms: list[float]
-    rows_a_second: float
     longest_pause_ms: float
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Measure three sizes, a plain UPDATE, a move under load, and the move of awa-pg."""
-    few, many = arena.scaled(10_000, 300), arena.scaled(100_000, 600)
+    """Measure a move, a plain UPDATE, and a move while another queue runs."""
     million = arena.scaled(1_000_000, 1_200)
-    small = median([_move(arena, few).rows_a_second for _ in range(arena.rounds)])
-    middle = _move(arena, many)
     # In turns, because the speed of a shared machine varies every few seconds.
     moves, updates = [], [_update_rate(arena, million)]
     for _ in range(arena.rounds):
@@ -62,19 +74,14 @@ def measure(arena: Arena) -> dict[str, Figure]:
     large = harmonic_mean([moved.rows_a_second for moved in moves])
     plain = harmonic_mean(updates)
     loaded = [_under_load(arena, million) for _ in range(arena.rounds)]
-    by_size = f"{few:,}: {small:,.0f}, {many:,}: {middle.rows_a_second:,.0f} rows/s"
     chunks = [ms for moved in moves for ms in moved.chunks_ms]
     spread = f"median {median(chunks):.0f}, longest {max(chunks):.0f} ms, {len(chunks)} chunks"
     return {
-        "move-rate": Figure(large, "rows/s", plain, by_size),
-        "move-flat": Figure(large, "rows/s", small),
+        "move-rate": Figure(large, "jobs/s", plain),
         "move-chunk": Figure(percentile(chunks, 0.99), "ms", note=spread),
         "move-pickup-p50": _latency(loaded, 0.5),
         "move-pickup": _latency(loaded, 0.99),
         "move-pause": Figure(max(one.longest_pause_ms for one in loaded), "ms"),
-        "move-awa-pg": Figure(
-            median([one.rows_a_second for one in loaded]), "rows/s", _peer_rate(arena)
-        ),
     }
 
 
@@ -110,10 +117,7 @@ def _under_load(arena: Arena, jobs: int) -> UnderLoad:
                 operation.event("submitted")
                 scanning = _pickups(url, count // 2 + WARM_UP_JOBS)
                 _wait_until_it_moves(arena, url)
-                began_s, before = time.monotonic(), arena.value(url, "items_processed")
                 changing = _pickups(url, count)
-                moved = arena.value(url, "items_processed") - before
-                seconds = time.monotonic() - began_s
             ends_s = leader.finish()["ends_s"]
     p99 = [percentile(waits, 0.99) for waits in (alone, scanning, changing)]
     arena.say("pickup p99 alone {:.1f}, scanning {:.1f}, moving {:.1f} ms".format(*p99))
@@ -121,7 +125,6 @@ def _under_load(arena: Arena, jobs: int) -> UnderLoad:
         alone,
         scanning,
         changing,
-        rate(moved, seconds),
         max((after - before for before, after in pairwise(ends_s)), default=0.0) * 1000,
     )
 
@@ -131,7 +134,7 @@ def _wait_until_it_moves(arena: Arena, url: str) -> None:
     while not arena.value(url, "items_processed"):
         if time.monotonic() > give_up:
             raise BenchError(f"the operation has moved nothing after {SCAN_MAX_S} s")
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 def _pickups(url: str, count: int) -> list[float]:
@@ -152,7 +155,7 @@ def _load(arena: Arena, url: str, jobs: int) -> None:
 def _complete(moved: dict[str, Any], jobs: int) -> dict[str, Any]:
     """Return the result if every job was moved. Otherwise it isn't valid."""
     if moved["processed"] != jobs:
-        raise BenchError(f"the move of {jobs:,} jobs ended so: {moved}")
+        raise BenchError(f"the move of {jobs:,} jobs is incomplete: {moved}")
     return moved
 
 
@@ -164,12 +167,3 @@ def _update_rate(arena: Arena, rows: int) -> float:
         began = time.monotonic()
         connection.execute(statement("plain_update").encode())
         return rate(rows, time.monotonic() - began)
-
-
-def _peer_rate(arena: Arena) -> float:
-    jobs = arena.scaled(2_000, 50)
-    with arena.fresh(AWA_PG) as url:
-        fill(url, AWA_PG, jobs)
-        moved = run(AWA_PG, "move", url, lead=True)
-    arena.say(f"awa-pg moved {moved['processed']:,} of {jobs:,} in {moved['seconds']:.0f} s")
-    return rate(moved["processed"], moved["seconds"])

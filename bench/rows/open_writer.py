@@ -11,10 +11,19 @@ from bench.figures import in_turns, median, rate
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least
 
 QUEUE = {"queue": "bench"}
 USED_BEFORE_JOBS = 100
+
+LINES = (
+    Line(
+        "open-writer",
+        "open-writer",
+        "drain with a write transaction open and 10,000 enqueues rolled back",
+        (at_least(0.8, of="without"),),
+    ),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

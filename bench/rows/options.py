@@ -1,4 +1,4 @@
-"""The ordinary traffic of the row `steady` with one worker, where every job has a common option.
+"""The ordinary traffic of the row `traffic` with one worker, where every job has a common option.
 
 Each job has a key of its own, so none is a duplicate or waits for another. Procrastinate uses
 `queueing_lock` for unique jobs, and `lock` for concurrency keys. A retried job fails at once, and
@@ -7,7 +7,7 @@ is due again after a second.
 
 from bench.arena import Arena
 from bench.peers import AWA, PROCRASTINATE
-from bench.rows.steady import Case, Comparisons, compare
+from bench.rows.traffic import Case, Comparisons, compare
 from bench.wanted import Figure, Line, at_most
 
 VARIANTS = {
@@ -21,13 +21,12 @@ BUDGET = at_most(1.3, of="Procrastinate")
 def _comparisons() -> Comparisons:
     comparisons = {}
     for variant, job in VARIANTS.items():
-        line = Line(f"options-{variant}", "options", f"CPU time of the server per {job}", (BUDGET,))
+        line = Line(f"options-{variant}", "options", f"database CPU per {job}", (BUDGET,))
         own, other = Case(AWA, 1, variant=variant), Case(PROCRASTINATE, 1, variant=variant)
         comparisons[line] = "cpu", own, other
     return comparisons
 
 
-SECTION = "Cost of features"
 LINES = tuple(_comparisons())
 
 

@@ -27,7 +27,7 @@ from bench.figures import median, percentile
 from bench.peers import AWA, running
 from bench.rows.engine import claim, register
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line
 
 QUEUES = 10
 CHUNK_JOBS = 5_000
@@ -36,6 +36,11 @@ BUSY = "busy"
 BUSY_RATE = 200
 
 Read = Callable[[Connection], Awaitable[Any]]
+
+LINES = (
+    Line("pages-median", "pages", "slowest query of the console with a million jobs, median"),
+    Line("pages-p99", "pages", "slowest query of the console, 99th percentile"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

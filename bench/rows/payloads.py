@@ -1,6 +1,6 @@
-"""Enqueue and drain real webhook deliveries of 1 to 27 KB, on a server without lz4 and one with it.
+"""Enqueue and drain real webhook deliveries of 1 to 27 KB, on a server that supports lz4.
 
-Both servers compress with pglz by default. Awa chooses lz4 where it can, and the other queues don't,
+The server compresses with pglz by default. Awa chooses lz4 where it can, and the other queues don't,
 so one line gives them lz4 too. Each system gets enough jobs for a few seconds. Otherwise the start
 of its worker dominates.
 
@@ -47,49 +47,38 @@ MANY, FEW, ENQUEUED = 80, 20, 12
 TUNED = {AWA: MANY, GRAPHILE: MANY, PGQUEUER: 30}
 QUEUE = "bench"
 FASTEST = "fastest other queue"
-ROW_OF = {"pglz": "payloads", "lz4": "payloads-lz4"}
 
 
-def _lines(compression: str) -> Iterator[Line]:
-    def line(key: str, what: str, *limits: Limit, of: str = "") -> Line:
-        what = f"real payloads, {compression}: {what}"
-        return Line(f"real-{key}-{compression}", ROW_OF[compression], what, limits, of)
-
-    yield line("graphile", "drain, tuned", at_least(1.5, of=GRAPHILE.name))
-    yield line("pgqueuer", "drain, tuned", of=PGQUEUER.name)
-    yield line("limit", "drain, tuned", of="the limit")
-    yield line("async", "drain of async functions, defaults", at_least(2.5, of=PGQUEUER.name))
-    yield line("plain", "drain of plain functions, defaults", at_least(2, of=PGQUEUER.name))
-    yield line("memory", "peak memory of the tuned worker")
-    if compression == "lz4":
-        yield line("enqueue", "enqueue", at_least(1.7, of=FASTEST))
-        yield line("enqueue-alike", "enqueue", of="the same if it uses lz4 too")
-    else:
-        yield line("enqueue", "enqueue", of=FASTEST)
+def _line(key: str, what: str, *limits: Limit, of: str = "") -> Line:
+    return Line(f"real-{key}", "payloads", f"10 KB jobs: {what}", limits, of)
 
 
-LINES = (*_lines("pglz"), *_lines("lz4"))
+LINES = (
+    _line("graphile", "drain, tuned", at_least(1.5, of=GRAPHILE.name)),
+    _line("pgqueuer", "drain, tuned", of=PGQUEUER.name),
+    _line("limit", "drain, tuned", of="only receiving and parsing"),
+    _line("async", "drain of async handlers, defaults", at_least(2.5, of=PGQUEUER.name)),
+    _line("sync", "drain of synchronous handlers, defaults", at_least(2, of=PGQUEUER.name)),
+    _line("memory", "peak memory of the tuned worker"),
+    _line("enqueue", "bulk enqueue", at_least(1.7, of=FASTEST)),
+    _line("enqueue-lz4", "bulk enqueue", of=f"{FASTEST} with lz4"),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Measure on the embedded server, which has no lz4."""
-    return _figures(arena, "pglz")
-
-
-def measure_payloads_lz4(arena: Arena) -> dict[str, Figure]:
     """Measure on the server with lz4, if there is one."""
     with arena.with_lz4() as other:
-        return {} if other is None else _figures(other, "lz4")
+        return {} if other is None else _figures(other)
 
 
-def _figures(arena: Arena, compression: str) -> dict[str, Figure]:
+def _figures(arena: Arena) -> dict[str, Figure]:
     with _copies(arena, AWA, PAYLOADS) as url:
         used = arena.value(url, "compression")
     arena.say(f"PostgreSQL {arena.version} compresses Awa's arguments with {used}")
-    if used != compression and not arena.quick:
-        raise BenchError(f"this row needs a server on which Awa uses {compression}, not {used}")
+    if used != "lz4" and not arena.quick:
+        raise BenchError(f"this row needs a server on which Awa uses lz4, not {used}")
     peers = (*node_systems(), PGQUEUER)
-    seen = in_turns(arena.rounds, _measurements(arena, peers, compression))
+    seen = in_turns(arena.rounds, _measurements(arena, peers))
     own = seen[AWA.name]
     drained, enqueued = [one.drained for one in own], [one.enqueued for one in own]
     others = {peer.name: [one.enqueued for one in seen[peer.name]] for peer in peers}
@@ -101,17 +90,14 @@ def _figures(arena: Arena, compression: str) -> dict[str, Figure]:
     for peer in peers:
         rates = [one.drained for one in seen[peer.name]]
         figures[peer.runner.removesuffix("_runner")] = Figure.of(drained, "jobs/s", rates)
-    for kind in ("async", "plain"):
+    for kind in ("async", "sync"):
         figures[kind] = Figure.of(seen[f"awa {kind}"], "jobs/s", seen[f"PgQueuer {kind}"])
-    if compression == "lz4":
-        alike = {peer.name: seen[f"{peer.name} alike"] for peer in (*peers, AWA_PG)}
-        figures["enqueue-alike"] = _against_fastest(enqueued, alike)
-    return {f"real-{key}-{compression}": figure for key, figure in figures.items()}
+    with_lz4 = {peer.name: seen[f"{peer.name} lz4"] for peer in (*peers, AWA_PG)}
+    figures["enqueue-lz4"] = _against_fastest(enqueued, with_lz4)
+    return {f"real-{key}": figure for key, figure in figures.items()}
 
 
-def _measurements(
-    arena: Arena, peers: tuple[System, ...], compression: str
-) -> dict[str, Callable[[], Any]]:
+def _measurements(arena: Arena, peers: tuple[System, ...]) -> dict[str, Callable[[], Any]]:
     """Return the measurements of a round. Those that are compared follow each other."""
 
     def jobs(repeats: int) -> int:
@@ -122,13 +108,12 @@ def _measurements(
         count = jobs(TUNED[system])
         steps[system.name] = partial(fill_and_drain, arena, system, count, real_payloads())
     steps[AWA_PG.name] = partial(_enqueue, arena, AWA_PG, jobs(ENQUEUED))
-    if compression == "lz4":
-        for peer in (*peers, AWA_PG):
-            steps[f"{peer.name} alike"] = partial(_enqueue, arena, peer, jobs(ENQUEUED), lz4=True)
-    for kind, plain in (("async", False), ("plain", True)):
-        steps[f"awa {kind}"] = partial(_own_defaults, arena, jobs(MANY), plain)
+    for peer in (*peers, AWA_PG):
+        steps[f"{peer.name} lz4"] = partial(_enqueue, arena, peer, jobs(ENQUEUED), lz4=True)
+    for kind, sync in (("async", False), ("sync", True)):
+        steps[f"awa {kind}"] = partial(_own_defaults, arena, jobs(MANY), sync)
         steps[f"PgQueuer {kind}"] = partial(
-            drain_defaults, arena, PGQUEUER, jobs(FEW), real_payloads(), plain=plain
+            drain_defaults, arena, PGQUEUER, jobs(FEW), real_payloads(), sync=sync
         )
     return steps
 
@@ -183,10 +168,10 @@ def _enqueue(arena: Arena, system: System, count: int, *, lz4: bool = False) -> 
     return enqueued
 
 
-def _own_defaults(arena: Arena, count: int, plain: bool) -> float:
+def _own_defaults(arena: Arena, count: int, sync: bool) -> float:
     with _copies(arena, AWA, count) as url:
-        done = run(AWA, "drain_defaults", url, count=count, plain=plain)
-    return reported(arena, f"awa, {'plain' if plain else 'async'} functions", count, done)
+        done = run(AWA, "drain_defaults", url, count=count, sync=sync)
+    return reported(arena, f"awa, {'sync' if sync else 'async'} handlers", count, done)
 
 
 def _against_fastest(own: list[float], others: dict[str, list[float]]) -> Figure:

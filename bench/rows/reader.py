@@ -11,7 +11,16 @@ from bench.figures import in_turns, median, rate
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least
+
+LINES = (
+    Line(
+        "reader",
+        "reader",
+        "drain while another session keeps an old snapshot",
+        (at_least(0.9, of="without"),),
+    ),
+)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:

@@ -9,12 +9,11 @@ from typing import Any
 import awa
 from bench.arena import Arena
 from bench.figures import in_turns, median, percentile, rate
-from bench.peers import AWA, PGQUEUER, BenchError, System, run, running
+from bench.peers import AWA, BenchError, System, run, running
 from bench.rows.engine import enqueue
-from bench.rows.latency import WARM_UP_JOBS
-from bench.rows.steps import fill
+from bench.rows.steps import WARM_UP_JOBS, fill
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Line, at_least, at_most
 
 RULES = System("awa", "awa_rules_runner")
 QUEUE = "bench"
@@ -32,13 +31,39 @@ UNMATCHED: tuple[dict[str, Any], ...] = (
     {"kind": "other", "args_contains": {"customer": 7}},
 )
 
+LINES = (
+    Line(
+        "rules-late",
+        "rules",
+        "matching jobs that start after a hold has returned, four busy workers",
+        (at_most(0, "jobs"),),
+    ),
+    Line(
+        "rules-flat",
+        "rules",
+        "time until the hold returns with 1 million waiting jobs",
+        (at_most(1.5, of="10,000"),),
+    ),
+    Line(
+        "rules-drain",
+        "rules",
+        "drain with ten rules on the queue that match nothing",
+        (at_least(0.7, of="no rules"),),
+    ),
+    Line(
+        "rules-flood",
+        "rules",
+        "pickup latency of others while a tenant floods under a limit, 99th percentile",
+        (at_most(2, of="no flood"),),
+    ),
+)
+
 
 def measure(arena: Arena) -> dict[str, Figure]:
     """Measure a hold under load, a drain with rules, and a flood under a limit."""
     logging.getLogger("awa").setLevel(logging.ERROR)  # rules that match nothing get remarks
     few_ms, few_late = _hold(arena, arena.scaled(10_000, 2_000))
     many_ms, many_late = _hold(arena, arena.scaled(1_000_000, 4_000))
-    cancel_ms = median([_peer_cancel_ms(arena) for _ in range(arena.rounds)])
     drains = in_turns(
         arena.rounds,
         {"with": partial(_drain, arena, UNMATCHED), "without": partial(_drain, arena, ())},
@@ -48,7 +73,6 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return {
         "rules-late": Figure(few_late + many_late, "jobs", note=f"in {2 * HOLDS} holds"),
         "rules-flat": Figure(many_ms, "ms", few_ms),
-        "rules-pgqueuer": Figure(many_ms, "ms", cancel_ms),
         "rules-drain": Figure(median(drains["with"]), "jobs/s", median(drains["without"])),
         "rules-flood": Figure(flooded, "ms", calm, f"{arrivals:,.0f} jobs/s arrived"),
     }
@@ -84,12 +108,6 @@ def _hold(arena: Arena, jobs: int) -> tuple[float, int]:
     late = sum(returned < at < ended for at in starts for _, returned, ended in spans)
     arena.say(f"{jobs:,} jobs held in {took_ms:.0f} ms, {late} started afterwards")
     return took_ms, late
-
-
-def _peer_cancel_ms(arena: Arena) -> float:
-    with arena.fresh(PGQUEUER) as url:
-        fill(url, PGQUEUER, arena.scaled(100_000, 200))
-        return float(run(PGQUEUER, "cancel", url)["seconds"]) * 1000
 
 
 def _drain(arena: Arena, filters: tuple[dict[str, Any], ...]) -> float:

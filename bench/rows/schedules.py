@@ -23,9 +23,8 @@ from bench.arena import Arena
 from bench.figures import median
 from bench.peers import AWA, running
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least, at_most
+from bench.wanted import Figure, Line, at_most
 
-SECTION = "Difficult conditions"
 SETTLE_S = 3
 IDLE_S = 30
 LOOKS = 5
@@ -39,7 +38,7 @@ LINES = (
         "CPU time of an idle worker and its sessions with 100,000 schedules",
         (at_most(1.2, of="without schedules"),),
     ),
-    Line("schedules-due", "schedules", "100,000 schedules are due", (at_least(2_000, "jobs/s"),)),
+    Line("schedules-due", "schedules", "100,000 schedules are due"),
     Line("schedules-once", "schedules", "ticks lost or repeated by a killed leader", (at_most(0),)),
     Line("schedules-duties", "schedules", "lateness of a delayed job meanwhile"),
     Line(

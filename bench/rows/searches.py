@@ -22,7 +22,7 @@ from bench.figures import in_turns
 from bench.peers import AWA, RUN_TIMEOUT_S, BenchError, run
 from bench.rows import history
 from bench.rows.engine import claim, register
-from bench.rows.steady import FLOOR
+from bench.rows.traffic import BARE_TABLE
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_most
 
@@ -41,18 +41,25 @@ class Search(NamedTuple):
 
 
 SEARCHES = {
-    "anywhere": Search("list the jobs with an address", "anywhere:user4321@example.org", 4),
-    "rerun": Search("preview a rerun of ten minutes", "kind:kind_1 ended:>{recent}", 2, "rerun"),
-    "argument": Search("list the jobs of an order", "arg:order=4321", 2),
-    "error": Search("list the jobs with a recent error", "error:mailbox", 2),
-    "erase": Search("preview the erasure of an order", "arg:order=4321", 4, "erase"),
+    "anywhere": Search("find an e-mail address in any field", "anywhere:user4321@example.org", 4),
+    "rerun": Search(
+        "preview a rerun of the last ten minutes", "kind:kind_1 ended:>{recent}", 2, "rerun"
+    ),
+    "argument": Search("find jobs by an argument", "arg:order=4321", 2),
+    "error": Search("find failed jobs by their error", "error:mailbox", 2),
+    "erase": Search("preview an erasure by an argument", "arg:order=4321", 4, "erase"),
 }
 
-SECTION = "A day of history"
 LINES = (
     *(
-        Line(f"{ROW}-{key}", ROW, f"{one.what}, CPU time", (at_most(one.scans, of="one scan"),))
-        for key, one in SEARCHES.items()
+        Line(
+            f"{ROW}-{key}",
+            ROW,
+            search.what,
+            (at_most(search.scans, of="one scan"),),
+            repeats_reference=number > 0,
+        )
+        for number, (key, search) in enumerate(SEARCHES.items())
     ),
     Line(
         f"{ROW}-change",
@@ -71,7 +78,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
     ):
         recent = arena.value(url, "day_recent")
         scan = partial(arena.value, url, "day_scan")
-        scan()  # so that the yardstick isn't charged for reading the disk
+        scan()  # so that the baseline isn't charged for reading the disk
         actions = {"scan": scan} | {
             key: partial(_search, url, search, recent) for key, search in SEARCHES.items()
         }
@@ -87,7 +94,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
 def _incident(arena: Arena, name: str, fill: Callable[[Arena, str], None]) -> Iterator[str]:
     """Yield the URL of a database with this history, and with failed and waiting jobs."""
     failed, waiting = arena.scaled(FAILED_JOBS, QUICK_JOBS), arena.scaled(WAITING_JOBS, QUICK_JOBS)
-    with arena.fresh(FLOOR, name, fill) as url:
+    with arena.fresh(BARE_TABLE, name, fill) as url:
         with arena.connect(url) as session:
             for jobs, delay in (failed + waiting, None), (waiting, timedelta(days=7)):
                 session.execute(statement("day_incident").encode(), {"jobs": jobs, "delay": delay})
@@ -110,9 +117,9 @@ def _server_s(arena: Arena, url: str, action: Callable[[], object]) -> float:
 
 def _search(url: str, search: Search, recent: str) -> None:
     terms = search.terms.format(recent=recent)
-    words = ["bulk", search.operation, "--preview"] if search.operation else ["job", "list"]
+    command = ["bulk", search.operation, "--preview"] if search.operation else ["job", "list"]
     done = subprocess.run(
-        [sys.executable, "-m", "awa", *words, terms, "--json"],
+        [sys.executable, "-m", "awa", *command, terms, "--json"],
         env=os.environ | {"AWA_DATABASE_URL": url},
         stdin=subprocess.DEVNULL,
         capture_output=True,

@@ -13,7 +13,6 @@ KEYS = 1_000
 FEW_EVENTS, MANY_EVENTS = 2, 10
 HALTED_JOBS = 100_000
 
-SECTION = "Running jobs"
 LINES = (
     Line(
         "sequential",

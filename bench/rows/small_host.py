@@ -23,7 +23,6 @@ from bench.rows.steps import fill
 from bench.statements import statement
 from bench.wanted import Figure, Line, at_least, at_most
 
-SECTION = "Running jobs"
 DATABASE = "bench"
 BUDGET = 4
 SETTLE_S = 20
@@ -135,7 +134,7 @@ def _cancel(arena: Arena, budget: int) -> float:
     count = arena.scaled(50_000, 2_000)
     with arena.fresh(AWA) as url, awa.Client(url) as client:
         fill(url, AWA, count)
-        client.insert_many([{"seconds": HANDLER_S}] * WORK_JOBS, kind="plain", queue="work")
+        client.insert_many([{"seconds": HANDLER_S}] * WORK_JOBS, kind="sync", queue="work")
         with _worker(url, "busy_runner", ["work"], budget):
             began_s = time.monotonic()
             operation = client.submit_batch_operation("cancel", {}, {"queue": "bench"})

@@ -13,12 +13,13 @@ from bench.figures import rate
 from bench.peers import System, run
 from bench.statements import statement
 
+WARM_UP_JOBS = 20
+"""The first jobs of a worker, whose latency isn't counted."""
 BATCHES = {
     "awa": 5_000,
     "awa canonical": 5_000,
     "PgQueuer": 2_000,
     "awa-pg": 5_000,
-    "procrastinate": 5_000,
     "Graphile Worker": 5_000,
 }
 """Jobs per bulk call. For each system, this was the fastest size between 500 and 10,000."""
@@ -64,13 +65,13 @@ class Drained:
 
 
 def fill_and_drain(
-    arena: Arena, system: System, count: int, payloads: str | None = None, *, results: bool = False
+    arena: Arena, system: System, count: int, payloads: str | None = None
 ) -> Drained:
     """Enqueue in bulk, then run all jobs with one worker process."""
     with arena.fresh(system) as url:
         filled = fill(url, system, count, payloads)
         before_s = arena.server_cpu_s(url)
-        drained = run(system, "drain", url, count=count, results=results)
+        drained = run(system, "drain", url, count=count)
         server_s = arena.server_cpu_s(url) - before_s
     seen = Drained(
         rate(count, filled["seconds"]),
@@ -79,22 +80,21 @@ def fill_and_drain(
         drained.get("peak_mb", 0.0),
     )
     arena.say(
-        f"{system.name} {system.release[:8]}".rstrip()
-        + f": {seen.enqueued:,.0f} enqueued, {seen.drained:,.0f} drained a second,"
+        f"{system.name}: {seen.enqueued:,.0f} enqueued, {seen.drained:,.0f} drained a second,"
         f" {seen.cpu_us:.1f} µs of CPU a job (server {server_s / count * 1e6:.1f})"
     )
     return seen
 
 
 def drain_defaults(
-    arena: Arena, system: System, count: int, payloads: str | None = None, *, plain: bool
+    arena: Arena, system: System, count: int, payloads: str | None = None, *, sync: bool
 ) -> float:
     """Return the jobs per second of a function task with the default settings, as in the README."""
     batch = (BATCHES if payloads is None else REAL_BATCHES)[system.name]
     with arena.fresh(system) as url:
         run(system, "enqueue_calls", url, count=count, batch=batch, payloads=payloads)
-        done = run(system, "drain_defaults", url, count=count, plain=plain)
-    return reported(arena, f"{system.name}, {'plain' if plain else 'async'} functions", count, done)
+        done = run(system, "drain_defaults", url, count=count, sync=sync)
+    return reported(arena, f"{system.name}, {'sync' if sync else 'async'} handlers", count, done)
 
 
 def reported(arena: Arena, what: str, count: int, done: dict[str, float]) -> float:

@@ -39,7 +39,6 @@ OTHERS: dict[str, dict[str, Any]] = {
     "cancel": {},
 }
 
-SECTION = "Batch operations"
 LINES = tuple(
     Line(f"{key}{suffix}", f"turns{suffix}", f"{what}, {server}", (limit,))
     for suffix, server in SERVERS.items()

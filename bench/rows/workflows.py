@@ -1,7 +1,6 @@
-"""Workflows whose steps do nothing, next to DBOS and Absurd, and what they cost other jobs.
+"""The cost of large workflows, and the effect of sleeping workflows on other jobs.
 
-Each system has one process, and each time includes the enqueue. The sizes differ, so that each run
-takes a few seconds.
+The steps do nothing. One process runs them, and each time includes the enqueue.
 """
 
 import time
@@ -10,31 +9,45 @@ from typing import Any
 
 from bench.arena import Arena
 from bench.figures import in_turns, median, rate
-from bench.peers import ABSURD, AWA, DBOS, System, run, running
+from bench.peers import AWA, System, run, running
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure
+from bench.wanted import Figure, Limit, Line, at_least, at_most
 
 STEPS = 10
-# The number of workflows for each system, and how many the peers run at once, at their best.
-SIZES = {
-    "inline_steps": {AWA: (3_000, 0), DBOS: (60, 10), ABSURD: (200, 5)},
-    "child_steps": {AWA: (500, 0), DBOS: (20, 20), ABSURD: (40, 20)},
-    "fan_out": {AWA: (1, 0), DBOS: (1, 1), ABSURD: (1, 20)},
-    "single_chain": {AWA: (50, 0), DBOS: (20, 1), ABSURD: (50, 1)},
-}
 IDLE_S = 5
 SETTLE_S = 2
 DRAINS = 2
 
 
+def _line(key: str, what: str, *limits: Limit, of: str = "", row: str = "workflows") -> Line:
+    return Line(f"workflows-{key}", row, what, limits, of)
+
+
+LINES = (
+    _line("large", "fan-out and fan-in of 100,000 children", at_most(3, of="plain jobs")),
+    _line("sequence", "a sequence of 1,000 steps as jobs"),
+    _line("reader", "steps as jobs beside a long transaction", of="without"),
+    _line("dead-rows", "dead rows per step as a job, which a long transaction keeps"),
+    _line(
+        "idle",
+        "CPU time per minute of an idle worker, 100,000 sleeping workflows",
+        at_most(1.2, of="none"),
+    ),
+    _line("others", "drain of plain jobs, 100,000 sleeping workflows", at_least(0.97, of="none")),
+    *(
+        _line(key, what, at_most(12, of="1,000"), row="workflow-growth")
+        for key, what in (
+            ("branches", "10,000 branches with a child each"),
+            ("loop", "a loop of 10,000 steps as jobs that continues as new"),
+        )
+    ),
+)
+
+
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Measure all systems in turns, then Awa alone."""
+    """Measure workflows alone, beside a long transaction, and while they sleep."""
     return {
-        "workflows-inline": _compared(arena, "inline_steps", STEPS, "steps/s"),
-        "workflows-children": _compared(arena, "child_steps", STEPS, "steps/s"),
-        "workflows-fan-out": _compared(arena, "fan_out", arena.scaled(2_000, 50), "s"),
-        "workflows-single": _compared(arena, "single_chain", STEPS, "ms"),
         **_alone(arena),
         **_in_long_transaction(arena),
         **_beside_sleepers(arena),
@@ -56,20 +69,6 @@ def _seconds(arena: Arena, system: System, command: str, **order: Any) -> float:
         f" {seen['cpu_seconds']:.2f} s of CPU in the worker and {server_s:.2f} s in the server"
     )
     return float(seen["seconds"])
-
-
-def _compared(arena: Arena, command: str, steps: int, unit: str) -> Figure:
-    def one(system: System, count: int, concurrency: int) -> float:
-        count = arena.scaled(count, min(count, 3))
-        order = {"count": count, "batch": steps, "concurrency": concurrency}
-        seconds = _seconds(arena, system, command, **order)
-        return {"steps/s": rate(count * steps, seconds), "s": seconds, "ms": seconds * 1000}[unit]
-
-    runs = {system.name: partial(one, system, *size) for system, size in SIZES[command].items()}
-    peers = {name: median(values) for name, values in in_turns(arena.rounds, runs).items()}
-    own = peers.pop(AWA.name)
-    best = max(peers.values()) if unit == "steps/s" else min(peers.values())
-    return Figure(own, unit, best, ", ".join(f"{name} {one:,.1f}" for name, one in peers.items()))
 
 
 def _alone(arena: Arena) -> dict[str, Figure]:

@@ -3,16 +3,10 @@
 import asyncio
 import os
 import time
-from contextlib import AsyncExitStack
-from dataclasses import replace
-from functools import partial
 from statistics import median
 from typing import Any
 
-import asyncpg
 import awa_workflows
-import psycopg
-import sampling
 import words
 
 import awa
@@ -24,16 +18,9 @@ MAX_WORKERS = 2_000
 unfinished = "awa_unfinished"
 storage: Storage | None = None
 CONNECTIONS = 10
-DRIVERS: dict[str, Any] = {
-    "psycopg": partial(psycopg.AsyncConnection.connect, autocommit=True),
-    "asyncpg": asyncpg.connect,
-}
 
 
 def _client(order: words.Order, connections: int = CONNECTIONS) -> awa.AsyncClient:
-    if order.fleet:
-        urls = {f"db{number}": url for number, url in enumerate(order.fleet)}
-        return awa.Fleet(urls, pool_max_size=connections, prepare=True)
     return awa.AsyncClient(order.url, pool_max_size=connections, prepare=True)
 
 
@@ -54,55 +41,22 @@ async def enqueue(order: words.Order) -> dict[str, Any]:
         return watch.read()
 
 
-async def singles(order: words.Order) -> dict[str, Any]:
-    """Enqueue single jobs from several tasks."""
-    async with _client(order, order.concurrency) as client:
-        watch = words.Stopwatch()
-        await words.concurrently(
-            order.count,
-            order.concurrency,
-            lambda: client.insert(words.SMALL, kind="noop", queue=order.queue),
-        )
-        return watch.read()
-
-
-async def alternate(order: words.Order) -> dict[str, Any]:
-    """Insert with a plain client and a fleet in turns, and return the median CPU seconds of each.
-
-    The machine's speed varies more between two processes than the clients differ.
-    """
-    seen: dict[str, list[float]] = {"plain": [], "fleet": []}
-    async with _client(replace(order, fleet=())) as plain, _client(order) as fleet:
-        for number in range(order.count):
-            key: dict[str, Any] = {"key": f"tenant-{number}"}
-            for name, client, place in (("plain", plain, {}), ("fleet", fleet, key)):
-                began_s = time.process_time()
-                await client.insert(words.SMALL, kind="noop", queue=order.queue, **place)
-                seen[name].append(time.process_time() - began_s)
-    return {name: median(seconds) for name, seconds in seen.items()}
-
-
 async def drain(order: words.Order) -> dict[str, Any]:
     """Run one worker with all features until every attempt is recorded as ended."""
     tally = words.Tally(order.count)
-    sampler = sampling.Sampler()
     client = _client(order)
 
     @client.task(dict, kind="noop", queue=order.queue)
-    async def handle(job: awa.Job[dict[str, Any]]) -> object:
+    async def handle(job: awa.Job[dict[str, Any]]) -> None:
         assert job.args  # parse the arguments, as the other queues do
         tally.one()
-        return job.args if order.results else None
 
     await client.open()
     watch = words.Stopwatch()
-    if order.sample:
-        sampler.start()
     await client.start([(order.queue, MAX_WORKERS)])
     await tally.wait()
     await words.until_none_left(lambda: _unfinished(client))
-    seen: dict[str, Any] = watch.read()
-    return seen | ({"shares": sampler.stop()} if order.sample else {})
+    return watch.read()
 
 
 async def enqueue_calls(order: words.Order) -> dict[str, Any]:
@@ -125,37 +79,12 @@ async def drain_defaults(order: words.Order) -> dict[str, Any]:
     async def on_loop(payload: dict[str, Any]) -> None:
         tally.one()
 
-    client.task(kind="noop", queue=order.queue)(on_thread if order.plain else on_loop)
+    client.task(kind="noop", queue=order.queue)(on_thread if order.sync else on_loop)
     await client.open()
     watch = words.Stopwatch()
     await client.start([order.queue])
     await tally.wait()
     await words.until_none_left(lambda: _unfinished(client))
-    return watch.read()
-
-
-async def singles_defaults(order: words.Order) -> dict[str, Any]:
-    """Enqueue single calls of a function task, with a connection for each asyncio task."""
-    client = awa.AsyncClient(order.url, pool_max_size=order.concurrency)
-
-    @client.task(queue=order.queue)
-    async def noop(n: int) -> None: ...
-
-    async with AsyncExitStack() as borrowed:  # all connections are open before the measurement
-        for _ in range(order.concurrency):
-            await borrowed.enter_async_context(client.connection())
-    free = [noop] * order.concurrency
-    if order.driver is not None:
-        connect = DRIVERS[order.driver]
-        free = [noop.options(connection=await connect(order.url)) for _ in free]
-
-    async def one() -> None:
-        task = free.pop()
-        await task.enqueue(1)
-        free.append(task)
-
-    watch = words.Stopwatch()
-    await words.concurrently(order.count, order.concurrency, one)
     return watch.read()
 
 
@@ -224,8 +153,6 @@ async def maintain(order: words.Order) -> dict[str, Any]:
 async def move(order: words.Order) -> dict[str, Any]:
     """Move all waiting jobs of the queue with a batch operation, and wait for its end."""
     async with _client(order) as client:
-        if order.lead:
-            await client.start([], roles={"maintenance"})
         operation = await client.move_queue(order.target, filter={"queue": order.queue})
         words.say("submitted")
         ended = await client.wait_batch_operation(operation["id"], timeout=words.DRAIN_TIMEOUT_S)
@@ -292,8 +219,6 @@ async def stir(order: words.Order) -> dict[str, Any]:
 
 
 async def _unfinished(client: awa.AsyncClient) -> int:
-    if isinstance(client, awa.Fleet):
-        return sum([await _unfinished(member) for member in client.databases.values()])
     async with client.transaction() as tx:
         found = await tx.fetch_one(words.statement(unfinished))
     return int(found["unfinished"]) if found else 0
@@ -302,12 +227,9 @@ async def _unfinished(client: awa.AsyncClient) -> int:
 COMMANDS = {
     "install": install,
     "enqueue": enqueue,
-    "singles": singles,
-    "alternate": alternate,
     "drain": drain,
     "enqueue_calls": enqueue_calls,
     "drain_defaults": drain_defaults,
-    "singles_defaults": singles_defaults,
     "listen": listen,
     "produce": produce,
     "attend": attend,

@@ -13,6 +13,7 @@ import awa
 
 MAX_WORKERS = 2_000
 CONTINUE_AFTER_STEPS = 100
+WARM_UP_S = 0.5
 SLEEP_S = 7 * 86_400
 
 
@@ -34,12 +35,6 @@ def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, di
     async def plain(n: int) -> int:
         tally.one()
         return n
-
-    @workflow
-    async def inline_steps(steps: int) -> None:
-        for n in range(steps):
-            await awa.step(nothing, n)
-        tally.one()
 
     @workflow
     async def child_steps(steps: int) -> None:
@@ -70,7 +65,7 @@ def _client(order: words.Order, tally: words.Tally) -> tuple[awa.AsyncClient, di
         tally.one()
         await awa.sleep(SLEEP_S)
 
-    tasks = (plain, inline_steps, child_steps, fan_out, branches, loop, sleepers)
+    tasks = (plain, child_steps, fan_out, branches, loop, sleepers)
     return client, {task.kind: task for task in tasks}
 
 
@@ -79,7 +74,7 @@ async def _run(kind: str, order: words.Order) -> dict[str, Any]:
     tally = words.Tally(order.count)
     client, tasks = _client(order, tally)
     await client.start([(order.queue, MAX_WORKERS)])
-    await asyncio.sleep(words.WARM_UP_S)
+    await asyncio.sleep(WARM_UP_S)
     watch = words.Stopwatch()
     calls = [(n if kind == "plain" else order.batch,) for n in range(order.count)]
     await tasks[kind].enqueue_many(calls)
@@ -96,24 +91,7 @@ async def _run(kind: str, order: words.Order) -> dict[str, Any]:
     return seen
 
 
-async def single_chain(order: words.Order) -> dict[str, Any]:
-    """Run one workflow at a time, from its enqueue to its completion."""
-    client, tasks = _client(order, words.Tally(0))
-    ended: asyncio.Queue[awa.JobEvent] = asyncio.Queue()
-    client.on("completed")(ended.put)
-    await client.start([(order.queue, MAX_WORKERS)])
-
-    async def one() -> None:
-        await tasks["inline_steps"].enqueue(order.batch)
-        await ended.get()
-
-    return await words.one_by_one(order.count, one)
-
-
 COMMANDS: dict[str, Callable[[words.Order], Awaitable[dict[str, Any]]]] = {
-    "single_chain": single_chain,
-    **{
-        k: partial(_run, k)
-        for k in ("plain", "inline_steps", "child_steps", "fan_out", "branches", "loop", "sleepers")
-    },
+    kind: partial(_run, kind)
+    for kind in ("plain", "child_steps", "fan_out", "branches", "loop", "sleepers")
 }

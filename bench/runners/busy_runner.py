@@ -21,7 +21,7 @@ async def on_the_event_loop(seconds: float) -> None:
     await asyncio.sleep(0)
 
 
-@client.task(kind="plain", queue="work")
+@client.task(kind="sync", queue="work")
 def in_a_thread(seconds: float) -> None:
     """Compute while holding Python's global lock."""
     _compute(seconds)

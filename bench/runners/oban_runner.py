@@ -12,45 +12,20 @@ from psycopg_pool import AsyncConnectionPool
 QUEUE = "bench"
 SLOTS = 50
 POOL_SIZE = 10
-tallies: list[words.Tally] = []
 
 
 @worker(queue=QUEUE)
-class Stamped:
-    """A job that contains the time at which it was enqueued."""
+class Noop:
+    """An empty job."""
 
     async def process(self, job: Job) -> None:
-        """Record the latency."""
-        tallies[0].picked_up(job.args["sent"])
+        """Do nothing."""
 
 
 async def install(order: words.Order) -> dict[str, Any]:
     """Create its schema."""
     async with _pool(order) as pool:
         await install_schema(pool)
-    return {}
-
-
-async def listen(order: words.Order) -> dict[str, Any]:
-    """Run one worker and record the latency of each job."""
-    tally = words.Tally(order.count)
-    tallies.append(tally)
-    async with _pool(order) as pool, Oban(pool=pool, queues={QUEUE: SLOTS}):
-        await asyncio.sleep(1)
-        watch = words.Stopwatch()
-        words.say("ready")
-        await tally.wait()
-        return watch.read() | {"latencies_ms": tally.latencies_ms}
-
-
-async def produce(order: words.Order) -> dict[str, Any]:
-    """Enqueue single jobs at a constant rate."""
-    async with _pool(order) as pool, Oban(pool=pool):
-
-        async def one(sent: float) -> None:
-            await Stamped.enqueue({"sent": sent})  # type: ignore[attr-defined]
-
-        await words.at_rate(order, one)
     return {}
 
 
@@ -67,7 +42,7 @@ async def cancel(order: words.Order) -> dict[str, Any]:
     """Measure the one call that cancels jobs by id. Enqueueing all of them would take long."""
     async with _pool(order) as pool:
         oban = Oban(pool=pool)
-        first = await oban.enqueue(Stamped.new(words.SMALL))  # type: ignore[attr-defined]
+        first = await oban.enqueue(Noop.new(words.SMALL))  # type: ignore[attr-defined]
         async with pool.connection() as conn:
             copies = await conn.execute(words.statement("oban_copies"), {"copies": order.count - 1})
             ids = [first.id, *(job_id for (job_id,) in await copies.fetchall())]
@@ -83,4 +58,4 @@ def _pool(order: words.Order) -> AsyncConnectionPool[Any]:
 
 if __name__ == "__main__":
     uvloop.install()
-    words.run({f.__name__: f for f in (install, listen, produce, attend, cancel)})
+    words.run({f.__name__: f for f in (install, attend, cancel)})

@@ -21,7 +21,6 @@ SMALL: dict[str, Any] = {"n": 1}
 DONE_POLL_S = 0.005
 """How often to check whether the last completions are in the database."""
 DRAIN_TIMEOUT_S = 900
-WARM_UP_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,27 +33,14 @@ class Order:
     batch: int = 1_000
     concurrency: int = 20
     rate: float = 100.0
-    turn: int = 0
-    turns: int = 1
-    """Producers take turns of one second. This one has the number `turn`."""
     payloads: str | None = None
     """A file with real jobs (gzipped NDJSON). None means the small argument {"n": 1}."""
     queue: str = "bench"
     target: str = "moved"
-    sample: bool = False
-    """Sample the CPU time of the process."""
-    results: bool = False
-    """Handlers return their arguments."""
-    plain: bool = False
-    """Handlers are plain functions, which run in threads."""
-    driver: str | None = None
-    """Insert through connections of this driver instead of the client's pool."""
+    sync: bool = False
+    """Handlers are synchronous handlers, which run in threads."""
     worker_only: bool = False
     """Another process runs the maintenance."""
-    lead: bool = False
-    """Also run the operation, unless another process does."""
-    fleet: Sequence[str] = ()
-    """The URLs of a fleet to use instead of `url`."""
     operations: Sequence[dict[str, Any]] = ()
     """The `op_kind`, `spec` and `filter` of operations to run. `undo` undoes the previous one."""
     previews: int = 0
@@ -148,40 +134,15 @@ async def until_none_left(count_left: Callable[[], Awaitable[int]]) -> None:
         await asyncio.sleep(DONE_POLL_S)
 
 
-async def concurrently(count: int, concurrency: int, one: Callable[[], Awaitable[Any]]) -> None:
-    """Make `count` calls with `concurrency` tasks."""
-
-    async def some(share: int) -> None:
-        for _ in range(share):
-            await one()
-
-    shares = [count // concurrency + (i < count % concurrency) for i in range(concurrency)]
-    await asyncio.gather(*(some(share) for share in shares))
-
-
-async def one_by_one(count: int, one: Callable[[], Awaitable[Any]]) -> dict[str, Any]:
-    """Make `count` calls, and return the times of the median one."""
-    await asyncio.sleep(WARM_UP_S)
-    seen = []
-    for _ in range(count):
-        watch = Stopwatch()
-        await one()
-        seen.append(watch.read())
-    return sorted(seen, key=lambda times: times["seconds"])[count // 2]
-
-
 async def at_rate(order: Order, one: Callable[[float], Awaitable[Any]]) -> None:
     """Make the order's calls at its rate, without waiting for earlier ones.
 
     Each gets its start time.
     """
     start = time.monotonic()
-    if order.turns > 1:
-        start += (order.turn - start) % order.turns
     async with asyncio.TaskGroup() as running:
         for i in range(order.count):
-            second, part = divmod(i / order.rate, 1)
-            await asyncio.sleep(max(0.0, start + second * order.turns + part - time.monotonic()))
+            await asyncio.sleep(max(0.0, start + i / order.rate - time.monotonic()))
             running.create_task(_sent(one))
 
 

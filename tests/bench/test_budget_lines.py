@@ -2,21 +2,20 @@
 
 import io
 import re
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from rich.console import Console
 
 from bench import table
 from bench.figures import in_turns, percentile
-from bench.rows import LINES, ROWS, SINGLE_ROUND, all_rounds
+from bench.publish import ROOT
+from bench.rows import LINES, RELEASE_ROWS, ROWS
 from bench.wanted import Figure, Line, Verdict, at_least, at_most
 
 
 def test_budgets_and_measurements_correspond() -> None:
     assert {line.row for line in LINES} == set(ROWS)
-    assert set(SINGLE_ROUND) <= set(ROWS)
+    assert set(RELEASE_ROWS) <= set(ROWS)
     assert len({line.key for line in LINES}) == len(LINES)
 
 
@@ -46,25 +45,20 @@ def test_table_contains_all_budgets() -> None:
     assert "drain-pgqueuer: no peer" in printed
 
 
+def test_readme_lists_each_row_in_the_release_set_or_with_a_promise() -> None:
+    def listed(heading: str) -> list[str]:
+        text = (ROOT / "bench/README.md").read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+        return re.findall(r"`(.+?)`", "".join(re.findall(r"(?m)^\|[^|]+", text)))
+
+    assert listed("The release set") == list(RELEASE_ROWS)
+    assert set(listed("Unpublished benchmarks")) == set(ROWS) - set(RELEASE_ROWS)
+
+
 def test_measurements_alternate() -> None:
     order: list[str] = []
     seen = in_turns(2, {"a": lambda: order.append("a"), "b": lambda: order.append("b")})
     assert order == ["a", "b", "a", "b"]
     assert set(seen) == {"a", "b"}
-
-
-@pytest.mark.parametrize(
-    ("row", "rounds", "shown"),
-    [("idle", 5, "3 s (1 to 9)"), ("idle", 3, "9 s"), ("drain", 5, "9 s")],
-)
-def test_row_of_a_single_round_is_repeated_for_publishing(
-    monkeypatch: pytest.MonkeyPatch, row: str, rounds: int, shown: str
-) -> None:
-    values = iter([9, 1, 3, 2, 4])
-    monkeypatch.setitem(ROWS, row, lambda _: {"line": Figure(next(values), "s", 2)})
-    arena: Any = SimpleNamespace(rounds=rounds)
-    figure = all_rounds(row, arena)["line"]
-    assert (table.amount(figure), figure.reference) == (shown, 2)
 
 
 def test_percentile_is_a_measured_value() -> None:

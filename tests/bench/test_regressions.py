@@ -56,7 +56,7 @@ def bench(tmp_path, monkeypatch):
     monkeypatch.setattr(program, "temporary_server", lambda **_: nullcontext(server))
     monkeypatch.setattr(program, "released", lambda _: nullcontext(replace(AWA, source=tmp_path)))
     monkeypatch.setattr(program, "compile_source", lambda _: None)
-    monkeypatch.setitem(ROWS, "wal", lambda _: {"wal": Figure(5_000, "bytes")})
+    monkeypatch.setitem(ROWS, "dead-rows", lambda _: {"dead-rows": Figure(5_000, "rows")})
     return lambda *options: program.main([f"--keep={tmp_path / 'run.json'}", *options])
 
 
@@ -64,7 +64,7 @@ def bench(tmp_path, monkeypatch):
     "case",
     [
         (5_000, "", 0, "none of 1 lines is worse"),
-        (4_000, "", 1, "wal is worse: 5,000 bytes against 4,000 bytes"),
+        (4_000, "", 1, "dead-rows is worse: 5,000 rows against 4,000 rows"),
         (0, "no such kind", 0, "the release can't run it: no such kind"),
     ],
 )
@@ -74,10 +74,10 @@ def test_missed_budget_fails_only_if_the_release_was_better(
     release, problem, status, printed = case
 
     def measure_with(source, **_):
-        return {"wal": Figure(release if source == tmp_path else 5_000, "bytes")}, problem
+        return {"dead-rows": Figure(release if source == tmp_path else 5_000, "rows")}, problem
 
     monkeypatch.setattr(program, "measure_with", measure_with)
-    assert bench("--rows=wal") == status
+    assert bench("--rows=dead-rows") == status
     out = capsys.readouterr().out
     assert "missed" in out
     assert printed in out
@@ -92,20 +92,23 @@ def broken(error):
 
 def test_broken_row_fails_the_run_and_later_rows_are_kept(bench, tmp_path, monkeypatch):
     monkeypatch.setitem(ROWS, "cancel", broken(KeyError("seconds")))
-    assert bench("--rows=cancel,wal", "--against=none") == 1
-    assert list(table.figures_of(table.read(tmp_path / "run.json"))) == ["wal"]
+    assert bench("--rows=cancel,dead-rows", "--against=none") == 1
+    assert list(table.figures_of(table.read(tmp_path / "run.json"))) == ["dead-rows"]
 
 
 def test_interrupted_run_keeps_its_finished_rows(bench, tmp_path, monkeypatch):
     monkeypatch.setitem(ROWS, "cancel", broken(KeyboardInterrupt()))
     with pytest.raises(KeyboardInterrupt):
-        bench("--rows=wal,cancel")
+        bench("--rows=dead-rows,cancel")
     lines = table.read(tmp_path / "run.json")["lines"]
-    assert {one["line"]: one["verdict"] for one in lines} == {"wal": "missed", "cancel": "failed"}
+    assert {one["line"]: one["verdict"] for one in lines} == {
+        "dead-rows": "missed",
+        "cancel": "failed",
+    }
 
 
 def test_comparison_imports_the_source_that_it_was_given(tmp_path):
     (tmp_path / "awa").mkdir()
     (tmp_path / "awa" / "__init__.py").write_text("raise SystemExit('the other source')")
     with pytest.raises(BenchError, match="the other source"):
-        measure_with(tmp_path, "wal", quick=True, rounds=1)
+        measure_with(tmp_path, "dead-rows", quick=True, rounds=1)

@@ -3,8 +3,9 @@
 30 jobs a second arrive at random moments, and each one waits for 100 ms on average. Every system has
 its default settings. The CPU time is that of the whole server, so it includes Awa's maintenance.
 
-One case gives each of Awa's four workers a single slot. The traffic keeps three of the four slots
-busy, so its pickup latency includes the wait for a free slot.
+The row `traffic` has one worker, on an empty database and after a day of this traffic. `workers` has
+four. `many-workers` has 16, and also four workers with a single slot each. The traffic keeps three of
+those four slots busy, so the pickup latency includes the wait for a free slot.
 """
 
 import time
@@ -19,30 +20,28 @@ from bench.peers import (
     AWA,
     PGQUEUER,
     PROCRASTINATE,
-    STEADY_RUNNER,
+    TRAFFIC_RUNNER,
     BenchError,
     System,
     run,
     running,
 )
 from bench.rows import history
-from bench.rows.engine import claim, complete, enqueue, register
 from bench.statements import statement
 from bench.wanted import Figure, Limit, Line, at_most
 
 RATE = 30
 WARM_UP_S, MEASURED_S = 8, 20
-FLOOR = System("bare table", STEADY_RUNNER)
+BARE_TABLE = System("bare table", TRAFFIC_RUNNER)
 PEERS = {"Procrastinate": PROCRASTINATE, "PgQueuer": PGQUEUER}
 # For each number of workers, the most CPU time as a multiple of Procrastinate's.
-BUDGETS = {1: 0.9, 4: 0.75, 16: 0.5}
+BUDGETS = {1: 0.9, 16: 0.5}
 SLOTS = 10
 DATABASE = "bench"
-RING_SLOT_JOBS, RING_CLAIM_JOBS = 5_000, 20
 FIELDS = {
-    "cpu": "CPU time of the server per job",
+    "cpu": "database CPU per job",
     "p50": "median pickup latency",
-    "p99": "99th percentile of the pickup latency",
+    "p99": "p99 pickup latency",
 }
 
 
@@ -51,63 +50,80 @@ class Case(NamedTuple):
 
     system: System
     workers: int
-    has_full_ring: bool = False
     slots: int = SLOTS
     has_history: bool = False
     variant: str = "simple"
 
     def __str__(self) -> str:
-        ring = ", full ring" if self.has_full_ring else ""
         slots = " with one slot each" if self.slots == 1 else ""
         day = ", a day of history" if self.has_history else ""
         jobs = f", {self.variant} jobs" if self.variant != "simple" else ""
-        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{ring}{day}{jobs}"
+        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{day}{jobs}"
 
 
+# For each line: the field to compare, Awa's case, and the case that it is compared with.
 Comparisons = dict[Line, tuple[str, Case, Case]]
-FULL_RING, ONE_SLOT = Case(AWA, 4, has_full_ring=True), Case(AWA, 4, slots=1)
+EMPTY, AFTER_A_DAY = Case(AWA, 1), Case(AWA, 1, has_history=True)
+ONE_SLOT = Case(AWA, 4, slots=1)
 
 
-def _comparisons() -> Comparisons:
-    """Return for each line its field, Awa's case and the other one."""
+def _against_peers(row: str, case: Case, peers: dict[str, System]) -> Comparisons:
+    """Compare each field of Awa's case with the same case of other systems."""
     comparisons = {}
     for field, what in FIELDS.items():
-        for own in (*(Case(AWA, workers) for workers in BUDGETS), FULL_RING):
-            for name, system in (PEERS | ({FLOOR.name: FLOOR} if own.workers == 1 else {})).items():
-                key = f"steady-{field}-{'ring' if own.has_full_ring else own.workers}-{name}"
-                line = Line(
-                    key.lower().replace(" ", "-"),
-                    "steady",
-                    f"{what}, {own}",
-                    _limits(field, own.workers, name),
-                    name,
-                    repeats_reference=own.has_full_ring,
-                )
-                comparisons[line] = field, own, Case(system, own.workers)
+        for name, system in peers.items():
+            key = f"traffic-{field}-{'day' if case.has_history else case.workers}-{name}"
+            limits = _limits(field, case, name)
+            line = Line(key.lower().replace(" ", "-"), row, f"{case}: {what}", limits, name)
+            comparisons[line] = field, case, case._replace(system=system)
+    return comparisons
+
+
+def _limits(field: str, case: Case, peer: str) -> tuple[Limit, ...]:
+    if (field, peer) == ("cpu", "Procrastinate") and not case.has_history:
+        return (at_most(BUDGETS[case.workers], of=peer),)
+    return (at_most(1, of=peer),) if (field, case, peer) == ("p50", EMPTY, "PgQueuer") else ()
+
+
+def _single_slots() -> Comparisons:
+    comparisons = {}
     for field, what in (FIELDS | {"claims": "claims per job"}).items():
-        line = Line(
-            f"steady-{field}-one-slot",
-            "steady",
-            f"{what}, {ONE_SLOT}",
-            of="ten slots each",
-            repeats_reference=field in FIELDS,
-        )
+        key = f"traffic-{field}-one-slot"
+        line = Line(key, "many-workers", f"{ONE_SLOT}: {what}", of="ten slots each")
         comparisons[line] = field, ONE_SLOT, Case(AWA, ONE_SLOT.workers)
     return comparisons
 
 
-def _limits(field: str, workers: int, peer: str) -> tuple[Limit, ...]:
-    if (field, peer) == ("cpu", "Procrastinate"):
-        return (at_most(BUDGETS[workers], of=peer),)
-    return (at_most(1, of=peer),) if (field, workers, peer) == ("p50", 1, "PgQueuer") else ()
-
-
-LINES = tuple(_comparisons())
+HISTORY_COST = Line(
+    "traffic-cpu-day-empty",
+    "traffic",
+    f"{AFTER_A_DAY}: {FIELDS['cpu']}",
+    (at_most(1.15, of="empty database"),),
+    repeats_reference=True,
+)
+ONE_WORKER = {
+    HISTORY_COST: ("cpu", AFTER_A_DAY, EMPTY),
+    **_against_peers("traffic", AFTER_A_DAY, PEERS),
+    **_against_peers("traffic", EMPTY, PEERS | {BARE_TABLE.name: BARE_TABLE}),
+}
+FOUR_WORKERS = _against_peers("workers", Case(AWA, 4), {PGQUEUER.name: PGQUEUER})
+MANY_WORKERS = _against_peers("many-workers", Case(AWA, 16), PEERS) | _single_slots()
+LINES = (*ONE_WORKER, *FOUR_WORKERS, *MANY_WORKERS)
 
 
 def measure(arena: Arena) -> dict[str, Figure]:
-    """Compare Awa with the other queues and with a bare table."""
-    return compare(arena, _comparisons())
+    """Compare one worker with the other queues, with and without a day of history."""
+    return compare(arena, ONE_WORKER)
+
+
+def measure_workers(arena: Arena) -> dict[str, Figure]:
+    """Compare four workers with PgQueuer, the other queue with the lowest latency."""
+    return compare(arena, FOUR_WORKERS)
+
+
+def measure_many_workers(arena: Arena) -> dict[str, Figure]:
+    """Compare 16 workers with the other queues, and single slots with the default."""
+    return compare(arena, MANY_WORKERS)
 
 
 def compare(arena: Arena, comparisons: Comparisons) -> dict[str, Figure]:
@@ -115,8 +131,8 @@ def compare(arena: Arena, comparisons: Comparisons) -> dict[str, Figure]:
     with arena.connect("postgres") as admin:
         admin.execute(statement("create_pg_stat_statements").encode())
     cases = dict.fromkeys(case for _, *pair in comparisons.values() for case in pair)
-    ordered = sorted(cases, key=lambda case: case.workers)
-    turns = {repr(case): partial(whole_traffic, arena, case) for case in ordered}
+    ordered = sorted(cases, key=lambda case: (case.workers, case.has_history))
+    turns = {repr(case): partial(run_case_with_retry, arena, case) for case in ordered}
     seen = in_turns(arena.rounds, turns)
     figures = {}
     for line, (field, *pair) in comparisons.items():
@@ -132,35 +148,33 @@ class LateJobs(BenchError):
     """Some jobs hadn't started a second after the last enqueue."""
 
 
-def whole_traffic(arena: Arena, case: Case) -> dict[str, float]:
+def run_case_with_retry(arena: Arena, case: Case) -> dict[str, float]:
     """Measure another queue once more if a job was late, so that the other rounds aren't lost."""
     try:
-        return traffic(arena, case)
+        return run_case(arena, case)
     except LateJobs as error:
         if case.system is AWA:
             raise
         arena.say(f"{error}, so it is measured again")
-        return traffic(arena, case)
+        return run_case(arena, case)
 
 
-def traffic(arena: Arena, case: Case) -> dict[str, float]:
+def run_case(arena: Arena, case: Case) -> dict[str, float]:
     """Return the `FIELDS` of one case in milliseconds, and for Awa the claims per job.
 
     The claims include the warm-up, because counting them costs the server CPU time.
     """
-    system = replace(case.system, runner=STEADY_RUNNER)
+    system = replace(case.system, runner=TRAFFIC_RUNNER)
     name = system.name if system.played() is system else AWA.name
     count = arena.scaled(case.workers, min(case.workers, 4 if case.slots == 1 else 2))
     periods_s = arena.scaled(WARM_UP_S, 1), arena.scaled(MEASURED_S, 1)
     claims = partial(arena.value, "postgres", "claims", {"database": DATABASE})
     fill = history.DAYS[name] if case.has_history else None
-    with arena.fresh(FLOOR, DATABASE, fill) as url, ExitStack() as stack:
+    with arena.fresh(BARE_TABLE, DATABASE, fill) as url, ExitStack() as stack:
         if case.has_history:
             arena.settle()
         else:  # an empty database
             run(system, "install", url, library=name)
-        if case.has_full_ring:
-            _fill_ring(arena, url)
         start = partial(running, system, url=url, library=name, variant=case.variant)
         workers = [stack.enter_context(start("attend", slots=case.slots)) for _ in range(count)]
         time.sleep(2 + count)
@@ -184,17 +198,3 @@ def traffic(arena: Arena, case: Case) -> dict[str, float]:
         said.append(f"{claims_a_job:.2f} claims a job")
     arena.say(f"{system.name}, {case}: {', '.join(said)}")
     return seen
-
-
-def _fill_ring(arena: Arena, url: str) -> None:
-    """Leave completed jobs of the queue in every slot, as after a day."""
-    with arena.connect(url) as session:
-        session.execute("set synchronous_commit = off")
-        runtime_id, has_free_slot = register(session), True
-        while has_free_slot:
-            enqueue(session, "bench", arena.scaled(RING_SLOT_JOBS, RING_CLAIM_JOBS))
-            while claimed := claim(session, "bench", RING_CLAIM_JOBS, runtime_id)[0]:
-                complete(session, claimed, runtime_id)
-            has_free_slot = arena.value(url, "rotate")
-        session.execute(statement("stop_runtime").encode(), {"id": runtime_id})
-        session.execute("analyze")

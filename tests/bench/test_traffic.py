@@ -6,15 +6,17 @@ from unittest.mock import Mock
 import pytest
 
 from bench.peers import AWA, PROCRASTINATE
-from bench.rows import steady
+from bench.rows import traffic
 
-LATE = steady.LateJobs("579 of 580 jobs have run")
+LATE = traffic.LateJobs("579 of 580 jobs have run")
 
 
 def measure(monkeypatch, system, *outcomes):
     said = []
-    monkeypatch.setattr(steady, "traffic", Mock(side_effect=outcomes))
-    return steady.whole_traffic(SimpleNamespace(say=said.append), steady.Case(system, 1)), said
+    monkeypatch.setattr(traffic, "run_case", Mock(side_effect=outcomes))
+    return traffic.run_case_with_retry(
+        SimpleNamespace(say=said.append), traffic.Case(system, 1)
+    ), said
 
 
 def test_other_queue_is_measured_again_and_the_output_says_so(monkeypatch):
@@ -24,5 +26,5 @@ def test_other_queue_is_measured_again_and_the_output_says_so(monkeypatch):
 
 @pytest.mark.parametrize(("system", "times"), [(AWA, 1), (PROCRASTINATE, 2)])
 def test_late_job_fails_the_row_for_awa_or_the_second_time(monkeypatch, system, times):
-    with pytest.raises(steady.LateJobs):
+    with pytest.raises(traffic.LateJobs):
         measure(monkeypatch, system, *[LATE] * times, {"cpu": 1})

@@ -1,2 +1,0 @@
--- Unfinished jobs of Procrastinate.
-select count(*) as unfinished from procrastinate_jobs where status in ('todo', 'doing')
