@@ -6,7 +6,7 @@ small sizes, and ROUNDS=7 repeats more often. LZ4_PG_BIN is the bin folder of a 
 AGAINST is the commit to compare with, or `none`. Quick and published runs compare only if it is set.
 
 PUBLISH=1 replaces these rows in the documentation, and runs five rounds instead of three.
-FROM="a.json b.json" adds the rows of runs that were kept in bench/results, and measures only the
+FROM="a.json b.json" adds the rows of runs that were saved in bench/results, and measures only the
 rows in ROWS.
 """
 
@@ -23,12 +23,12 @@ from rich.console import Console
 
 from awa.embedded.temporary import temporary_server
 from bench import table
-from bench.arena import LZ4_PG_BIN, SERVER_SETTINGS, Arena, lz4_binaries
+from bench.lines import Figure, LineResult
 from bench.peers import BenchError, compile_source, node_systems, released
 from bench.publish import LZ4_ROW, NUMBERS, PUBLISHED_ROUNDS, ROOT, check_run, publish, read_runs
 from bench.regressions import Figures, measure_with, regressions
 from bench.rows import LINES, RELEASE_ROWS, ROWS
-from bench.wanted import Figure, Verdict
+from bench.testbed import LZ4_PG_BIN, SERVER_SETTINGS, Testbed, lz4_binaries
 from tests.upgrades.releases import OLDER_COMMIT
 
 PIPED_COLUMNS = 190
@@ -42,14 +42,14 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     Returns 1 if a row has failed or is worse than the release, and 2 if nothing can be published.
     """
-    asked = _arguments(argv)
+    options = _arguments(argv)
     console = Console(width=None if sys.stdout.isatty() else PIPED_COLUMNS, markup=False)
     try:
-        if asked.publish:
-            _check_before_publishing(asked)
-        status = _run(asked, console) if asked.rows else 0
-        if asked.publish:
-            publish([*asked.kept, *([asked.keep] if asked.rows else [])])
+        if options.publish:
+            _check_before_publishing(options)
+        status = _run(options, console) if options.rows else 0
+        if options.publish:
+            publish([*options.saved, *([options.save] if options.rows else [])])
             console.print(f"published in {ROOT / NUMBERS}", soft_wrap=True)
     except BenchError as problem:
         print(problem, file=sys.stderr)
@@ -57,35 +57,35 @@ def main(argv: Sequence[str] | None = None) -> int:
     return status
 
 
-def _check_before_publishing(asked: argparse.Namespace) -> None:
+def _check_before_publishing(options: argparse.Namespace) -> None:
     """Raise BenchError now, instead of after a long run."""
-    read_runs(asked.kept)
-    check_run(asked.rows, asked.rounds)
-    if LZ4_ROW in asked.rows and not lz4_binaries():
+    read_runs(options.saved)
+    check_run(options.rows, options.rounds)
+    if LZ4_ROW in options.rows and not lz4_binaries():
         raise BenchError(f"publishing the row {LZ4_ROW} needs {LZ4_PG_BIN}")
-    if {LZ4_ROW, "drain"}.intersection(asked.rows) and not node_systems():
+    if {LZ4_ROW, "drain"}.intersection(options.rows) and not node_systems():
         raise BenchError("publishing a drain needs Node.js 22.18 or newer, for Graphile Worker")
 
 
-def _run(asked: argparse.Namespace, console: Console) -> int:
+def _run(options: argparse.Namespace, console: Console) -> int:
     """Measure, print and compare the selected rows. Returns the exit code."""
-    conditions = {"quick": asked.quick, "rounds": 1 if asked.quick else asked.rounds}
-    console.print(f"keeping the results in {asked.keep}", soft_wrap=True)
+    conditions = {"quick": options.quick, "rounds": 1 if options.quick else options.rounds}
+    console.print(f"saving the results in {options.save}", soft_wrap=True)
     compile_source(ROOT / "src")
-    keep = partial(table.keep, asked.keep, version=table.awa_version(), **conditions)
-    verdicts = measure(asked.rows, console=console, keep=keep, **conditions)
-    scale = "scaled down, only to check that the rows run" if asked.quick else "full size"
-    table.show(console, verdicts, title=f"Results, {scale}")
+    save = partial(table.save, options.save, version=table.awa_version(), **conditions)
+    results = measure(options.rows, console=console, save=save, **conditions)
+    scale = "scaled down, only to check that the rows run" if options.quick else "full size"
+    table.show(console, results, title=f"Results, {scale}")
     worse = 0
-    if asked.against != NO_RELEASE:
-        with released(asked.against) as release:
+    if options.against != NO_RELEASE:
+        with released(options.against) as release:
             assert release.source is not None
-            for row in asked.rows:
-                figures = {v.line.key: v.figure for v in verdicts if v.line.row == row and v.figure}
+            for row in options.rows:
+                figures = {v.line.key: v.figure for v in results if v.line.row == row and v.figure}
                 run_with = partial(measure_with, row=row, **conditions)
-                console.print(f"{row}, compared with {asked.against[:8]}", style="bold")
+                console.print(f"{row}, compared with {options.against[:8]}", style="bold")
                 worse += _compare(figures, run_with, release.source, console) if figures else 0
-    return 1 if worse or any(verdict.word == "failed" for verdict in verdicts) else 0
+    return 1 if worse or any(result.status == "failed" for result in results) else 0
 
 
 def _compare(
@@ -122,35 +122,37 @@ def measure(
     rounds: int,
     console: Console,
     base: Path | None = None,
-    keep: Callable[..., object] = lambda *_, **__: None,
-) -> list[Verdict]:
+    save: Callable[..., object] = lambda *_, **__: None,
+) -> list[LineResult]:
     """Run the rows on one server, and return a result for each of their lines.
 
-    `base` is the folder for the server's data. For valid results it must be on a real disk. `keep`
+    `base` is the folder for the server's data. For valid results it must be on a real disk. `save`
     gets the results after each row, so that an interrupted run loses only one.
     """
     figures: dict[str, Figure] = {}
     problems = dict.fromkeys(rows, table.UNFINISHED)
     lines = [line for row in rows for line in LINES if line.row == row]
-    verdicts: list[Verdict] = []
+    results: list[LineResult] = []
     with temporary_server(settings=SERVER_SETTINGS, base=base) as server:
-        arena = Arena(
-            server, quick=quick, rounds=rounds, say=lambda what: console.print(f"  {what}")
+        testbed = Testbed(
+            server, quick=quick, rounds=rounds, log=lambda what: console.print(f"  {what}")
         )
         for row in rows:
             began = time.monotonic()
             console.print(row, style="bold")
             try:
-                figures |= ROWS[row](arena)
+                figures |= ROWS[row](testbed)
                 problems[row] = ""
             except Exception as error:  # reported, and the other rows still run
                 problems[row] = str(error) if isinstance(error, BenchError) else repr(error)
                 console.print(f"  failed: {problems[row]}", style="red")
             console.print(f"  {time.monotonic() - began:.0f} s", style="dim")
-            verdicts = [Verdict(line, figures.get(line.key), problems[line.row]) for line in lines]
+            results = [
+                LineResult(line, figures.get(line.key), problems[line.row]) for line in lines
+            ]
             lz4 = lz4_binaries()
-            keep(verdicts, server=arena.version, lz4_server=lz4.version if lz4 else None)
-    return verdicts
+            save(results, server=testbed.version, lz4_server=lz4.version if lz4 else None)
+    return results
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -160,20 +162,22 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", default=bool(os.environ.get("QUICK")))
     parser.add_argument("--publish", action="store_true", default=bool(os.environ.get("PUBLISH")))
     parser.add_argument("--against", default=os.environ.get("AGAINST"))
-    parser.add_argument("--keep", type=Path, default=table.new_path())
-    kept = [Path(name) for name in os.environ.get("FROM", "").split()]
-    parser.add_argument("--from", dest="kept", type=Path, nargs="+", default=kept)
-    asked = parser.parse_args(argv)
-    if asked.publish and asked.quick:
+    parser.add_argument("--save", type=Path, default=table.new_path())
+    saved = [Path(name) for name in os.environ.get("FROM", "").split()]
+    parser.add_argument("--from", dest="saved", type=Path, nargs="+", default=saved)
+    options = parser.parse_args(argv)
+    if options.publish and options.quick:
         parser.error("a quick run can't be published, because its sizes are too small")
-    if asked.kept and not asked.publish:
+    if options.saved and not options.publish:
         parser.error("FROM needs PUBLISH=1")
-    if not asked.rows and not asked.kept:
-        asked.rows = list(RELEASE_ROWS if asked.publish else ROWS)
-    if asked.rounds is None:
-        asked.rounds = PUBLISHED_ROUNDS if asked.publish else ROUNDS
-    asked.against = asked.against or (NO_RELEASE if asked.publish or asked.quick else OLDER_COMMIT)
-    return asked
+    if not options.rows and not options.saved:
+        options.rows = list(RELEASE_ROWS if options.publish else ROWS)
+    if options.rounds is None:
+        options.rounds = PUBLISHED_ROUNDS if options.publish else ROUNDS
+    options.against = options.against or (
+        NO_RELEASE if options.publish or options.quick else OLDER_COMMIT
+    )
+    return options
 
 
 def _rows(names: str) -> list[str]:

@@ -73,7 +73,7 @@ class System:
         _install(self)
         return [NODE, str(HERE / "runners" / f"{self.runner}.mjs")]
 
-    def played(self) -> "System":
+    def or_stand_in(self) -> "System":
         """Return Awa's program under the name of this system, for tests without the other
         packages.
         """
@@ -92,12 +92,12 @@ PROCRASTINATE = System("procrastinate", "procrastinate_runner", ("procrastinate=
 
 def node_systems() -> tuple[System, ...]:
     """Return the systems for Node.js, or none if it is missing or too old."""
-    if GRAPHILE.played().interpreter != NODE:
+    if GRAPHILE.or_stand_in().interpreter != NODE:
         return (GRAPHILE,)
     if shutil.which(NODE) is None:
         return ()
-    said = subprocess.run([NODE, "--version"], capture_output=True, text=True, check=False).stdout
-    return (GRAPHILE,) if tuple(map(int, re.findall(r"\d+", said))) >= NODE_MIN_VERSION else ()
+    output = subprocess.run([NODE, "--version"], capture_output=True, text=True, check=False).stdout
+    return (GRAPHILE,) if tuple(map(int, re.findall(r"\d+", output))) >= NODE_MIN_VERSION else ()
 
 
 @contextmanager
@@ -124,12 +124,12 @@ def compile_source(folder: Path) -> None:
 class Running:
     """A running program. It ends with the `with` block."""
 
-    def __init__(self, system: System, order: dict[str, Any]) -> None:
+    def __init__(self, system: System, request: dict[str, Any]) -> None:
         self._system = system
-        self._order = order
+        self._request = request
         self._errors = tempfile.TemporaryFile("w+")  # noqa: SIM115 - closed in __exit__
         self._process = subprocess.Popen(
-            [*system.command(), json.dumps(order)],
+            [*system.command(), json.dumps(request)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._errors,
@@ -151,11 +151,11 @@ class Running:
         """
         assert self._process.stdout is not None
         for line in self._process.stdout:
-            said: dict[str, Any] = json.loads(line)
-            if said["event"] == name:
-                return said
+            output: dict[str, Any] = json.loads(line)
+            if output["event"] == name:
+                return output
         self._process.wait(STOP_TIMEOUT_S)
-        raise BenchError(f"{self._system.name} {self._order['command']}: {self._last_words()}")
+        raise BenchError(f"{self._system.name} {self._request['command']}: {self._last_error()}")
 
     def result(self) -> dict[str, Any]:
         """Wait for the end of the program, and return its result."""
@@ -167,7 +167,7 @@ class Running:
         self._process.stdin.close()
         return self.result()
 
-    def _last_words(self) -> str:
+    def _last_error(self) -> str:
         self._errors.seek(0)
         lines = [line for line in self._errors.read().splitlines() if line.strip()]
         return lines[-1] if lines else f"ended with exit code {self._process.returncode}"
@@ -191,15 +191,15 @@ class Running:
 
 
 @contextmanager
-def running(system: System, command: str, url: str, **order: Any) -> Iterator[Running]:
+def running(system: System, command: str, url: str, **request: Any) -> Iterator[Running]:
     """Start a program. The block can wait for its events."""
-    with Running(system.played(), {"command": command, "url": url, **order}) as runner:
+    with Running(system.or_stand_in(), {"command": command, "url": url, **request}) as runner:
         yield runner
 
 
-def run(system: System, command: str, url: str, **order: Any) -> dict[str, Any]:
+def run(system: System, command: str, url: str, **request: Any) -> dict[str, Any]:
     """Start a program and wait for its result."""
-    with running(system, command, url, **order) as runner:
+    with running(system, command, url, **request) as runner:
         return runner.result()
 
 
@@ -216,13 +216,13 @@ def _install(system: System) -> None:
         folder.mkdir(parents=True)
         installer = ["npm", "install", "--prefix", str(folder), "--no-audit", "--ignore-scripts"]
     else:
-        _quietly([system.interpreter, "-m", "venv", str(folder)], system)
+        _run_installer([system.interpreter, "-m", "venv", str(folder)], system)
         installer = [str(folder / "bin" / "python"), "-m", "pip", "install"]
-    _quietly([*installer, "--quiet", *system.requirements], system)
+    _run_installer([*installer, "--quiet", *system.requirements], system)
     made.write_text(wanted)
 
 
-def _quietly(command: list[str], system: System) -> None:
+def _run_installer(command: list[str], system: System) -> None:
     """Run an installation without the version constraints of the project."""
     done = subprocess.run(
         command,

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 from bench import published, summary, table
+from bench.lines import Figure, Line, LineResult
 from bench.peers import BenchError
 from bench.published import RELEASE_LINES, Published, PublishedFigure
 from bench.rows import RELEASE_ROWS, RELEASE_SECTIONS
-from bench.wanted import Figure, Line, Verdict
 
 ROOT = Path(__file__).parents[1]
 STORE, NUMBERS = "bench/published.json", "docs/explain/numbers.md"
@@ -79,8 +79,8 @@ def _replace_rows(figures: Published, run: dict[str, Any]) -> None:
 
 
 def _format(line: Line, figure: Figure, run: dict[str, Any]) -> PublishedFigure:
-    budget = line.wanted.removesuffix(f" {line.reference}")
-    if Verdict(line, figure).word == "missed":
+    budget = line.budget.removesuffix(f" {line.reference}")
+    if LineResult(line, figure).status == "missed":
         budget += " **missed**"
     return PublishedFigure(
         amount=table.amount(figure),

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from bench.lines import Line
 from bench.rows import LINES, RELEASE_ROWS, RELEASE_SECTIONS
-from bench.wanted import Line
 
 RELEASE_LINES = {line.key: line for row in RELEASE_ROWS for line in LINES if line.row == row}
 HEADER = ("measurement", "Awa", "compared with", "ratio", "budget")

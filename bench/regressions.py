@@ -13,8 +13,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench import table
+from bench.lines import Figure
 from bench.peers import OTHER_SOURCE, BenchError
-from bench.wanted import Figure
 
 TOLERANCE = 0.1
 TURNS = 3
@@ -59,8 +59,8 @@ def measure_with(source: Path, row: str, *, quick: bool, rounds: int) -> tuple[F
     """Run a row with the Awa in the folder `source`. Returns its figures, and why it has failed."""
     inherited = {k: v for k, v in os.environ.items() if k not in ("PUBLISH", "FROM", "QUICK")}
     with TemporaryDirectory() as folder:
-        kept = Path(folder, "run.json")
-        options = [f"--rows={row}", f"--rounds={rounds}", "--against=none", f"--keep={kept}"]
+        saved = Path(folder, "run.json")
+        options = [f"--rows={row}", f"--rounds={rounds}", "--against=none", f"--save={saved}"]
         ran = subprocess.run(
             [sys.executable, "-m", "bench", *options, *(["--quick"] if quick else [])],
             cwd=ROOT,
@@ -71,8 +71,8 @@ def measure_with(source: Path, row: str, *, quick: bool, rounds: int) -> tuple[F
         )
         if ran.returncode == UNKNOWN_ROW_STATUS:
             return {}, "it lacks a module that the row imports"
-        if not kept.exists():
-            last_words = ran.stderr.strip().rpartition("\n")[2]
-            raise BenchError(f"the benchmark doesn't start with {source}: {last_words}")
-        run = table.read(kept)
+        if not saved.exists():
+            last_error = ran.stderr.strip().rpartition("\n")[2]
+            raise BenchError(f"the benchmark doesn't start with {source}: {last_error}")
+        run = table.read(saved)
     return table.figures_of(run), next((one["problem"] for one in run["lines"]), "")

@@ -16,33 +16,33 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from bench.lines import Figure, LineResult
 from bench.peers import BenchError
-from bench.wanted import Figure, Verdict
 
 RESULTS = Path(__file__).parent / "results"
 UNFINISHED = "the run has ended before this row did"
 COLOURS = {"met": "green", "missed": "yellow", "failed": "red", "not run": "yellow", "shown": "dim"}
 
 
-def show(console: Console, verdicts: Sequence[Verdict], *, title: str) -> None:
+def show(console: Console, results: Sequence[LineResult], *, title: str) -> None:
     """Print every line, and the notes below the table."""
     table = Table(title=title, title_justify="left", show_edge=False, pad_edge=False)
     for name in ("row", "what", "measured", "against", "ratio", "budget", ""):
         table.add_column(name, justify="right" if name in ("measured", "ratio") else "left")
-    for verdict in verdicts:
+    for result in results:
         table.add_row(
-            verdict.line.row,
-            verdict.line.what,
-            amount(verdict.figure),
-            reference(verdict),
-            ratio(verdict.figure),
-            verdict.line.wanted,
-            Text(verdict.word, COLOURS[verdict.word]),
+            result.line.row,
+            result.line.what,
+            amount(result.figure),
+            reference(result),
+            ratio(result.figure),
+            result.line.budget,
+            Text(result.status, COLOURS[result.status]),
         )
     console.print(table)
-    for verdict in verdicts:
-        if note := verdict.problem or (verdict.figure.note if verdict.figure else ""):
-            console.print(f"{verdict.line.key}: {note}", highlight=False, soft_wrap=True)
+    for result in results:
+        if note := result.problem or (result.figure.note if result.figure else ""):
+            console.print(f"{result.line.key}: {note}", highlight=False, soft_wrap=True)
 
 
 def awa_version() -> str:
@@ -60,9 +60,9 @@ def new_path() -> Path:
     return RESULTS / f"{datetime.now(UTC):%Y%m%d-%H%M%S}.json"
 
 
-def keep(
+def save(
     path: Path,
-    verdicts: Sequence[Verdict],
+    results: Sequence[LineResult],
     *,
     version: str,
     quick: bool,
@@ -75,11 +75,11 @@ def keep(
         {
             "line": v.line.key,
             "row": v.line.row,
-            "verdict": v.word,
+            "verdict": v.status,
             "problem": v.problem,
             "figure": v.figure and asdict(v.figure),
         }
-        for v in verdicts
+        for v in results
     ]
     run = {
         "at": datetime.now(UTC).isoformat(),
@@ -93,7 +93,7 @@ def keep(
 
 
 def read(path: Path) -> dict[str, Any]:
-    """Return a run that `keep` has written. Raises BenchError."""
+    """Return a run that `save` has written. Raises BenchError."""
     try:
         run: dict[str, Any] = json.loads(path.read_text(encoding="utf-8"))
         _ = run["version"], run["quick"], run["rounds"], run["machine"]["server"], run["lz4_server"]
@@ -103,7 +103,7 @@ def read(path: Path) -> dict[str, Any]:
 
 
 def figures_of(run: dict[str, Any]) -> dict[str, Figure]:
-    """Return the figures of a kept run, by line."""
+    """Return the figures of a saved run, by line."""
     return {line["line"]: Figure(**line["figure"]) for line in run["lines"] if line["figure"]}
 
 
@@ -128,12 +128,12 @@ def amount(figure: Figure | None) -> str:
     return f"{_number(figure.value)} {figure.unit}{_range(figure.samples, _number)}"
 
 
-def reference(verdict: Verdict) -> str:
+def reference(result: LineResult) -> str:
     """Return the name and the value of the reference, and the range of its rounds."""
-    figure = verdict.figure
+    figure = result.figure
     if figure is None or figure.reference is None:
         return ""
-    return f"{verdict.line.reference}: {reference_amount(figure)}"
+    return f"{result.line.reference}: {reference_amount(figure)}"
 
 
 def reference_amount(figure: Figure) -> str:

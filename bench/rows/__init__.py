@@ -10,11 +10,11 @@ from importlib import import_module
 from pkgutil import iter_modules
 from types import ModuleType
 
-from bench.arena import Arena
+from bench.lines import Figure, Line
 from bench.peers import OTHER_SOURCE
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
-Row = Callable[[Arena], dict[str, Figure]]
+Row = Callable[[Testbed], dict[str, Figure]]
 
 # The rows that are published for each release, under their headings in docs/explain/numbers.md.
 RELEASE_SECTIONS = {

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns, median, rate
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA
 from bench.rows.engine import claim, complete, enqueue, register
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 QUEUE = "bench"
 CLAIM_JOBS = 500
@@ -29,16 +29,16 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Make single claims from both backlogs alternately, then look up jobs in the large one."""
-    small, large = arena.scaled(100_000, 2_000), arena.scaled(10_000_000, 20_000)
+    small, large = testbed.scaled(100_000, 2_000), testbed.scaled(10_000_000, 20_000)
     claims = small // 2 // CLAIM_JOBS
-    with arena.fresh(AWA) as url, arena.fresh(AWA, "beside") as beside:
-        _load(arena, url, large)
-        _load(arena, beside, small)
-        with _claimer(arena, url) as of_large, _claimer(arena, beside) as of_small:
+    with testbed.fresh(AWA) as url, testbed.fresh(AWA, "beside") as beside:
+        _load(testbed, url, large)
+        _load(testbed, beside, small)
+        with _claimer(testbed, url) as of_large, _claimer(testbed, beside) as of_small:
             seen = in_turns(claims, {"large": of_large, "small": of_small})
-        look_ups_ms = asyncio.run(_look_ups(url, _ids(arena, url, large)))
+        look_ups_ms = asyncio.run(_look_ups(url, _ids(testbed, url, large)))
     return {
         "backlog": Figure(median(seen["large"]), "jobs/s", median(seen["small"])),
         "get-job": Figure(
@@ -47,17 +47,17 @@ def measure(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _load(arena: Arena, url: str, jobs: int) -> None:
-    with arena.connect(url) as connection:
+def _load(testbed: Testbed, url: str, jobs: int) -> None:
+    with testbed.connect(url) as connection:
         enqueue(connection, QUEUE, jobs)
         connection.execute(statement("analyze").encode())
-    arena.say(f"{jobs:,} jobs stored")
+    testbed.log(f"{jobs:,} jobs stored")
 
 
 @contextmanager
-def _claimer(arena: Arena, url: str) -> Iterator[Callable[[], float]]:
+def _claimer(testbed: Testbed, url: str) -> Iterator[Callable[[], float]]:
     """Yield a function that claims once and returns the jobs per second. It then completes them."""
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         runtime_id = register(connection)
 
         def claim_rate() -> float:
@@ -68,9 +68,9 @@ def _claimer(arena: Arena, url: str) -> Iterator[Callable[[], float]]:
         yield claim_rate
 
 
-def _ids(arena: Arena, url: str, jobs: int) -> list[int]:
+def _ids(testbed: Testbed, url: str, jobs: int) -> list[int]:
     """Return ids from the whole table, including completed jobs."""
-    newest = int(arena.value(url, "newest_job"))
+    newest = int(testbed.value(url, "newest_job"))
     return [newest - random.randrange(jobs) for _ in range(LOOK_UPS)]
 
 

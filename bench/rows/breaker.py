@@ -6,10 +6,10 @@ import time
 from typing import Any
 
 import awa
-from bench.arena import Arena
+from bench.lines import Figure, Line, at_least, at_most
 from bench.peers import AWA, BenchError, running
 from bench.rows.fair import QUEUE, TENANTS_RUNNER
-from bench.wanted import Figure, Line, at_least, at_most
+from bench.testbed import Testbed
 
 RATE = 50
 SLOTS = 50
@@ -41,13 +41,13 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Stage the same outage in two databases at once, of which one has a breaker."""
     logging.getLogger("awa").setLevel(logging.ERROR)
-    down_s, after_s = arena.scaled(300, 12), arena.scaled(RECOVERY_MAX_S + 5, 15)
+    down_s, after_s = testbed.scaled(300, 12), testbed.scaled(RECOVERY_MAX_S + 5, 15)
     with (
-        arena.fresh(AWA) as url,
-        arena.fresh(AWA, "bench_unprotected") as other_url,
+        testbed.fresh(AWA) as url,
+        testbed.fresh(AWA, "bench_unprotected") as other_url,
         running(TENANTS_RUNNER, "work", url, concurrency=SLOTS) as worker,
         running(TENANTS_RUNNER, "work", other_url, concurrency=SLOTS) as other_worker,
         awa.Client(url) as client,
@@ -56,16 +56,16 @@ def measure(arena: Arena) -> dict[str, Figure]:
         other_worker.event("ready")
         client.create_rule("breaker", {}, {"queue": QUEUE})
         up_s = time.monotonic() + HEALTHY_S + down_s
-        order = {"rate": RATE, "target": json.dumps({"down": [up_s - down_s, up_s]})}
+        request = {"rate": RATE, "target": json.dumps({"down": [up_s - down_s, up_s]})}
         jobs = (HEALTHY_S + down_s + after_s) * RATE
         with (
-            running(TENANTS_RUNNER, "produce", url, count=jobs, **order) as producer,
-            running(TENANTS_RUNNER, "produce", other_url, count=jobs, **order),
+            running(TENANTS_RUNNER, "produce", url, count=jobs, **request) as producer,
+            running(TENANTS_RUNNER, "produce", other_url, count=jobs, **request),
         ):
             producer.result()
         time.sleep(FLOWING_WAIT_S)
         seen, unprotected = worker.finish(), other_worker.finish()
-        failed, other_failed = (arena.value(one, "count_failed") for one in (url, other_url))
+        failed, other_failed = (testbed.value(one, "count_failed") for one in (url, other_url))
     if len(seen["runs"]) + failed < jobs:
         raise BenchError(f"only {len(seen['runs'])} of {jobs} jobs have run after {after_s} s")
     last_late_s = max(began for _, began, _, sent in seen["runs"] if began - sent > FLOWING_WAIT_S)
@@ -76,12 +76,12 @@ def measure(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def measure_breaker_quota(arena: Arena) -> dict[str, Figure]:
+def measure_breaker_quota(testbed: Testbed) -> dict[str, Figure]:
     """Measure the rate of a backlog whose service answers most calls with RetryAfter."""
     logging.getLogger("awa").setLevel(logging.ERROR)
-    seconds = arena.scaled(40, 4)
+    seconds = testbed.scaled(40, 4)
     args = {"tenant": 0, "seconds": 0, "quota": QUOTA}
-    with arena.fresh(AWA) as url, awa.Client(url) as client:
+    with testbed.fresh(AWA) as url, awa.Client(url) as client:
         client.create_rule("breaker", {}, {"queue": QUEUE})
         jobs = [args] * (QUOTA * (seconds + 5))
         client.insert_many(jobs, kind="sleep", queue=QUEUE, max_attempts=1_000)
@@ -94,14 +94,14 @@ def measure_breaker_quota(arena: Arena) -> dict[str, Figure]:
     return {"breaker-quota": Figure(completed / seconds, "jobs/s", QUOTA)}
 
 
-def measure_breaker_slow(arena: Arena) -> dict[str, Figure]:
+def measure_breaker_slow(testbed: Testbed) -> dict[str, Figure]:
     """Stage an outage after a busy time, in two databases of which one has a breaker."""
     logging.getLogger("awa").setLevel(logging.ERROR)
-    down_s = arena.scaled(120, SLOW_INTERVAL_S)
+    down_s = testbed.scaled(120, SLOW_INTERVAL_S)
     options: dict[str, Any] = {"kind": "sleep", "queue": QUEUE, "max_attempts": SLOW_ATTEMPTS}
     with (
-        arena.fresh(AWA) as url,
-        arena.fresh(AWA, "bench_unprotected") as other_url,
+        testbed.fresh(AWA) as url,
+        testbed.fresh(AWA, "bench_unprotected") as other_url,
         running(TENANTS_RUNNER, "work", url, concurrency=SLOTS) as worker,
         running(TENANTS_RUNNER, "work", other_url, concurrency=SLOTS) as other_worker,
         awa.Client(url) as client,
@@ -117,10 +117,10 @@ def measure_breaker_slow(arena: Arena) -> dict[str, Figure]:
             client.insert_many([args] * jobs, **options)
             other_client.insert_many([args] * jobs, **options)
             time.sleep(SLOW_INTERVAL_S)
-        time.sleep(arena.scaled(30, 10))
+        time.sleep(testbed.scaled(30, 10))
         completed = len(worker.finish()["runs"])
         other_worker.finish()
-        failed, other_failed = (arena.value(one, "count_failed") for one in (url, other_url))
+        failed, other_failed = (testbed.value(one, "count_failed") for one in (url, other_url))
     if completed + failed < sum(batches):
         raise BenchError(f"only {completed} of {sum(batches)} jobs have run after the outage")
     return {"breaker-slow": Figure(failed, "jobs", note=f"{other_failed} without a breaker")}

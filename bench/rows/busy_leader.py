@@ -10,11 +10,11 @@ from functools import partial
 from pathlib import Path
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns, median
+from bench.lines import Figure, Limit, Line
 from bench.peers import AWA
 from bench.rows.steps import fill
-from bench.wanted import Figure, Limit, Line
+from bench.testbed import Testbed
 
 HANDLERS = ("async", "sync")
 WORK = {"cancel": "Cancel", "export": "Export"}
@@ -36,10 +36,10 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Export and cancel a backlog beside idle handlers, and beside both kinds of busy ones."""
-    runs = {kind: partial(_run, arena, kind) for kind in ("idle", *HANDLERS)}
-    seen = in_turns(arena.rounds, runs)
+    runs = {kind: partial(_run, testbed, kind) for kind in ("idle", *HANDLERS)}
+    seen = in_turns(testbed.rounds, runs)
 
     def of(kind: str, key: str) -> float:
         return median([run[key] for run in seen[kind]])
@@ -52,16 +52,16 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return {**figures, "busy-memory": Figure(of("idle", "memory"), "MB")}
 
 
-def _run(arena: Arena, kind: str) -> dict[str, float]:
-    count = arena.scaled(50_000, 2_000)
-    with arena.fresh(AWA) as url, awa.Client(url) as client:
+def _run(testbed: Testbed, kind: str) -> dict[str, float]:
+    count = testbed.scaled(50_000, 2_000)
+    with testbed.fresh(AWA) as url, awa.Client(url) as client:
         fill(url, AWA, count)
         (backlog,) = client.list_jobs(limit=1)
         if kind in HANDLERS:
             client.insert_many([{"seconds": HANDLER_S}] * WORK_JOBS, kind=kind, queue="work")
-        arena.settle()
+        testbed.settle()
         with _worker(url):
-            leader = _leader_pid(arena, url)
+            leader = _leader_pid(testbed, url)
             resident = subprocess.check_output(["ps", "-o", "rss=", "-p", str(leader)])
             began_s = time.perf_counter()
             exported = client.export_jobs(os.devnull, {"queue": backlog.queue})
@@ -92,10 +92,10 @@ def _worker(url: str) -> Iterator[None]:
             worker.terminate()
 
 
-def _leader_pid(arena: Arena, url: str) -> int:
+def _leader_pid(testbed: Testbed, url: str) -> int:
     query = "SELECT r.pid FROM awa.runtimes r JOIN awa.leases l ON l.holder = r.id"
     until_s = time.monotonic() + WAIT_MAX_S
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         while (leader := connection.execute(query).fetchone()) is None:
             if time.monotonic() > until_s:
                 raise TimeoutError("the worker has no maintenance leader")

@@ -3,43 +3,43 @@
 import time
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns
+from bench.lines import Figure, Line
 from bench.peers import AWA, OBAN, BenchError, run, running
 from bench.rows.engine import enqueue
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 TIMEOUT_S = 600
 
 LINES = (Line("cancel", "cancel", "cancel 100,000 jobs", of="Oban"),)
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Cancel the jobs of a queue, in turns with Oban, whose single UPDATE records nothing."""
-    jobs = arena.scaled(100_000, 100)
-    with arena.with_defaults() as untuned:
+    jobs = testbed.scaled(100_000, 100)
+    with testbed.with_defaults() as untuned:
         steps = {
             "awa": lambda: _awa_s(untuned, jobs),
             "peer": lambda: _oban_s(untuned, jobs),
         }
-        seen = in_turns(arena.rounds, steps)
+        seen = in_turns(testbed.rounds, steps)
     return {"cancel": Figure.of(seen["awa"], "s", seen["peer"])}
 
 
-def _oban_s(arena: Arena, jobs: int) -> float:
-    with arena.fresh(OBAN) as url:
+def _oban_s(testbed: Testbed, jobs: int) -> float:
+    with testbed.fresh(OBAN) as url:
         seconds = float(run(OBAN, "cancel", url, count=jobs)["seconds"])
-    arena.say(f"Oban cancels {jobs:,} jobs in {seconds:.2f} s")
+    testbed.log(f"Oban cancels {jobs:,} jobs in {seconds:.2f} s")
     return seconds
 
 
-def _awa_s(arena: Arena, jobs: int) -> float:
+def _awa_s(testbed: Testbed, jobs: int) -> float:
     """Return the seconds from the submission until the client sees the end."""
-    with arena.fresh(AWA) as url, running(AWA, "maintain", url) as leader:
-        with arena.connect(url) as connection:
+    with testbed.fresh(AWA) as url, running(AWA, "maintain", url) as leader:
+        with testbed.connect(url) as connection:
             connection.execute("set synchronous_commit = off")
             enqueue(connection, "bench", jobs)
-        arena.settle()
+        testbed.settle()
         leader.event("ready")
         with awa.Client(url) as client:
             began = time.monotonic()
@@ -48,5 +48,5 @@ def _awa_s(arena: Arena, jobs: int) -> float:
             seconds = time.monotonic() - began
         if ended["processed"] != jobs:
             raise BenchError(f"the cancellation didn't change all jobs: {ended}")
-    arena.say(f"Awa cancels {jobs:,} jobs in {seconds:.2f} s")
+    testbed.log(f"Awa cancels {jobs:,} jobs in {seconds:.2f} s")
     return seconds

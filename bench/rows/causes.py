@@ -17,12 +17,12 @@ from typing import Any
 import psycopg
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns, median
+from bench.lines import Figure, Line
 from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
 from bench.statements import statement
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 LINES = (
     Line("causes-count", "causes", "count a million jobs by a value"),
@@ -42,34 +42,34 @@ SEARCHES: dict[str, dict[str, Any]] = {
 }
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Return the median time of the slowest count."""
-    with arena.fresh(AWA) as url, awa.Client(url) as client:
-        fill(arena, url, arena.scaled(JOBS, QUICK_JOBS))
+    with testbed.fresh(AWA) as url, awa.Client(url) as client:
+        fill(testbed, url, testbed.scaled(JOBS, QUICK_JOBS))
         counts: dict[str, Callable[[], Any]] = {
             f"{name} by {by}": partial(client.count_jobs, search, by=by)
             for name, search in SEARCHES.items()
             for by in ("kind", "tag:tenant", "arg:customer.plan", "release", "cause")
         }
-        return {"causes-count": _slowest(arena, counts)}
+        return {"causes-count": _slowest(testbed, counts)}
 
 
-def measure_why(arena: Arena) -> dict[str, Figure]:
+def measure_why(testbed: Testbed) -> dict[str, Figure]:
     """Return the median time of the slowest explanation."""
-    with arena.fresh(AWA) as url, awa.Client(url) as client:
-        fill(arena, url, arena.scaled(JOBS, QUICK_JOBS))
+    with testbed.fresh(AWA) as url, awa.Client(url) as client:
+        fill(testbed, url, testbed.scaled(JOBS, QUICK_JOBS))
         cause = client.count_jobs({"state": "failed"}, by="cause")[0]["value"]
         searches = {"all jobs": "", "a kind": "kind:kind_1", "a cause": f"cause:{cause}"}
         whys: dict[str, Callable[[], Any]] = {
             name: partial(_explain, url, search) for name, search in searches.items()
         }
-        return {"why": _slowest(arena, whys)}
+        return {"why": _slowest(testbed, whys)}
 
 
-def fill(arena: Arena, url: str, jobs: int) -> None:
+def fill(testbed: Testbed, url: str, jobs: int) -> None:
     """Run half of the jobs in one release, a quarter in the next, and leave the rest waiting."""
     random = Random(0)
-    with arena.connect(url) as session:
+    with testbed.connect(url) as session:
         for release, share in (("1.4.0", 0.5), ("1.5.0", 0.25), (None, 0.25)):
             runtime_id = register(session)
             params = {"id": runtime_id, "release": release}
@@ -115,10 +115,12 @@ def _explain(url: str, search: str) -> None:
         raise BenchError(f"expected to find {PLANTED}, got {found}")
 
 
-def _slowest(arena: Arena, calls: dict[str, Callable[[], Any]]) -> Figure:
-    took_s = in_turns(arena.rounds, {name: partial(_seconds, call) for name, call in calls.items()})
+def _slowest(testbed: Testbed, calls: dict[str, Callable[[], Any]]) -> Figure:
+    took_s = in_turns(
+        testbed.rounds, {name: partial(_seconds, call) for name, call in calls.items()}
+    )
     for name, times in took_s.items():
-        arena.say(f"{name}: {median(times):.2f} s")
+        testbed.log(f"{name}: {median(times):.2f} s")
     slowest = max(took_s, key=lambda name: median(took_s[name]))
     return Figure.of(took_s[slowest], "s", note=f"the slowest is: {slowest}")
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import awa
-from bench.arena import Arena
+from bench.lines import Figure, Limit, Line
 from bench.peers import AWA
-from bench.wanted import Figure, Limit, Line
+from bench.testbed import Testbed
 
 CRASHING_JOBS = 200
 HEALTHY_JOBS = 30_000  # enough for 75 s
@@ -29,18 +29,18 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Count the healthy jobs that end in a window, with and without the crashing kind."""
-    return {"crashing-kind": Figure(_rate(arena, CRASHING_JOBS), "jobs/s", _rate(arena, 0))}
+    return {"crashing-kind": Figure(_rate(testbed, CRASHING_JOBS), "jobs/s", _rate(testbed, 0))}
 
 
-def _rate(arena: Arena, crashing_jobs: int) -> float:
-    after_s, window_s = arena.scaled(AFTER_CRASH_S, 10), arena.scaled(WINDOW_S, 2)
-    with arena.fresh(AWA) as url, awa.Client(url) as client, TemporaryDirectory() as folder:
+def _rate(testbed: Testbed, crashing_jobs: int) -> float:
+    after_s, window_s = testbed.scaled(AFTER_CRASH_S, 10), testbed.scaled(WINDOW_S, 2)
+    with testbed.fresh(AWA) as url, awa.Client(url) as client, TemporaryDirectory() as folder:
         client.insert_many([{}] * HEALTHY_JOBS, kind="healthy", queue="mail")
         if crashing_jobs:
             client.insert_many([{}] * crashing_jobs, kind="crashing", queue="images")
-        arena.settle()
+        testbed.settle()
         application = "bench.runners.crash_runner:client"
         with subprocess.Popen(
             [sys.executable, "-m", "awa", "worker", "run", application, *QUEUES],

@@ -1,10 +1,10 @@
 """Dead rows in the tables of the ring after normal processing, counted by pgstattuple."""
 
-from bench.arena import Arena
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 LINES = (
     Line(
@@ -16,13 +16,13 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Count them after one bulk enqueue and one drain."""
-    count = arena.scaled(100_000, 2_000)
-    with arena.fresh(AWA) as url:
+    count = testbed.scaled(100_000, 2_000)
+    with testbed.fresh(AWA) as url:
         fill(url, AWA, count)
         run(AWA, "drain", url, count=count)
-        with arena.connect(url) as connection:
+        with testbed.connect(url) as connection:
             connection.execute(statement("create_pgstattuple").encode())
-        dead = arena.value(url, "dead_rows")
+        dead = testbed.value(url, "dead_rows")
     return {"dead-rows": Figure(float(dead), "rows")}

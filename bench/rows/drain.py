@@ -10,12 +10,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from bench.arena import Arena
 from bench.figures import in_turns, rate
+from bench.lines import Figure, Limit, Line, at_least
 from bench.peers import AWA, AWA_CANONICAL, AWA_PG, GRAPHILE, PGQUEUER, node_systems
 from bench.rows.steps import drain_defaults, fill_and_drain
 from bench.statements import statement
-from bench.wanted import Figure, Limit, Line, at_least
+from bench.testbed import Testbed
 
 JOBS, QUICK_JOBS = 100_000, 1_000
 FEWER_JOBS = {PGQUEUER: 30_000, AWA_PG: 15_000}
@@ -56,20 +56,20 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare Awa's settings and storages with each other, and with the other queues."""
     steps: dict[str, Callable[[], Any]] = {
         f"{system.name} {kind}": partial(
-            drain_defaults, arena, system, arena.scaled(jobs, QUICK_JOBS), sync=kind == "sync"
+            drain_defaults, testbed, system, testbed.scaled(jobs, QUICK_JOBS), sync=kind == "sync"
         )
         for kind in ("sync", "async")
         for system, jobs in reversed(DEFAULTS_JOBS.items())
     }
     for system in (AWA, AWA_CANONICAL, *node_systems(), PGQUEUER, AWA_PG):
-        count = arena.scaled(FEWER_JOBS.get(system, JOBS), QUICK_JOBS)
-        steps[system.name] = partial(fill_and_drain, arena, system, count)
-    steps["insert"] = partial(_plain_insert_rate, arena, arena.scaled(JOBS, QUICK_JOBS))
-    seen = in_turns(arena.rounds, steps)
+        count = testbed.scaled(FEWER_JOBS.get(system, JOBS), QUICK_JOBS)
+        steps[system.name] = partial(fill_and_drain, testbed, system, count)
+    steps["insert"] = partial(_plain_insert_rate, testbed, testbed.scaled(JOBS, QUICK_JOBS))
+    seen = in_turns(testbed.rounds, steps)
 
     def compared(own: str, other: str, field: str = "drained") -> Figure:
         values, references = ([getattr(one, field) for one in seen[name]] for name in (own, other))
@@ -93,9 +93,9 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return figures
 
 
-def _plain_insert_rate(arena: Arena, count: int) -> float:
+def _plain_insert_rate(testbed: Testbed, count: int) -> float:
     """Insert the same columns into a plain table with two indexes, in one statement."""
-    with arena.fresh(AWA) as url, arena.connect(url) as connection:
+    with testbed.fresh(AWA) as url, testbed.connect(url) as connection:
         connection.execute(statement("plain_jobs").encode())
         began = time.monotonic()
         connection.execute(statement("plain_insert").encode(), {"jobs": count})

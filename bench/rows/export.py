@@ -7,11 +7,11 @@ from pathlib import Path
 from time import perf_counter
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA
 from bench.rows.steps import fill
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 LINES = (
     Line("export-ndjson", "export", "export as JSON lines", (at_least(0.33, of="COPY"),)),
@@ -19,14 +19,14 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Export a backlog in both formats, and copy the same rows of awa.jobs to the same client."""
-    count = arena.scaled(200_000, 5_000)
-    with arena.fresh(AWA) as url:
+    count = testbed.scaled(200_000, 5_000)
+    with testbed.fresh(AWA) as url:
         fill(url, AWA, count)
-        arena.settle()
+        testbed.settle()
         runs = {form: partial(_export_s, url, form, count) for form in ("ndjson", "csv")}
-        seen = in_turns(arena.rounds, {**runs, "copy": partial(_copy_s, arena, url)})
+        seen = in_turns(testbed.rounds, {**runs, "copy": partial(_copy_s, testbed, url)})
     rates = {name: [count / seconds for seconds in times] for name, times in seen.items()}
     return {f"export-{form}": Figure.of(rates[form], "jobs/s", rates["copy"]) for form in runs}
 
@@ -43,8 +43,8 @@ def _export_s(url: str, form: str, count: int) -> float:
     return asyncio.run(export())
 
 
-def _copy_s(arena: Arena, url: str) -> float:
-    with arena.connect(url) as connection, Path(os.devnull).open("wb") as file:
+def _copy_s(testbed: Testbed, url: str) -> float:
+    with testbed.connect(url) as connection, Path(os.devnull).open("wb") as file:
         began_s = perf_counter()
         with connection.cursor().copy("COPY (SELECT * FROM awa.jobs) TO STDOUT") as copy:
             file.writelines(copy)

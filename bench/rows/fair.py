@@ -7,11 +7,11 @@ from functools import partial
 from typing import Any
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns, median, percentile, rate
+from bench.lines import Figure, Line, at_least, at_most
 from bench.peers import AWA, BenchError, System, run, running
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least, at_most
+from bench.testbed import Testbed
 
 TENANTS_RUNNER = System("awa", "awa_tenants_runner")
 QUEUE = "bench"
@@ -45,35 +45,35 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure the wait of the other tenants while a different one floods every 20 seconds."""
-    return {"fair-wait": _extra_wait(arena, floods=arena.scaled(3, 1), backlog=0)}
+    return {"fair-wait": _extra_wait(testbed, floods=testbed.scaled(3, 1), backlog=0)}
 
 
-def measure_fair_backlog(arena: Arena) -> dict[str, Figure]:
+def measure_fair_backlog(testbed: Testbed) -> dict[str, Figure]:
     """Measure the same behind the backlog of one tenant."""
-    backlog = arena.scaled(1_000_000, 20_000)
-    return {"fair-backlog": _extra_wait(arena, floods=arena.scaled(2, 1), backlog=backlog)}
+    backlog = testbed.scaled(1_000_000, 20_000)
+    return {"fair-backlog": _extra_wait(testbed, floods=testbed.scaled(2, 1), backlog=backlog)}
 
 
-def measure_fair_lone(arena: Arena) -> dict[str, Figure]:
+def measure_fair_lone(testbed: Testbed) -> dict[str, Figure]:
     """Measure the rate of a lone tenant with and without the rule."""
 
     def jobs_a_second(rules: list[Any]) -> float:
-        runs, seconds = _saturated(arena, rules, {1: 0.01}, arena.scaled(5, 2))
+        runs, seconds = _saturated(testbed, rules, {1: 0.01}, testbed.scaled(5, 2))
         return len(runs) / seconds
 
     seen = in_turns(
-        arena.rounds,
+        testbed.rounds,
         {"with": partial(jobs_a_second, [FAIR]), "without": partial(jobs_a_second, [])},
     )
     return {"fair-lone": Figure(median(seen["with"]), "jobs/s", median(seen["without"]))}
 
 
-def measure_fair_shares(arena: Arena) -> dict[str, Figure]:
+def measure_fair_shares(testbed: Testbed) -> dict[str, Figure]:
     """Measure the running time of three flooding tenants, of which one has long jobs."""
     durations = {1: 10 * JOB_S, 2: JOB_S, 3: JOB_S}
-    runs, _ = _saturated(arena, [FAIR], durations, arena.scaled(10, 3))
+    runs, _ = _saturated(testbed, [FAIR], durations, testbed.scaled(10, 3))
     used_s = Counter[int]()
     for tenant, began_s, ended_s, _ in runs:
         used_s[tenant] += ended_s - began_s
@@ -85,33 +85,36 @@ def measure_fair_shares(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def measure_fair_drain(arena: Arena) -> dict[str, Figure]:
+def measure_fair_drain(testbed: Testbed) -> dict[str, Figure]:
     """Drain the jobs of many tenants with and without rules that have nothing to do."""
-    jobs = arena.scaled(200_000, 2_000)
+    jobs = testbed.scaled(200_000, 2_000)
 
     def drain(rules: list[Any]) -> float:
-        with arena.fresh(AWA) as url:
-            _enqueue(arena, url, jobs, tenants=TENANTS, kind="noop")
+        with testbed.fresh(AWA) as url:
+            _enqueue(testbed, url, jobs, tenants=TENANTS, kind="noop")
             _create(url, rules)
             return rate(jobs, run(AWA, "drain", url, count=jobs)["seconds"])
 
     seen = in_turns(
-        arena.rounds, {"with": partial(drain, [FAIR, BREAKER]), "without": partial(drain, [])}
+        testbed.rounds, {"with": partial(drain, [FAIR, BREAKER]), "without": partial(drain, [])}
     )
     return {"watched-drain": Figure(median(seen["with"]), "jobs/s", median(seen["without"]))}
 
 
-def _extra_wait(arena: Arena, *, floods: int, backlog: int) -> Figure:
+def _extra_wait(testbed: Testbed, *, floods: int, backlog: int) -> Figure:
     """Return by how much floods lengthen the others' p99 wait, from five seconds after each start."""
-    period_s, calm_s = arena.scaled(20, 7), arena.scaled(8, 2)
+    period_s, calm_s = testbed.scaled(20, 7), testbed.scaled(8, 2)
     produce = partial(running, TENANTS_RUNNER, "produce", rate=OTHERS_RATE, target="{}")
     starts_s, note = [], ""
-    with arena.fresh(AWA) as url, running(TENANTS_RUNNER, "work", url, concurrency=SLOTS) as worker:
+    with (
+        testbed.fresh(AWA) as url,
+        running(TENANTS_RUNNER, "work", url, concurrency=SLOTS) as worker,
+    ):
         worker.event("ready")
         with produce(url, count=calm_s * OTHERS_RATE) as producer:
             producer.result()
         calm_until_s = time.monotonic()
-        _enqueue(arena, url, backlog, first=TENANTS)
+        _enqueue(testbed, url, backlog, first=TENANTS)
         (rule,) = _create(url, [FAIR])
         if backlog:
             note = f"the sweep took {_sweep_s(url, rule):.0f} s; "
@@ -119,7 +122,7 @@ def _extra_wait(arena: Arena, *, floods: int, backlog: int) -> Figure:
             producer.event("ready")
             for tenant in range(TENANTS + 1, TENANTS + 1 + floods):
                 starts_s.append(time.monotonic())
-                _enqueue(arena, url, period_s * FLOOD_RATE, first=tenant)
+                _enqueue(testbed, url, period_s * FLOOD_RATE, first=tenant)
                 time.sleep(max(0.0, starts_s[-1] + period_s - time.monotonic()))
             producer.result()
         time.sleep(1)
@@ -144,13 +147,13 @@ def _sweep_s(url: str, rule: Any) -> float:
 
 
 def _saturated(
-    arena: Arena, rules: list[Any], durations: dict[int, float], seconds: int
+    testbed: Testbed, rules: list[Any], durations: dict[int, float], seconds: int
 ) -> tuple[list[Any], float]:
     """Return the jobs that start in a period in which each tenant has a backlog, and its length."""
-    with arena.fresh(AWA) as url:
+    with testbed.fresh(AWA) as url:
         for tenant, job_s in durations.items():
             jobs = round((REACTION_S + seconds + 2) * SLOTS / job_s)
-            _enqueue(arena, url, jobs, first=tenant, seconds=job_s)
+            _enqueue(testbed, url, jobs, first=tenant, seconds=job_s)
         _create(url, rules)
         with running(TENANTS_RUNNER, "work", url, concurrency=SLOTS) as worker:
             worker.event("ready")
@@ -160,9 +163,9 @@ def _saturated(
     return [one for one in runs if from_s <= one[1] < from_s + seconds], seconds
 
 
-def _enqueue(arena: Arena, url: str, jobs: int, **details: Any) -> None:
+def _enqueue(testbed: Testbed, url: str, jobs: int, **details: Any) -> None:
     params = {"queue": QUEUE, "kind": "sleep", "tenants": 1, "first": 0, "seconds": JOB_S}
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         connection.execute(statement("enqueue_tenants").encode(), params | details | {"jobs": jobs})
 
 

@@ -4,13 +4,13 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.arena import Arena
 from bench.distance import at_distance
 from bench.figures import rate
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 QUEUE = "bench"
 BUSY_SESSIONS = 16
@@ -27,12 +27,12 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Move the same number of jobs in each situation."""
-    jobs = arena.scaled(50_000, 300)
-    close = _move(arena, jobs)
-    near, far = _move(arena, jobs, 0.005), _move(arena, jobs, 0.020)
-    busy = _move(arena, jobs, sessions=BUSY_SESSIONS)
+    jobs = testbed.scaled(50_000, 300)
+    close = _move(testbed, jobs)
+    near, far = _move(testbed, jobs, 0.005), _move(testbed, jobs, 0.020)
+    busy = _move(testbed, jobs, sessions=BUSY_SESSIONS)
     return {
         "far-5ms": Figure(near, "rows/s", close),
         "far-20ms": Figure(far, "rows/s", close),
@@ -40,14 +40,14 @@ def measure(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _move(arena: Arena, jobs: int, round_trip_s: float = 0.0, sessions: int = 0) -> float:
-    with arena.fresh(AWA) as url:
-        with arena.connect(url) as connection:
+def _move(testbed: Testbed, jobs: int, round_trip_s: float = 0.0, sessions: int = 0) -> float:
+    with testbed.fresh(AWA) as url:
+        with testbed.connect(url) as connection:
             enqueue(connection, QUEUE, jobs)
             connection.execute(statement("analyze").encode())
-        arena.settle()
+        testbed.settle()
         with (
-            _busy(arena, url, sessions),
+            _busy(testbed, url, sessions),
             at_distance(url, round_trip_s) as distant,
             running(AWA, "maintain", distant) as leader,
         ):
@@ -55,18 +55,18 @@ def _move(arena: Arena, jobs: int, round_trip_s: float = 0.0, sessions: int = 0)
             moved = run(AWA, "move", url)
     if moved["processed"] != jobs:
         raise BenchError(f"the move of {jobs:,} jobs is incomplete: {moved}")
-    arena.say(f"{round_trip_s * 1000:.0f} ms, {sessions} busy sessions: {moved['seconds']:.2f} s")
+    testbed.log(f"{round_trip_s * 1000:.0f} ms, {sessions} busy sessions: {moved['seconds']:.2f} s")
     return rate(jobs, moved["seconds"])
 
 
 @contextmanager
-def _busy(arena: Arena, url: str, sessions: int) -> Iterator[None]:
+def _busy(testbed: Testbed, url: str, sessions: int) -> Iterator[None]:
     """Keep the server busy with the default transactions of pgbench."""
     if not sessions:
         yield
         return
-    pgbench = arena.program("pgbench")
-    scale = f"--scale={arena.scaled(sessions, 1)}"
+    pgbench = testbed.program("pgbench")
+    scale = f"--scale={testbed.scaled(sessions, 1)}"
     subprocess.run([pgbench, "--initialize", scale, url], check=True, capture_output=True)
     command = [pgbench, f"--client={sessions}", "--jobs=2", "--no-vacuum", "--time=600", url]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as load:

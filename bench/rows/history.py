@@ -1,17 +1,17 @@
 """Fill an empty database with the completed jobs that a day of ordinary traffic leaves.
 
 The rows are written directly, because running the jobs one by one would take hours. The functions
-are for the argument `fill` of `Arena.fresh`, so each history is built once in a run.
+are for the argument `fill` of `Testbed.fresh`, so each history is built once in a run.
 """
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from bench.arena import Arena
 from bench.peers import AWA, PGQUEUER, PROCRASTINATE, TRAFFIC_RUNNER, BenchError, System, run
 from bench.rows.engine import register
 from bench.statements import statement
+from bench.testbed import Testbed
 
 JOBS, QUICK_JOBS = 2_600_000, 6_000
 # Less than Awa's default retention, which the default settings spread over six slots.
@@ -19,36 +19,36 @@ PERIOD, SLOTS = timedelta(hours=23), 6
 QUEUES = ["bench", "mail", "webhooks", "billing", "search"]
 
 
-def awa_day(arena: Arena, url: str) -> None:
+def awa_day(testbed: Testbed, url: str) -> None:
     """Leave a row in a lane, a claim and a closure for each job."""
-    _write_awa(arena, url, arena.scaled(JOBS, QUICK_JOBS))
+    _write_awa(testbed, url, testbed.scaled(JOBS, QUICK_JOBS))
 
 
-def awa_quiet_day(arena: Arena, url: str) -> None:
+def awa_quiet_day(testbed: Testbed, url: str) -> None:
     """Leave a hundredth of the jobs of `awa_day`."""
-    _write_awa(arena, url, arena.scaled(JOBS, QUICK_JOBS) // 100)
+    _write_awa(testbed, url, testbed.scaled(JOBS, QUICK_JOBS) // 100)
 
 
-def procrastinate_day(arena: Arena, url: str) -> None:
+def procrastinate_day(testbed: Testbed, url: str) -> None:
     """Leave each job and its three events."""
-    _write_peer(arena, url, PROCRASTINATE, "day_procrastinate")
+    _write_peer(testbed, url, PROCRASTINATE, "day_procrastinate")
 
 
-def pgqueuer_day(arena: Arena, url: str) -> None:
+def pgqueuer_day(testbed: Testbed, url: str) -> None:
     """Leave three log entries for each job, and their statistics. PgQueuer deletes the job."""
-    _write_peer(arena, url, PGQUEUER, "day_pgqueuer")
+    _write_peer(testbed, url, PGQUEUER, "day_pgqueuer")
 
 
 DAYS = {AWA.name: awa_day, PROCRASTINATE.name: procrastinate_day, PGQUEUER.name: pgqueuer_day}
 
 
-def _write_awa(arena: Arena, url: str, jobs: int) -> None:
+def _write_awa(testbed: Testbed, url: str, jobs: int) -> None:
     _install(url, AWA)
-    with arena.connect(url) as session:
+    with testbed.connect(url) as session:
         runtime_id = register(session)
         params = _day(jobs) | {"runtime_id": runtime_id}
         for slot in range(SLOTS):
-            if slot and not arena.value(url, "rotate"):
+            if slot and not testbed.value(url, "rotate"):
                 raise BenchError(f"the ring has no free slot {slot}")
             part = {"first": jobs * slot // SLOTS + 1, "last": jobs * (slot + 1) // SLOTS}
             session.execute(_with_jobs("day_awa"), params | part)
@@ -56,10 +56,10 @@ def _write_awa(arena: Arena, url: str, jobs: int) -> None:
         session.execute(statement("vacuum").encode())
 
 
-def _write_peer(arena: Arena, url: str, system: System, name: str) -> None:
+def _write_peer(testbed: Testbed, url: str, system: System, name: str) -> None:
     _install(url, system)
-    jobs = arena.scaled(JOBS, QUICK_JOBS)
-    with arena.connect(url) as session:
+    jobs = testbed.scaled(JOBS, QUICK_JOBS)
+    with testbed.connect(url) as session:
         session.execute("set session_replication_role = replica")  # no triggers
         session.execute(_with_jobs(name), _day(jobs) | {"first": 1, "last": jobs})
         session.execute(statement("vacuum").encode())

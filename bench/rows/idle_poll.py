@@ -1,10 +1,10 @@
 """A claim that finds nothing while a transaction with a million uncommitted jobs is open."""
 
-from bench.arena import Arena
 from bench.figures import median, percentile
+from bench.lines import Figure, Line
 from bench.peers import AWA
 from bench.rows.engine import claim, complete, enqueue, register
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 QUEUE = "bench"
 POLL_JOBS = 500
@@ -18,14 +18,14 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """The lane was used before, as in production."""
-    uncommitted = arena.scaled(1_000_000, 10_000)
-    polls = arena.scaled(POLLS, 50)
+    uncommitted = testbed.scaled(1_000_000, 10_000)
+    polls = testbed.scaled(POLLS, 50)
     with (
-        arena.fresh(AWA) as url,
-        arena.connect(url) as producer,
-        arena.connect(url) as worker,
+        testbed.fresh(AWA) as url,
+        testbed.connect(url) as producer,
+        testbed.connect(url) as worker,
     ):
         runtime_id = register(worker)
         enqueue(producer, QUEUE, POLL_JOBS)

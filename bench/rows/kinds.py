@@ -28,15 +28,15 @@ from awa.batch.undoing.undo import undo
 from awa.core.db.pool import connection, make_pool
 from awa.core.engine.maintaining import leases
 from awa.core.settings import Settings
-from bench.arena import Arena
 from bench.figures import median
 from bench.floor import floors_ms, update_ms
 from bench.kind_cells import ARGUMENTS, CELLS, DEAD_LETTER, FLOOR, STEPS, UNDO, Cell
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, BenchError
 from bench.rows.engine import claim, register
 from bench.rows.steps import real_arguments
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 QUEUE = "bench"
 FILL_JOBS = 1_000
@@ -90,16 +90,16 @@ class Jobs:
     count: int
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure each cell with stale and with fresh statistics. The slower one counts."""
     figures = {}
-    small = _size(arena, CELL_JOBS, 2 * LEAST_JOBS)
+    small = _size(testbed, CELL_JOBS, 2 * LEAST_JOBS)
     for (args, state), cells in _chosen_cells().items():
         jobs = Jobs(state, small if args == "small" else small // 2)
-        with _database(arena, args) as (url, conn):
+        with _database(testbed, args) as (url, conn):
             _outdate_statistics(conn)
-            plain_ms = median([update_ms(conn, jobs.count) for _ in range(arena.rounds)])
-            seen = asyncio.run(_cells(url, conn, cells * arena.rounds, jobs))
+            plain_ms = median([update_ms(conn, jobs.count) for _ in range(testbed.rounds)])
+            seen = asyncio.run(_cells(url, conn, cells * testbed.rounds, jobs))
         for name, times in seen.items():
             floor_ms, ms = median(times[FLOOR]), [median(times[one]) for one in STATISTICS]
             note = (
@@ -107,20 +107,20 @@ def measure(arena: Arena) -> dict[str, Figure]:
                 f"{max(ms) / plain_ms:.1f} times a plain UPDATE"
             )
             figures[f"{name}, {args}"] = Figure(max(ms), _unit(jobs.count), floor_ms, note)
-        arena.say(f"{jobs.count:,} {state} jobs with {args} arguments")
+        testbed.log(f"{jobs.count:,} {state} jobs with {args} arguments")
     return figures
 
 
-def measure_sequence(arena: Arena) -> dict[str, Figure]:
+def measure_sequence(testbed: Testbed) -> dict[str, Figure]:
     """Measure the sequence at two sizes."""
-    many = _size(arena, SEQUENCE_JOBS, 10 * LEAST_JOBS)
+    many = _size(testbed, SEQUENCE_JOBS, 10 * LEAST_JOBS)
     seen = defaultdict(list)
-    for _ in range(arena.rounds):
-        seen["small"].append(_sequence(arena, many // 10))
-        with _database(arena, "small") as (_, conn):
+    for _ in range(testbed.rounds):
+        seen["small"].append(_sequence(testbed, many // 10))
+        with _database(testbed, "small") as (_, conn):
             seen["plain"].append([update_ms(conn, many)])
             seen[FLOOR].append(floors_ms(conn, STEPS, many))
-        seen["large"].append(_sequence(arena, many))
+        seen["large"].append(_sequence(testbed, many))
     small, (plain_ms,), floors, large = (
         [median(ms) for ms in zip(*rounds, strict=True)] for rounds in seen.values()
     )
@@ -134,11 +134,11 @@ def measure_sequence(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _size(arena: Arena, full: int, quick: int) -> int:
-    asked = os.environ.get("JOBS", "")
-    if asked and not (asked.isdecimal() and int(asked) >= LEAST_JOBS):
-        raise BenchError(f"JOBS must be a number from {LEAST_JOBS} on, got {asked!r}")
-    return int(asked) if asked else arena.scaled(full, quick)
+def _size(testbed: Testbed, full: int, quick: int) -> int:
+    requested = os.environ.get("JOBS", "")
+    if requested and not (requested.isdecimal() and int(requested) >= LEAST_JOBS):
+        raise BenchError(f"JOBS must be a number from {LEAST_JOBS} on, got {requested!r}")
+    return int(requested) if requested else testbed.scaled(full, quick)
 
 
 def _unit(jobs: int) -> str:
@@ -183,21 +183,21 @@ async def _cells(
     return seen
 
 
-def _sequence(arena: Arena, jobs: int) -> list[float]:
+def _sequence(testbed: Testbed, jobs: int) -> list[float]:
     async def run(url: str) -> list[float]:
         async with _leading(url) as operate:
             return await operate(STEPS, QUEUE, jobs)
 
-    with _database(arena, "small") as (url, conn):
+    with _database(testbed, "small") as (url, conn):
         _add(conn, QUEUE, Jobs("available", jobs))
         conn.execute(statement("analyze").encode())
         return asyncio.run(run(url))
 
 
 @contextmanager
-def _database(arena: Arena, args: str) -> Iterator[tuple[str, psycopg.Connection[Any]]]:
+def _database(testbed: Testbed, args: str) -> Iterator[tuple[str, psycopg.Connection[Any]]]:
     """Yield a new database whose jobs get these arguments."""
-    with arena.fresh(AWA) as url, arena.connect(url) as conn:
+    with testbed.fresh(AWA) as url, testbed.connect(url) as conn:
         conn.execute(statement("keep_statistics").encode())
         conn.execute(statement("payloads").encode())
         texts = ['{"n": 1}'] if args == "small" else real_arguments()

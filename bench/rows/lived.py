@@ -16,14 +16,14 @@ from uuid import UUID
 from awa.batch.previewing.preview import preview
 from awa.core.db.run import Connection
 from awa.jobs import read as read_jobs
-from bench.arena import Arena
 from bench.figures import in_turns, median
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA
 from bench.rows import lived_in, pages
 from bench.rows.engine import claim, complete, enqueue
 from bench.rows.lived_in import Session
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 QUERIES = {
     "plain": "select state, count(*) from plain_jobs group by state",
@@ -65,19 +65,19 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare the view with a plain table, and each time with that of a tenth of the history."""
-    jobs = arena.scaled(150_000, 1_000)
+    jobs = testbed.scaled(150_000, 1_000)
     small: dict[str, Times] = {}
     large: dict[str, Times] = {}
     with (
-        arena.with_defaults() as defaults,
+        testbed.with_defaults() as defaults,
         _lived_in(defaults, "small", jobs // 10) as short,
         _lived_in(defaults, "large", jobs) as long,
     ):
         looks = {url: partial(_look, defaults, url, runtime) for url, runtime in (short, long)}
         for statistics in "stale", "fresh":
-            seen = in_turns(arena.rounds, looks)
+            seen = in_turns(testbed.rounds, looks)
             small[statistics], large[statistics] = map(_medians, seen.values())
             for url in looks:
                 with defaults.connect(url) as session:
@@ -85,7 +85,7 @@ def measure(arena: Arena) -> dict[str, Figure]:
     for statistics, times in large.items():
         for name, took_ms in times.items():
             before_ms = small[statistics][name]
-            arena.say(f"{name}, {statistics} statistics: {before_ms:.1f} and {took_ms:.1f} ms")
+            testbed.log(f"{name}, {statistics} statistics: {before_ms:.1f} and {took_ms:.1f} ms")
 
     def growth(*names: str) -> Figure:
         return _worst(
@@ -115,10 +115,10 @@ def _medians(rounds: list[Times]) -> Times:
 
 
 @contextmanager
-def _lived_in(arena: Arena, name: str, jobs: int) -> Iterator[tuple[str, UUID]]:
+def _lived_in(testbed: Testbed, name: str, jobs: int) -> Iterator[tuple[str, UUID]]:
     """Yield the URL of a database with this many completed jobs, and its runtime."""
-    with arena.fresh(AWA, name) as url:
-        with arena.connect(url) as session:
+    with testbed.fresh(AWA, name) as url:
+        with testbed.connect(url) as session:
             session.execute(statement("keep_statistics").encode())
             session.execute("analyze")
             runtime_id = lived_in.build(session, jobs)
@@ -128,9 +128,9 @@ def _lived_in(arena: Arena, name: str, jobs: int) -> Iterator[tuple[str, UUID]]:
         yield url, runtime_id
 
 
-def _look(arena: Arena, url: str, runtime_id: UUID) -> Times:
-    looks = arena.scaled(5, 1)
-    with arena.connect(url) as session:
+def _look(testbed: Testbed, url: str, runtime_id: UUID) -> Times:
+    looks = testbed.scaled(5, 1)
+    with testbed.connect(url) as session:
         times = {
             name: _median_ms(partial(session.execute, query.encode(), prepare=False), looks)
             for name, query in QUERIES.items()

@@ -13,10 +13,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 
-from bench.arena import Arena
+from bench.lines import Figure, Line
 from bench.peers import BenchError, System, released, run, running
 from bench.statements import statement
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 RELEASES = {
     "0.3.1": "ecda541f57691cea15213a088422c61f88065175",
@@ -37,34 +37,34 @@ LINES = tuple(
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Upgrade from each release once. The longest wait is no median."""
     figures = {}
     for commit in RELEASES.values():
         with released(commit) as release:
-            figures[f"migrate-{commit[:8]}"] = _upgrade(arena, release)
+            figures[f"migrate-{commit[:8]}"] = _upgrade(testbed, release)
     return figures
 
 
-def _upgrade(arena: Arena, release: System) -> Figure:
-    with arena.fresh(release) as url:
+def _upgrade(testbed: Testbed, release: System) -> Figure:
+    with testbed.fresh(release) as url:
         run(
             release,
             "enqueue",
             url,
-            count=arena.scaled(1_000_000, 2_000),
+            count=testbed.scaled(1_000_000, 2_000),
             queue="backlog",
             batch=5_000,
         )
-        arena.settle()
-        with running(release, "attend", url) as worker, arena.connect(url) as producer:
+        testbed.settle()
+        with running(release, "run_worker", url) as worker, testbed.connect(url) as producer:
             worker.event("ready")
             producer.execute(statement("reprioritise").encode(), {"queue": "backlog"})
             with ThreadPoolExecutor(1) as thread:
                 migration = thread.submit(_migrate, url)
                 waits_s = _enqueue_until(producer, migration.done)
             took_s = migration.result()
-    arena.say(f"{release.release[:8]}: {took_s:.1f} s, longest enqueue {max(waits_s):.2f} s")
+    testbed.log(f"{release.release[:8]}: {took_s:.1f} s, longest enqueue {max(waits_s):.2f} s")
     return Figure(1000 * max(waits_s), "ms", note=f"{len(waits_s):,} enqueues in {took_s:.1f} s")
 
 

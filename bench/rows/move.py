@@ -11,13 +11,13 @@ from itertools import pairwise
 from statistics import harmonic_mean
 from typing import Any
 
-from bench.arena import Arena
 from bench.figures import median, percentile, rate
+from bench.lines import Figure, Line, at_least, at_most
 from bench.peers import AWA, BenchError, run, running
 from bench.rows.engine import enqueue
 from bench.rows.steps import WARM_UP_JOBS
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least, at_most
+from bench.testbed import Testbed
 
 QUEUE = "bench"
 OTHER = "other"
@@ -49,7 +49,7 @@ LINES = (
 class Moved:
     """The results of a move."""
 
-    rows_a_second: float
+    jobs_per_s: float
     chunks_ms: list[float]
 
 
@@ -63,17 +63,17 @@ class UnderLoad:
     longest_pause_ms: float
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure a move, a plain UPDATE, and a move while another queue runs."""
-    million = arena.scaled(1_000_000, 1_200)
+    million = testbed.scaled(1_000_000, 1_200)
     # In turns, because the speed of a shared machine varies every few seconds.
-    moves, updates = [], [_update_rate(arena, million)]
-    for _ in range(arena.rounds):
-        moves.append(_move(arena, million))
-        updates += [_update_rate(arena, million) for _ in range(UPDATES_PER_MOVE)]
-    large = harmonic_mean([moved.rows_a_second for moved in moves])
+    moves, updates = [], [_update_rate(testbed, million)]
+    for _ in range(testbed.rounds):
+        moves.append(_move(testbed, million))
+        updates += [_update_rate(testbed, million) for _ in range(UPDATES_PER_MOVE)]
+    large = harmonic_mean([moved.jobs_per_s for moved in moves])
     plain = harmonic_mean(updates)
-    loaded = [_under_load(arena, million) for _ in range(arena.rounds)]
+    loaded = [_under_load(testbed, million) for _ in range(testbed.rounds)]
     chunks = [ms for moved in moves for ms in moved.chunks_ms]
     spread = f"median {median(chunks):.0f}, longest {max(chunks):.0f} ms, {len(chunks)} chunks"
     return {
@@ -94,33 +94,33 @@ def _latency(rounds: list[UnderLoad], share: float) -> Figure:
     return Figure(max(scanning, moving), "ms", alone, note)
 
 
-def _move(arena: Arena, jobs: int) -> Moved:
-    with arena.fresh(AWA) as url:
-        _load(arena, url, jobs)
+def _move(testbed: Testbed, jobs: int) -> Moved:
+    with testbed.fresh(AWA) as url:
+        _load(testbed, url, jobs)
         with running(AWA, "maintain", url) as leader:
             leader.event("ready")
             moved = _complete(run(AWA, "move", url), jobs)
             chunks_ms: list[float] = leader.finish()["chunks_ms"]
-    arena.say(f"{jobs:,} jobs moved")
+    testbed.log(f"{jobs:,} jobs moved")
     return Moved(rate(jobs, moved["seconds"]), chunks_ms)
 
 
-def _under_load(arena: Arena, jobs: int) -> UnderLoad:
+def _under_load(testbed: Testbed, jobs: int) -> UnderLoad:
     """Measure pickups of another queue alone, during the scan, and during the changes."""
-    count = arena.scaled(1_000, 40) + WARM_UP_JOBS
-    with arena.fresh(AWA) as url:
-        _load(arena, url, jobs)
+    count = testbed.scaled(1_000, 40) + WARM_UP_JOBS
+    with testbed.fresh(AWA) as url:
+        _load(testbed, url, jobs)
         with running(AWA, "maintain", url) as leader:
             leader.event("ready")
             alone = _pickups(url, count)
             with running(AWA, "move", url) as operation:
                 operation.event("submitted")
                 scanning = _pickups(url, count // 2 + WARM_UP_JOBS)
-                _wait_until_it_moves(arena, url)
+                _wait_until_it_moves(testbed, url)
                 changing = _pickups(url, count)
             ends_s = leader.finish()["ends_s"]
     p99 = [percentile(waits, 0.99) for waits in (alone, scanning, changing)]
-    arena.say("pickup p99 alone {:.1f}, scanning {:.1f}, moving {:.1f} ms".format(*p99))
+    testbed.log("pickup p99 alone {:.1f}, scanning {:.1f}, moving {:.1f} ms".format(*p99))
     return UnderLoad(
         alone,
         scanning,
@@ -129,10 +129,10 @@ def _under_load(arena: Arena, jobs: int) -> UnderLoad:
     )
 
 
-def _wait_until_it_moves(arena: Arena, url: str) -> None:
-    give_up = time.monotonic() + SCAN_MAX_S
-    while not arena.value(url, "items_processed"):
-        if time.monotonic() > give_up:
+def _wait_until_it_moves(testbed: Testbed, url: str) -> None:
+    deadline = time.monotonic() + SCAN_MAX_S
+    while not testbed.value(url, "items_processed"):
+        if time.monotonic() > deadline:
             raise BenchError(f"the operation has moved nothing after {SCAN_MAX_S} s")
         time.sleep(POLL_S)
 
@@ -145,11 +145,11 @@ def _pickups(url: str, count: int) -> list[float]:
     return seen[WARM_UP_JOBS:]
 
 
-def _load(arena: Arena, url: str, jobs: int) -> None:
-    with arena.connect(url) as connection:
+def _load(testbed: Testbed, url: str, jobs: int) -> None:
+    with testbed.connect(url) as connection:
         enqueue(connection, QUEUE, jobs)
         connection.execute(statement("analyze").encode())
-    arena.settle()
+    testbed.settle()
 
 
 def _complete(moved: dict[str, Any], jobs: int) -> dict[str, Any]:
@@ -159,8 +159,8 @@ def _complete(moved: dict[str, Any], jobs: int) -> dict[str, Any]:
     return moved
 
 
-def _update_rate(arena: Arena, rows: int) -> float:
-    with arena.fresh(AWA) as url, arena.connect(url) as connection:
+def _update_rate(testbed: Testbed, rows: int) -> float:
+    with testbed.fresh(AWA) as url, testbed.connect(url) as connection:
         connection.execute(statement("plain_jobs").encode())
         connection.execute(statement("plain_insert").encode(), {"jobs": rows})
         connection.execute(statement("analyze").encode())

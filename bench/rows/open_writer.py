@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from bench.arena import Arena
 from bench.figures import in_turns, median, rate
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 QUEUE = {"queue": "bench"}
 USED_BEFORE_JOBS = 100
@@ -26,36 +26,36 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare the drain with and without them."""
-    count = arena.scaled(100_000, 2_000)
-    abandoned = arena.scaled(10_000, 200)
+    count = testbed.scaled(100_000, 2_000)
+    abandoned = testbed.scaled(10_000, 200)
     seen = in_turns(
-        arena.rounds,
+        testbed.rounds,
         {
-            "without": partial(_drain, arena, count, 0, open_writer=False),
-            "with": partial(_drain, arena, count, abandoned, open_writer=True),
+            "without": partial(_drain, testbed, count, 0, open_writer=False),
+            "with": partial(_drain, testbed, count, abandoned, open_writer=True),
         },
     )
     return {"open-writer": Figure(median(seen["with"]), "jobs/s", median(seen["without"]))}
 
 
-def _drain(arena: Arena, count: int, abandoned: int, *, open_writer: bool) -> float:
+def _drain(testbed: Testbed, count: int, abandoned: int, *, open_writer: bool) -> float:
     """The open transaction begins first. Half of the rolled back enqueues come before the jobs."""
-    with arena.fresh(AWA) as url:
+    with testbed.fresh(AWA) as url:
         fill(url, AWA, USED_BEFORE_JOBS)
-        with _open_writer(arena, url, wanted=open_writer):
-            _abandon(arena, url, abandoned // 2)
+        with _open_writer(testbed, url, wanted=open_writer):
+            _abandon(testbed, url, abandoned // 2)
             fill(url, AWA, count)
-            _abandon(arena, url, abandoned // 2)
+            _abandon(testbed, url, abandoned // 2)
             drained = run(AWA, "drain", url, count=count + USED_BEFORE_JOBS)
     return rate(count + USED_BEFORE_JOBS, drained["seconds"])
 
 
 @contextmanager
-def _open_writer(arena: Arena, url: str, *, wanted: bool) -> Iterator[None]:
+def _open_writer(testbed: Testbed, url: str, *, wanted: bool) -> Iterator[None]:
     """Keep a transaction with an uncommitted job open until the block ends."""
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         if not wanted:
             yield
             return
@@ -64,9 +64,9 @@ def _open_writer(arena: Arena, url: str, *, wanted: bool) -> Iterator[None]:
             yield
 
 
-def _abandon(arena: Arena, url: str, enqueues: int) -> None:
+def _abandon(testbed: Testbed, url: str, enqueues: int) -> None:
     """Enqueue single jobs and roll each back."""
-    with arena.connect(url) as connection, connection.pipeline():
+    with testbed.connect(url) as connection, connection.pipeline():
         for _ in range(enqueues):
             with connection.transaction(force_rollback=True):
                 connection.execute(statement("enqueue_one").encode(), QUEUE)

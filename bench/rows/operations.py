@@ -6,10 +6,10 @@ no options, and no worker runs.
 
 from typing import Any
 
-from bench.arena import Arena
+from bench.lines import Figure, Line
 from bench.peers import AWA, BenchError, run
 from bench.rows.steps import fill, vacuum
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 JOBS, QUICK_JOBS = 100_000, 200
 MOVE = "move_queue"
@@ -38,9 +38,9 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure each kind, and compare it with the move of the same round."""
-    rounds = [_seconds_by_kind(arena) for _ in range(arena.rounds)]
+    rounds = [_seconds_by_kind(testbed) for _ in range(testbed.rounds)]
     samples = {kind: [seconds[kind] for seconds in rounds] for kind in SPECS}
     figures = {f"operations-{MOVE}": Figure.of(samples[MOVE], "s")}
     for kind in AFTER_THE_MOVE:
@@ -48,19 +48,19 @@ def measure(arena: Arena) -> dict[str, Figure]:
     return figures
 
 
-def _seconds_by_kind(arena: Arena) -> dict[str, float]:
+def _seconds_by_kind(testbed: Testbed) -> dict[str, float]:
     """Run the operations on a new backlog. Each must change all of its jobs."""
-    jobs = arena.scaled(JOBS, QUICK_JOBS)
+    jobs = testbed.scaled(JOBS, QUICK_JOBS)
     operations = [
         {"op_kind": kind, "spec": spec, "filter": {"kind": "noop"}} for kind, spec in SPECS.items()
     ]
-    with arena.fresh(AWA) as url:
+    with testbed.fresh(AWA) as url:
         fill(url, AWA, jobs)
-        vacuum(arena, url)
+        vacuum(testbed, url)
         results = run(AWA, "operate", url, operations=operations)
     for kind in SPECS:
         if (changed := results[kind]["processed"]) != jobs:
             raise BenchError(f"{kind} has changed {changed:,} of {jobs:,} jobs")
     seconds = {kind: results[kind]["operation_s"] for kind in SPECS}
-    arena.say(", ".join(f"{kind} {seconds[kind]:.2f} s" for kind in SPECS))
+    testbed.log(", ".join(f"{kind} {seconds[kind]:.2f} s" for kind in SPECS))
     return seconds

@@ -5,10 +5,10 @@ Each job has a key of its own, so none is a duplicate or waits for another. Proc
 is due again after a second.
 """
 
-from bench.arena import Arena
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, PROCRASTINATE
 from bench.rows.traffic import Case, Comparisons, compare
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 VARIANTS = {
     "unique": "unique job",
@@ -30,6 +30,6 @@ def _comparisons() -> Comparisons:
 LINES = tuple(_comparisons())
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare Awa with Procrastinate for each option."""
-    return compare(arena, _comparisons())
+    return compare(testbed, _comparisons())

@@ -22,12 +22,12 @@ from awa.jobs import read as jobs
 from awa.monitoring import service as monitoring
 from awa.monitoring.figures import kinds
 from awa.queues import read as queues
-from bench.arena import Arena
 from bench.figures import median, percentile
+from bench.lines import Figure, Line
 from bench.peers import AWA, running
 from bench.rows.engine import claim, register
 from bench.statements import statement
-from bench.wanted import Figure, Line
+from bench.testbed import Testbed
 
 QUEUES = 10
 CHUNK_JOBS = 5_000
@@ -43,33 +43,33 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Create the jobs, start the load, and run all queries alternately."""
-    stored, looks = arena.scaled(1_000_000, 4_000), arena.scaled(60, 2)
-    with arena.fresh(AWA) as url:
-        fill(arena, url, stored)
+    stored, looks = testbed.scaled(1_000_000, 4_000), testbed.scaled(60, 2)
+    with testbed.fresh(AWA) as url:
+        fill(testbed, url, stored)
         busy = {"queue": BUSY, "count": 10**7, "rate": BUSY_RATE}
         with (
             running(AWA, "listen", url, **busy) as worker,
             running(AWA, "produce", url, **busy),
-            running(AWA, "stir", url) as operator,
+            running(AWA, "repeat_operations", url) as operator,
         ):
             worker.event("ready")
             operator.event("submitted")
             seen = asyncio.run(look(url, reads_of(stored), looks))
     for name, took_ms in seen.items():
         at_99 = percentile(took_ms, 0.99)
-        arena.say(f"{name}: median {median(took_ms):.0f}, p99 {at_99:.0f} ms")
+        testbed.log(f"{name}: median {median(took_ms):.0f}, p99 {at_99:.0f} ms")
     return {
         "pages-median": _slowest({name: median(ms) for name, ms in seen.items()}),
         "pages-p99": _slowest({name: percentile(ms, 0.99) for name, ms in seen.items()}),
     }
 
 
-def fill(arena: Arena, url: str, stored: int) -> None:
+def fill(testbed: Testbed, url: str, stored: int) -> None:
     """Complete nine of ten jobs of each queue."""
     each, ended = stored // QUEUES, stored // QUEUES * 9 // 10
-    with arena.connect(url) as session:
+    with testbed.connect(url) as session:
         runtime_id = register(session)
         for number in range(QUEUES):
             _enqueue(session, number, ended)

@@ -17,8 +17,8 @@ from typing import Any
 from psycopg.pq import Format
 from pydantic_core import from_json
 
-from bench.arena import Arena
 from bench.figures import in_turns, median, rate
+from bench.lines import Figure, Limit, Line, at_least
 from bench.peers import (
     AWA,
     AWA_PG,
@@ -39,7 +39,7 @@ from bench.rows.steps import (
     reported,
 )
 from bench.statements import statement
-from bench.wanted import Figure, Limit, Line, at_least
+from bench.testbed import Testbed
 
 PAYLOADS = 255
 # How often each payload is repeated.
@@ -65,20 +65,20 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure on the server with lz4, if there is one."""
-    with arena.with_lz4() as other:
+    with testbed.with_lz4() as other:
         return {} if other is None else _figures(other)
 
 
-def _figures(arena: Arena) -> dict[str, Figure]:
-    with _copies(arena, AWA, PAYLOADS) as url:
-        used = arena.value(url, "compression")
-    arena.say(f"PostgreSQL {arena.version} compresses Awa's arguments with {used}")
-    if used != "lz4" and not arena.quick:
+def _figures(testbed: Testbed) -> dict[str, Figure]:
+    with _copies(testbed, AWA, PAYLOADS) as url:
+        used = testbed.value(url, "compression")
+    testbed.log(f"PostgreSQL {testbed.version} compresses Awa's arguments with {used}")
+    if used != "lz4" and not testbed.quick:
         raise BenchError(f"this row needs a server on which Awa uses lz4, not {used}")
     peers = (*node_systems(), PGQUEUER)
-    seen = in_turns(arena.rounds, _measurements(arena, peers))
+    seen = in_turns(testbed.rounds, _measurements(testbed, peers))
     own = seen[AWA.name]
     drained, enqueued = [one.drained for one in own], [one.enqueued for one in own]
     others = {peer.name: [one.enqueued for one in seen[peer.name]] for peer in peers}
@@ -97,33 +97,33 @@ def _figures(arena: Arena) -> dict[str, Figure]:
     return {f"real-{key}": figure for key, figure in figures.items()}
 
 
-def _measurements(arena: Arena, peers: tuple[System, ...]) -> dict[str, Callable[[], Any]]:
+def _measurements(testbed: Testbed, peers: tuple[System, ...]) -> dict[str, Callable[[], Any]]:
     """Return the measurements of a round. Those that are compared follow each other."""
 
     def jobs(repeats: int) -> int:
-        return PAYLOADS * arena.scaled(repeats, 1)
+        return PAYLOADS * testbed.scaled(repeats, 1)
 
-    steps: dict[str, Callable[[], Any]] = {"limit": partial(_limit, arena, jobs(MANY))}
+    steps: dict[str, Callable[[], Any]] = {"limit": partial(_limit, testbed, jobs(MANY))}
     for system in (AWA, *peers):
         count = jobs(TUNED[system])
-        steps[system.name] = partial(fill_and_drain, arena, system, count, real_payloads())
-    steps[AWA_PG.name] = partial(_enqueue, arena, AWA_PG, jobs(ENQUEUED))
+        steps[system.name] = partial(fill_and_drain, testbed, system, count, real_payloads())
+    steps[AWA_PG.name] = partial(_enqueue, testbed, AWA_PG, jobs(ENQUEUED))
     for peer in (*peers, AWA_PG):
-        steps[f"{peer.name} lz4"] = partial(_enqueue, arena, peer, jobs(ENQUEUED), lz4=True)
+        steps[f"{peer.name} lz4"] = partial(_enqueue, testbed, peer, jobs(ENQUEUED), lz4=True)
     for kind, sync in (("async", False), ("sync", True)):
-        steps[f"awa {kind}"] = partial(_own_defaults, arena, jobs(MANY), sync)
+        steps[f"awa {kind}"] = partial(_own_defaults, testbed, jobs(MANY), sync)
         steps[f"PgQueuer {kind}"] = partial(
-            drain_defaults, arena, PGQUEUER, jobs(FEW), real_payloads(), sync=sync
+            drain_defaults, testbed, PGQUEUER, jobs(FEW), real_payloads(), sync=sync
         )
     return steps
 
 
 @contextmanager
-def _copies(arena: Arena, system: System, count: int) -> Iterator[str]:
+def _copies(testbed: Testbed, system: System, count: int) -> Iterator[str]:
     """Yield a database with waiting calls. Copying compressed payloads is faster than enqueueing."""
     calls = [f'{{"payload":{args}}}' for args in real_arguments()]
-    with arena.fresh(system) as url:
-        with arena.connect(url) as conn:
+    with testbed.fresh(system) as url:
+        with testbed.connect(url) as conn:
             conn.execute(statement("payloads").encode())
             conn.execute(statement("payloads_fill").encode(), {"args": calls})
             params = {"queue": QUEUE, "jobs": PAYLOADS, "state": "available"}
@@ -132,9 +132,9 @@ def _copies(arena: Arena, system: System, count: int) -> Iterator[str]:
         yield url
 
 
-def _limit(arena: Arena, count: int) -> float:
+def _limit(testbed: Testbed, count: int) -> float:
     """Return the jobs per CPU second that only the driver and the parser allow."""
-    with _copies(arena, AWA, PAYLOADS) as url, arena.connect(url) as conn:
+    with _copies(testbed, AWA, PAYLOADS) as url, testbed.connect(url) as conn:
         runtime_id = register(conn)
         # The parser takes bytes, so decoding the text would be a needless copy.
         bytea = conn.adapters.get_loader(conn.adapters.types["bytea"].oid, Format.BINARY)
@@ -152,26 +152,26 @@ def _limit(arena: Arena, count: int) -> float:
                 parse_s += time.thread_time() - received_s
             if len(rows) != PAYLOADS:
                 raise BenchError(f"a claim returned {len(rows)} of {PAYLOADS} jobs")
-    arena.say(
+    testbed.log(
         f"limit: {receive_s / count * 1e6:.1f} µs to receive, {parse_s / count * 1e6:.1f} to parse"
     )
     return rate(count, receive_s + parse_s)
 
 
-def _enqueue(arena: Arena, system: System, count: int, *, lz4: bool = False) -> float:
-    with arena.fresh(system) as url:
-        if lz4 and not arena.quick:
-            with arena.connect(url) as conn:
+def _enqueue(testbed: Testbed, system: System, count: int, *, lz4: bool = False) -> float:
+    with testbed.fresh(system) as url:
+        if lz4 and not testbed.quick:
+            with testbed.connect(url) as conn:
                 conn.execute(statement("default_to_lz4").encode())
         enqueued = rate(count, fill(url, system, count, real_payloads())["seconds"])
-    arena.say(f"{system.name}{' with lz4' if lz4 else ''}: {enqueued:,.0f} enqueued a second")
+    testbed.log(f"{system.name}{' with lz4' if lz4 else ''}: {enqueued:,.0f} enqueued a second")
     return enqueued
 
 
-def _own_defaults(arena: Arena, count: int, sync: bool) -> float:
-    with _copies(arena, AWA, count) as url:
+def _own_defaults(testbed: Testbed, count: int, sync: bool) -> float:
+    with _copies(testbed, AWA, count) as url:
         done = run(AWA, "drain_defaults", url, count=count, sync=sync)
-    return reported(arena, f"awa, {'sync' if sync else 'async'} handlers", count, done)
+    return reported(testbed, f"awa, {'sync' if sync else 'async'} handlers", count, done)
 
 
 def _against_fastest(own: list[float], others: dict[str, list[float]]) -> Figure:

@@ -6,12 +6,12 @@ from functools import partial
 
 from psycopg import IsolationLevel
 
-from bench.arena import Arena
 from bench.figures import in_turns, median, rate
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA, run
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 LINES = (
     Line(
@@ -23,28 +23,28 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare the drain with and without it."""
-    count = arena.scaled(100_000, 2_000)
+    count = testbed.scaled(100_000, 2_000)
     seen = in_turns(
-        arena.rounds,
+        testbed.rounds,
         {
-            "without": partial(_drain, arena, count, reader=False),
-            "with": partial(_drain, arena, count, reader=True),
+            "without": partial(_drain, testbed, count, reader=False),
+            "with": partial(_drain, testbed, count, reader=True),
         },
     )
     return {"reader": Figure(median(seen["with"]), "jobs/s", median(seen["without"]))}
 
 
-def _drain(arena: Arena, count: int, *, reader: bool) -> float:
-    with arena.fresh(AWA) as url, _reader(arena, url, wanted=reader):
+def _drain(testbed: Testbed, count: int, *, reader: bool) -> float:
+    with testbed.fresh(AWA) as url, _reader(testbed, url, wanted=reader):
         fill(url, AWA, count)
         return rate(count, run(AWA, "drain", url, count=count)["seconds"])
 
 
 @contextmanager
-def _reader(arena: Arena, url: str, *, wanted: bool) -> Iterator[None]:
-    with arena.connect(url) as connection:
+def _reader(testbed: Testbed, url: str, *, wanted: bool) -> Iterator[None]:
+    with testbed.connect(url) as connection:
         if not wanted:
             yield
             return

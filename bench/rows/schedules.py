@@ -19,11 +19,11 @@ from awa.apps.server.app import create_app
 from awa.core.db.pool import make_pool
 from awa.monitoring.api import CACHE_MAX_AGE_S
 from awa.toolkit.http.tokens import parse_tokens
-from bench.arena import Arena
 from bench.figures import median
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, running
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 SETTLE_S = 3
 IDLE_S = 30
@@ -61,37 +61,37 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare a database with many schedules to one with none, and then with a hundred."""
-    count = arena.scaled(100_000, 4_000)
-    with arena.fresh(AWA) as many, arena.fresh(AWA, "few") as few:
-        _fill(arena, many, count)
-        with running(AWA, "attend", many) as leader, running(AWA, "attend", few) as other:
+    count = testbed.scaled(100_000, 4_000)
+    with testbed.fresh(AWA) as many, testbed.fresh(AWA, "few") as few:
+        _fill(testbed, many, count)
+        with running(AWA, "run_worker", many) as leader, running(AWA, "run_worker", few) as other:
             pids = {many: leader.event("ready")["pid"], few: other.event("ready")["pid"]}
-            figures = {"schedules-idle": _idle(arena, pids)}
-            _fill(arena, few, 100)
+            figures = {"schedules-idle": _idle(testbed, pids)}
+            _fill(testbed, few, 100)
             reference = asyncio.run(_views(few))
             for key, (value, unit) in asyncio.run(_views(many)).items():
                 figures[f"schedules-{key}"] = Figure(value, unit, reference[key][0])
-            figures |= _pause(arena, many)
-            return figures | _all_due(arena, many, count, pids[many])
+            figures |= _pause(testbed, many)
+            return figures | _all_due(testbed, many, count, pids[many])
 
 
-def _fill(arena: Arena, url: str, count: int) -> None:
-    with awa.Client(url) as client, arena.connect(url) as session:
+def _fill(testbed: Testbed, url: str, count: int) -> None:
+    with awa.Client(url) as client, testbed.connect(url) as session:
         client.set_cron_job("report-1", "@yearly", {"customer": 1}, kind="report", queue="reports")
         session.execute(statement("copy_schedule").encode(), {"count": count})
         session.execute("VACUUM ANALYZE awa.cron_jobs, awa.events")
 
 
-def _idle(arena: Arena, pids: dict[str, int]) -> Figure:
+def _idle(testbed: Testbed, pids: dict[str, int]) -> Figure:
     """Observe both workers at once. Clock ticks are too coarse, so read the scheduler's times."""
     sessions = "SELECT pid FROM pg_stat_activity WHERE datname = current_database()"
     used_ms: dict[str, dict[Path, list[float]]] = {url: {} for url in pids}
-    time.sleep(arena.scaled(SETTLE_S, 0))
+    time.sleep(testbed.scaled(SETTLE_S, 0))
     with ExitStack() as stack:
-        observers = {url: stack.enter_context(arena.connect(url)) for url in pids}
-        for second in range(arena.scaled(IDLE_S, 1) + 1):
+        observers = {url: stack.enter_context(testbed.connect(url)) for url in pids}
+        for second in range(testbed.scaled(IDLE_S, 1) + 1):
             for url, observer in observers.items():
                 backends = {pid for (pid,) in observer.execute(sessions)}
                 for pid in backends - {observer.info.backend_pid} | {pids[url]}:
@@ -136,10 +136,10 @@ def _doctor(url: str) -> bytes:
     return subprocess.run(command, env=env, capture_output=True, check=False).stdout
 
 
-def _pause(arena: Arena, url: str) -> dict[str, Figure]:
+def _pause(testbed: Testbed, url: str) -> dict[str, Figure]:
     """Compare the client's call to an UPDATE without triggers, while another schedule ticks."""
     took_ms: tuple[list[float], list[float]] = [], []
-    with arena.connect(url) as session, awa.Client(url) as client:
+    with testbed.connect(url) as session, awa.Client(url) as client:
         client.set_cron_job("clock", "@every 1s", {}, kind="clock", missed="catch_up")
         session.execute("SET session_replication_role = replica")
         plain = statement("pause_schedules").encode()
@@ -166,9 +166,9 @@ def _pause(arena: Arena, url: str) -> dict[str, Figure]:
     }
 
 
-def _all_due(arena: Arena, url: str, count: int, leader_pid: int) -> dict[str, Figure]:
+def _all_due(testbed: Testbed, url: str, count: int, leader_pid: int) -> dict[str, Figure]:
     """Time the first half of the ticks, kill the leader, and count after the next has finished."""
-    with arena.connect(url) as session, awa.Client(url) as client:
+    with testbed.connect(url) as session, awa.Client(url) as client:
 
         def fired() -> int:
             return int(session.execute("SELECT count(*) FROM awa.cron_ticks").fetchall()[0][0])
@@ -179,7 +179,7 @@ def _all_due(arena: Arena, url: str, count: int, leader_pid: int) -> dict[str, F
         _wait(lambda: fired() >= count / 2)
         rate = fired() / (time.perf_counter() - began_s)
         os.kill(leader_pid, signal.SIGKILL)
-        with running(AWA, "attend", url):
+        with running(AWA, "run_worker", url):
             _wait(lambda: fired() >= count and client.get_job(delayed.id).ready_at is not None)
         ((jobs, customers),) = session.execute(
             "SELECT count(*), count(DISTINCT args::text) FROM awa.jobs WHERE kind = 'report'"

@@ -17,14 +17,14 @@ from functools import partial
 from itertools import cycle
 from typing import NamedTuple
 
-from bench.arena import Arena
 from bench.figures import in_turns
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, RUN_TIMEOUT_S, BenchError, run
 from bench.rows import history
 from bench.rows.engine import claim, register
 from bench.rows.traffic import BARE_TABLE
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 ROW = "searches"
 FAILED_JOBS, WAITING_JOBS, TENANTS = 2_000, 20_000, 20
@@ -70,32 +70,35 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare each search with a scan, and a change with one after a hundredth of the history."""
     with (
-        _incident(arena, "day", history.awa_day) as url,
-        _incident(arena, "quiet_day", history.awa_quiet_day) as quiet_url,
+        _incident(testbed, "day", history.awa_day) as url,
+        _incident(testbed, "quiet_day", history.awa_quiet_day) as quiet_url,
     ):
-        recent = arena.value(url, "day_recent")
-        scan = partial(arena.value, url, "day_scan")
+        recent = testbed.value(url, "day_recent")
+        scan = partial(testbed.value, url, "day_scan")
         scan()  # so that the baseline isn't charged for reading the disk
         actions = {"scan": scan} | {
             key: partial(_search, url, search, recent) for key, search in SEARCHES.items()
         }
-        turns = {key: partial(_server_s, arena, url, action) for key, action in actions.items()}
-        cpu_s = in_turns(arena.rounds, turns)
-        changes = {one: partial(_change_s, arena, one, cycle((1, 3))) for one in (url, quiet_url)}
-        change_s = in_turns(arena.rounds, changes)
+        turns = {key: partial(_server_s, testbed, url, action) for key, action in actions.items()}
+        cpu_s = in_turns(testbed.rounds, turns)
+        changes = {one: partial(_change_s, testbed, one, cycle((1, 3))) for one in (url, quiet_url)}
+        change_s = in_turns(testbed.rounds, changes)
     figures = {f"{ROW}-{key}": Figure.of(cpu_s[key], "s", cpu_s["scan"]) for key in SEARCHES}
     return figures | {f"{ROW}-change": Figure.of(change_s[url], "s", change_s[quiet_url])}
 
 
 @contextmanager
-def _incident(arena: Arena, name: str, fill: Callable[[Arena, str], None]) -> Iterator[str]:
+def _incident(testbed: Testbed, name: str, fill: Callable[[Testbed, str], None]) -> Iterator[str]:
     """Yield the URL of a database with this history, and with failed and waiting jobs."""
-    failed, waiting = arena.scaled(FAILED_JOBS, QUICK_JOBS), arena.scaled(WAITING_JOBS, QUICK_JOBS)
-    with arena.fresh(BARE_TABLE, name, fill) as url:
-        with arena.connect(url) as session:
+    failed, waiting = (
+        testbed.scaled(FAILED_JOBS, QUICK_JOBS),
+        testbed.scaled(WAITING_JOBS, QUICK_JOBS),
+    )
+    with testbed.fresh(BARE_TABLE, name, fill) as url:
+        with testbed.connect(url) as session:
             for jobs, delay in (failed + waiting, None), (waiting, timedelta(days=7)):
                 session.execute(statement("day_incident").encode(), {"jobs": jobs, "delay": delay})
             runtime_id = register(session)
@@ -105,14 +108,14 @@ def _incident(arena: Arena, name: str, fill: Callable[[Arena, str], None]) -> It
             session.execute(statement("end_alike").encode(), attempts | {"outcome": "failed"})
             session.execute(statement("stop_runtime").encode(), {"id": runtime_id})
             session.execute(statement("vacuum").encode())
-        arena.settle()
+        testbed.settle()
         yield url
 
 
-def _server_s(arena: Arena, url: str, action: Callable[[], object]) -> float:
-    before_s = arena.server_cpu_s(url)
+def _server_s(testbed: Testbed, url: str, action: Callable[[], object]) -> float:
+    before_s = testbed.server_cpu_s(url)
     action()
-    return arena.server_cpu_s(url) - before_s
+    return testbed.server_cpu_s(url) - before_s
 
 
 def _search(url: str, search: Search, recent: str) -> None:
@@ -134,12 +137,12 @@ def _search(url: str, search: Search, recent: str) -> None:
         raise BenchError(f"{search.what}: {terms} has found no job")
 
 
-def _change_s(arena: Arena, url: str, priorities: Iterator[int]) -> float:
+def _change_s(testbed: Testbed, url: str, priorities: Iterator[int]) -> float:
     """Give the available and scheduled jobs of one tenant the next priority."""
     spec, job_filter = {"priority": next(priorities)}, {"args_contains": {"tenant": "t7"}}
     request = {"op_kind": "set_priority", "spec": spec, "filter": job_filter}
     done = run(AWA, "operate", url, operations=[request], previews=1)["set_priority"]
-    expected = 2 * arena.scaled(WAITING_JOBS, QUICK_JOBS) // TENANTS
+    expected = 2 * testbed.scaled(WAITING_JOBS, QUICK_JOBS) // TENANTS
     if done["processed"] != expected:
         raise BenchError(f"{done['processed']} of {expected} waiting jobs were changed")
     return float(done["preview_s"] + done["operation_s"])

@@ -3,10 +3,10 @@
 from dataclasses import replace
 from functools import partial
 
-from bench.arena import Arena
 from bench.figures import in_turns
+from bench.lines import Figure, Line, at_least
 from bench.peers import AWA, PROCRASTINATE, SEQUENTIAL_RUNNER, BenchError, System, run
-from bench.wanted import Figure, Line, at_least
+from bench.testbed import Testbed
 
 KEYS = 1_000
 # Procrastinate is slower with a larger backlog, and a short drain is too noisy for the second line.
@@ -29,32 +29,32 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Drain in turns, until the last handler has run."""
     drains = {
-        "own": partial(_rate, arena, AWA, FEW_EVENTS),
-        "peer": partial(_rate, arena, PROCRASTINATE, FEW_EVENTS),
-        "alone": partial(_rate, arena, AWA, MANY_EVENTS),
-        "beside": partial(_rate, arena, AWA, MANY_EVENTS, is_halted=True),
+        "own": partial(_rate, testbed, AWA, FEW_EVENTS),
+        "peer": partial(_rate, testbed, PROCRASTINATE, FEW_EVENTS),
+        "alone": partial(_rate, testbed, AWA, MANY_EVENTS),
+        "beside": partial(_rate, testbed, AWA, MANY_EVENTS, is_halted=True),
     }
-    seen = in_turns(arena.rounds, drains)
+    seen = in_turns(testbed.rounds, drains)
     return {
         "sequential": Figure.of(seen["own"], "jobs/s", seen["peer"]),
         "sequential-halted": Figure.of(seen["beside"], "jobs/s", seen["alone"]),
     }
 
 
-def _halt(arena: Arena, url: str) -> None:
-    arena.value(url, "halt_key", {"jobs": arena.scaled(HALTED_JOBS, 100)})
+def _halt(testbed: Testbed, url: str) -> None:
+    testbed.value(url, "halt_key", {"jobs": testbed.scaled(HALTED_JOBS, 100)})
 
 
-def _rate(arena: Arena, system: System, events: int, *, is_halted: bool = False) -> float:
-    keys = arena.scaled(KEYS, 20)
+def _rate(testbed: Testbed, system: System, events: int, *, is_halted: bool = False) -> float:
+    keys = testbed.scaled(KEYS, 20)
     program = replace(system, runner=SEQUENTIAL_RUNNER)
-    library = system.played().runner.removesuffix("_runner")
-    with arena.fresh(system, fill=_halt if is_halted else None) as url:
+    library = system.or_stand_in().runner.removesuffix("_runner")
+    with testbed.fresh(system, fill=_halt if is_halted else None) as url:
         seen = run(program, library, url, count=keys * events, concurrency=keys)
-    arena.say(f"{system.name}: {keys * events:,} jobs in {seen['seconds']:.1f} s")
+    testbed.log(f"{system.name}: {keys * events:,} jobs in {seen['seconds']:.1f} s")
     if seen["misplaced"]:
         raise BenchError(f"{system.name} ran {seen['misplaced']} jobs out of order")
     return float(keys * events / seen["seconds"])

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 import awa
-from bench.arena import Arena
 from bench.figures import in_turns, median
+from bench.lines import Figure, Line, at_least, at_most
 from bench.peers import AWA, PGQUEUER, PROCRASTINATE, BenchError, System, running
 from bench.rows.busy_leader import HANDLER_S, WAIT_MAX_S, WORK_JOBS
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_least, at_most
+from bench.testbed import Testbed
 
 DATABASE = "bench"
 BUDGET = 4
@@ -63,10 +63,10 @@ class Cost(NamedTuple):
     memory: float
 
 
-def measure_small_idle(arena: Arena) -> dict[str, Figure]:
+def measure_small_idle(testbed: Testbed) -> dict[str, Figure]:
     """Observe each idle worker for a minute. Once is enough, because little depends on chance."""
     costs = {
-        queues: [_idle(arena, system, queues) for system in (AWA, PROCRASTINATE, PGQUEUER)]
+        queues: [_idle(testbed, system, queues) for system in (AWA, PROCRASTINATE, PGQUEUER)]
         for queues in (3, 30)
     }
     figures = {}
@@ -77,32 +77,32 @@ def measure_small_idle(arena: Arena) -> dict[str, Figure]:
     return figures
 
 
-def measure_small_budget(arena: Arena) -> dict[str, Figure]:
+def measure_small_budget(testbed: Testbed) -> dict[str, Figure]:
     """Drain and cancel a backlog with the smallest budget and without one, in turns."""
     figures = {}
     for key, run, unit in (("small-drain", _drain, "jobs/s"), ("small-operation", _cancel, "s")):
-        runs = {"budget": partial(run, arena, BUDGET), "default": partial(run, arena, 0)}
-        seen = in_turns(arena.rounds, runs)
+        runs = {"budget": partial(run, testbed, BUDGET), "default": partial(run, testbed, 0)}
+        seen = in_turns(testbed.rounds, runs)
         figures[key] = Figure(median(seen["budget"]), unit, median(seen["default"]))
     return figures
 
 
-def _idle(arena: Arena, system: System, queues: int) -> Cost:
-    with arena.fresh(system, DATABASE) as url:
+def _idle(testbed: Testbed, system: System, queues: int) -> Cost:
+    with testbed.fresh(system, DATABASE) as url:
         if system is AWA:
             names = ["email", *(f"queue{number}" for number in range(1, queues))]
             with _worker(url, "small_runner", names) as pid:
-                return _observe(arena, pid)
-        with running(system, "attend_defaults", url, count=queues) as worker:
-            return _observe(arena, worker.event("ready")["pid"])
+                return _observe(testbed, pid)
+        with running(system, "run_worker_defaults", url, count=queues) as worker:
+            return _observe(testbed, worker.event("ready")["pid"])
 
 
-def _observe(arena: Arena, pid: int) -> Cost:
+def _observe(testbed: Testbed, pid: int) -> Cost:
     # From another database, so that the questions aren't counted.
-    read = partial(arena.value, arena.url("postgres"), params={"database": DATABASE})
-    time.sleep(arena.scaled(SETTLE_S, 1))
+    read = partial(testbed.value, testbed.url("postgres"), params={"database": DATABASE})
+    time.sleep(testbed.scaled(SETTLE_S, 1))
     began_s, before, connections = time.monotonic(), read("transactions"), []
-    for _ in range(arena.scaled(MINUTE_S, 1)):
+    for _ in range(testbed.scaled(MINUTE_S, 1)):
         time.sleep(1)
         connections.append(read("connections"))
     per_minute = (read("transactions") - before) * MINUTE_S / (time.monotonic() - began_s)
@@ -117,11 +117,11 @@ def _memory_bytes(pid: int) -> int:
     return own_kib * 1024 + sum(_memory_bytes(int(child)) for child in children)
 
 
-def _drain(arena: Arena, budget: int) -> float:
-    count = arena.scaled(200_000, 2_000)
-    with arena.fresh(AWA) as url:
+def _drain(testbed: Testbed, budget: int) -> float:
+    count = testbed.scaled(200_000, 2_000)
+    with testbed.fresh(AWA) as url:
         fill(url, AWA, count)
-        with _worker(url, "small_runner", ["bench=500"], budget), arena.connect(url) as conn:
+        with _worker(url, "small_runner", ["bench=500"], budget), testbed.connect(url) as conn:
             began_s = time.monotonic()
             while conn.execute(statement("awa_completed").encode()).fetchall() < [(count,)]:
                 if time.monotonic() > began_s + WAIT_MAX_S:
@@ -130,9 +130,9 @@ def _drain(arena: Arena, budget: int) -> float:
             return count / (time.monotonic() - began_s)
 
 
-def _cancel(arena: Arena, budget: int) -> float:
-    count = arena.scaled(50_000, 2_000)
-    with arena.fresh(AWA) as url, awa.Client(url) as client:
+def _cancel(testbed: Testbed, budget: int) -> float:
+    count = testbed.scaled(50_000, 2_000)
+    with testbed.fresh(AWA) as url, awa.Client(url) as client:
         fill(url, AWA, count)
         client.insert_many([{"seconds": HANDLER_S}] * WORK_JOBS, kind="sync", queue="work")
         with _worker(url, "busy_runner", ["work"], budget):

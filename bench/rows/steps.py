@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import awa
-from bench.arena import Arena
 from bench.figures import rate
 from bench.peers import System, run
 from bench.statements import statement
+from bench.testbed import Testbed
 
 WARM_UP_JOBS = 20
 """The first jobs of a worker, whose latency isn't counted."""
@@ -45,11 +45,11 @@ def fill(url: str, system: System, count: int, payloads: str | None = None) -> d
     return run(system, "enqueue", url, count=count, batch=batch, payloads=payloads)
 
 
-def vacuum(arena: Arena, url: str) -> None:
+def vacuum(testbed: Testbed, url: str) -> None:
     """Do now what autovacuum and the operating system would do during the measurement."""
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         connection.execute(statement("vacuum").encode())
-    arena.settle()
+    testbed.settle()
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,21 +65,21 @@ class Drained:
 
 
 def fill_and_drain(
-    arena: Arena, system: System, count: int, payloads: str | None = None
+    testbed: Testbed, system: System, count: int, payloads: str | None = None
 ) -> Drained:
     """Enqueue in bulk, then run all jobs with one worker process."""
-    with arena.fresh(system) as url:
+    with testbed.fresh(system) as url:
         filled = fill(url, system, count, payloads)
-        before_s = arena.server_cpu_s(url)
+        before_s = testbed.server_cpu_s(url)
         drained = run(system, "drain", url, count=count)
-        server_s = arena.server_cpu_s(url) - before_s
+        server_s = testbed.server_cpu_s(url) - before_s
     seen = Drained(
         rate(count, filled["seconds"]),
         rate(count, drained["seconds"]),
         (server_s + drained["cpu_seconds"]) / count * 1e6,
         drained.get("peak_mb", 0.0),
     )
-    arena.say(
+    testbed.log(
         f"{system.name}: {seen.enqueued:,.0f} enqueued, {seen.drained:,.0f} drained a second,"
         f" {seen.cpu_us:.1f} µs of CPU a job (server {server_s / count * 1e6:.1f})"
     )
@@ -87,18 +87,18 @@ def fill_and_drain(
 
 
 def drain_defaults(
-    arena: Arena, system: System, count: int, payloads: str | None = None, *, sync: bool
+    testbed: Testbed, system: System, count: int, payloads: str | None = None, *, sync: bool
 ) -> float:
     """Return the jobs per second of a function task with the default settings, as in the README."""
     batch = (BATCHES if payloads is None else REAL_BATCHES)[system.name]
-    with arena.fresh(system) as url:
+    with testbed.fresh(system) as url:
         run(system, "enqueue_calls", url, count=count, batch=batch, payloads=payloads)
         done = run(system, "drain_defaults", url, count=count, sync=sync)
-    return reported(arena, f"{system.name}, {'sync' if sync else 'async'} handlers", count, done)
+    return reported(testbed, f"{system.name}, {'sync' if sync else 'async'} handlers", count, done)
 
 
-def reported(arena: Arena, what: str, count: int, done: dict[str, float]) -> float:
+def reported(testbed: Testbed, what: str, count: int, done: dict[str, float]) -> float:
     """Print the result of a program, and return its jobs per second."""
     per_s, cpu_us = rate(count, done["seconds"]), done["cpu_seconds"] / count * 1e6
-    arena.say(f"{what}: {per_s:,.0f} a second, {cpu_us:.1f} µs of the program's CPU a job")
+    testbed.log(f"{what}: {per_s:,.0f} a second, {cpu_us:.1f} µs of the program's CPU a job")
     return per_s

@@ -14,8 +14,8 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from bench.arena import Arena
 from bench.figures import in_turns, median, percentile
+from bench.lines import Figure, Limit, Line, at_most
 from bench.peers import (
     AWA,
     PGQUEUER,
@@ -28,7 +28,7 @@ from bench.peers import (
 )
 from bench.rows import history
 from bench.statements import statement
-from bench.wanted import Figure, Limit, Line, at_most
+from bench.testbed import Testbed
 
 RATE = 30
 WARM_UP_S, MEASURED_S = 8, 20
@@ -111,36 +111,36 @@ MANY_WORKERS = _against_peers("many-workers", Case(AWA, 16), PEERS) | _single_sl
 LINES = (*ONE_WORKER, *FOUR_WORKERS, *MANY_WORKERS)
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Compare one worker with the other queues, with and without a day of history."""
-    return compare(arena, ONE_WORKER)
+    return compare(testbed, ONE_WORKER)
 
 
-def measure_workers(arena: Arena) -> dict[str, Figure]:
+def measure_workers(testbed: Testbed) -> dict[str, Figure]:
     """Compare four workers with PgQueuer, the other queue with the lowest latency."""
-    return compare(arena, FOUR_WORKERS)
+    return compare(testbed, FOUR_WORKERS)
 
 
-def measure_many_workers(arena: Arena) -> dict[str, Figure]:
+def measure_many_workers(testbed: Testbed) -> dict[str, Figure]:
     """Compare 16 workers with the other queues, and single slots with the default."""
-    return compare(arena, MANY_WORKERS)
+    return compare(testbed, MANY_WORKERS)
 
 
-def compare(arena: Arena, comparisons: Comparisons) -> dict[str, Figure]:
+def compare(testbed: Testbed, comparisons: Comparisons) -> dict[str, Figure]:
     """Measure the cases of these lines in turns, each case once in a round."""
-    with arena.connect("postgres") as admin:
+    with testbed.connect("postgres") as admin:
         admin.execute(statement("create_pg_stat_statements").encode())
     cases = dict.fromkeys(case for _, *pair in comparisons.values() for case in pair)
     ordered = sorted(cases, key=lambda case: (case.workers, case.has_history))
-    turns = {repr(case): partial(run_case_with_retry, arena, case) for case in ordered}
-    seen = in_turns(arena.rounds, turns)
+    turns = {repr(case): partial(run_case_with_retry, testbed, case) for case in ordered}
+    seen = in_turns(testbed.rounds, turns)
     figures = {}
     for line, (field, *pair) in comparisons.items():
         own, other = ([one[field] for one in seen[repr(case)]] for case in pair)
         if all(own):
             figures[line.key] = Figure.of(own, "ms" if field in FIELDS else field, other)
         else:  # the other lines are still valid, and take long to repeat
-            arena.say(f"{line.what}: left out, because a round has counted nothing")
+            testbed.log(f"{line.what}: left out, because a round has counted nothing")
     return figures
 
 
@@ -148,53 +148,53 @@ class LateJobs(BenchError):
     """Some jobs hadn't started a second after the last enqueue."""
 
 
-def run_case_with_retry(arena: Arena, case: Case) -> dict[str, float]:
+def run_case_with_retry(testbed: Testbed, case: Case) -> dict[str, float]:
     """Measure another queue once more if a job was late, so that the other rounds aren't lost."""
     try:
-        return run_case(arena, case)
+        return run_case(testbed, case)
     except LateJobs as error:
         if case.system is AWA:
             raise
-        arena.say(f"{error}, so it is measured again")
-        return run_case(arena, case)
+        testbed.log(f"{error}, so it is measured again")
+        return run_case(testbed, case)
 
 
-def run_case(arena: Arena, case: Case) -> dict[str, float]:
+def run_case(testbed: Testbed, case: Case) -> dict[str, float]:
     """Return the `FIELDS` of one case in milliseconds, and for Awa the claims per job.
 
     The claims include the warm-up, because counting them costs the server CPU time.
     """
     system = replace(case.system, runner=TRAFFIC_RUNNER)
-    name = system.name if system.played() is system else AWA.name
-    count = arena.scaled(case.workers, min(case.workers, 4 if case.slots == 1 else 2))
-    periods_s = arena.scaled(WARM_UP_S, 1), arena.scaled(MEASURED_S, 1)
-    claims = partial(arena.value, "postgres", "claims", {"database": DATABASE})
+    name = system.name if system.or_stand_in() is system else AWA.name
+    count = testbed.scaled(case.workers, min(case.workers, 4 if case.slots == 1 else 2))
+    periods_s = testbed.scaled(WARM_UP_S, 1), testbed.scaled(MEASURED_S, 1)
+    claims = partial(testbed.value, "postgres", "claims", {"database": DATABASE})
     fill = history.DAYS[name] if case.has_history else None
-    with arena.fresh(BARE_TABLE, DATABASE, fill) as url, ExitStack() as stack:
+    with testbed.fresh(BARE_TABLE, DATABASE, fill) as url, ExitStack() as stack:
         if case.has_history:
-            arena.settle()
+            testbed.settle()
         else:  # an empty database
             run(system, "install", url, library=name)
         start = partial(running, system, url=url, library=name, variant=case.variant)
-        workers = [stack.enter_context(start("attend", slots=case.slots)) for _ in range(count)]
+        workers = [stack.enter_context(start("run_worker", slots=case.slots)) for _ in range(count)]
         time.sleep(2 + count)
         for worker in workers:
             worker.event("ready")
         earlier_claims = claims()
         producer = stack.enter_context(start("produce", rate=RATE, periods_s=periods_s))
         warm_up = producer.event("sent")
-        before_s = arena.present_server_cpu_s()
+        before_s = testbed.current_server_cpu_s()
         sent = producer.event("sent")
-        cpu_ms = (arena.present_server_cpu_s() - before_s) / sent["jobs"] * 1e3
-        claims_a_job = (claims() - earlier_claims) / (warm_up["jobs"] + sent["jobs"])
+        cpu_ms = (testbed.current_server_cpu_s() - before_s) / sent["jobs"] * 1e3
+        claims_per_job = (claims() - earlier_claims) / (warm_up["jobs"] + sent["jobs"])
         pickups = [pickup for worker in workers for pickup in worker.finish()["pickups"]]
     waits_ms = [(started - at) * 1e3 for at, started in pickups if at >= sent["began"]]
     if len(waits_ms) != sent["jobs"]:
         raise LateJobs(f"{system.name}, {case}: {len(waits_ms)} of {sent['jobs']} jobs have run")
     seen = {"cpu": cpu_ms, "p50": median(waits_ms), "p99": percentile(waits_ms, 0.99)}
-    said = [f"{field} {ms:.2f} ms" for field, ms in seen.items()]
+    output = [f"{field} {ms:.2f} ms" for field, ms in seen.items()]
     if case.system is AWA:
-        seen["claims"] = claims_a_job
-        said.append(f"{claims_a_job:.2f} claims a job")
-    arena.say(f"{system.name}, {case}: {', '.join(said)}")
+        seen["claims"] = claims_per_job
+        output.append(f"{claims_per_job:.2f} claims a job")
+    testbed.log(f"{system.name}, {case}: {', '.join(output)}")
     return seen

@@ -14,13 +14,13 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import awa
-from bench.arena import Arena
 from bench.figures import median
+from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, BenchError, running
 from bench.rows.engine import CHUNK_JOBS
 from bench.rows.steps import vacuum
 from bench.statements import statement
-from bench.wanted import Figure, Line, at_most
+from bench.testbed import Testbed
 
 JOBS, QUICK_JOBS, TENANTS = 1_000_000, 4_000, 400
 UNDONE_JOBS = 200
@@ -58,20 +58,20 @@ LINES = tuple(
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Repair single tenants on the idle server."""
-    return _repairs(arena, "")
+    return _repairs(testbed, "")
 
 
-def measure_turns_busy(arena: Arena) -> dict[str, Figure]:
+def measure_turns_busy(testbed: Testbed) -> dict[str, Figure]:
     """Repair single tenants on the busy server."""
-    return _repairs(arena, "-busy")
+    return _repairs(testbed, "-busy")
 
 
-def _repairs(arena: Arena, server: str) -> dict[str, Figure]:
-    rounds = [_repair_round(arena, server) for _ in range(arena.rounds)]
+def _repairs(testbed: Testbed, server: str) -> dict[str, Figure]:
+    rounds = [_repair_round(testbed, server) for _ in range(testbed.rounds)]
     took_s = {name: median(one[name] for one in rounds) for name in rounds[0]}
-    arena.say(", ".join(f"{name} {seconds:.2f} s" for name, seconds in took_s.items()))
+    testbed.log(", ".join(f"{name} {seconds:.2f} s" for name, seconds in took_s.items()))
     undo_s = took_s["undo"]
     return {
         f"turns-cancel{server}": Figure(took_s["cancel behind"], "s", took_s["cancel"]),
@@ -82,20 +82,20 @@ def _repairs(arena: Arena, server: str) -> dict[str, Figure]:
     }
 
 
-def _repair_round(arena: Arena, server: str) -> dict[str, float]:
+def _repair_round(testbed: Testbed, server: str) -> dict[str, float]:
     """Return the time of each repair. Each takes another tenant of the same database."""
     with (
-        arena.fresh(AWA, fill=_tenants) as url,
+        testbed.fresh(AWA, fill=_tenants) as url,
         running(AWA, "maintain", url) as leader,
         awa.Client(url) as client,
     ):
         leader.event("ready")
-        repairs = _Repairs(arena, client)
+        repairs = _Repairs(testbed, client)
         few = min(UNDONE_JOBS, repairs.tenant_jobs)
         undone = [repairs.submit("cancel", max_jobs=few) for _ in range(2)]
         for operation in undone:
             repairs.seconds(operation, few)
-        with _load(arena, server):
+        with _load(testbed, server):
             took_s = {"cancel": repairs.seconds(repairs.submit("cancel"))}
             with repairs.behind("erase", "erase"):
                 took_s["cancel behind"] = repairs.seconds(repairs.submit("cancel"))
@@ -110,11 +110,11 @@ def _repair_round(arena: Arena, server: str) -> dict[str, float]:
 class _Repairs:
     """Submits each operation for another tenant."""
 
-    def __init__(self, arena: Arena, client: awa.Client) -> None:
-        self._arena = arena
+    def __init__(self, testbed: Testbed, client: awa.Client) -> None:
+        self._arena = testbed
         self._client = client
         self._tenants = iter(range(TENANTS))
-        self.tenant_jobs = arena.scaled(JOBS, QUICK_JOBS) // TENANTS
+        self.tenant_jobs = testbed.scaled(JOBS, QUICK_JOBS) // TENANTS
 
     def submit(self, kind: str, **options: Any) -> Any:
         where = {"tag": f"tenant:{next(self._tenants)}"}
@@ -134,7 +134,7 @@ class _Repairs:
         time.sleep(0 if self._arena.quick else HEAD_START_S)
         ended = sum(bool(self._client.get_batch_operation(one)["finalized_at"]) for one in others)
         if ended and not self._arena.quick:
-            self._arena.say(f"{ended} of {len(others)} operations ended during their head start")
+            self._arena.log(f"{ended} of {len(others)} operations ended during their head start")
         yield
         for other in others:
             try:
@@ -144,21 +144,21 @@ class _Repairs:
             self._client.wait_batch_operation(other, timeout=TIMEOUT_S)
 
 
-def _tenants(arena: Arena, url: str) -> None:
-    jobs = arena.scaled(JOBS, QUICK_JOBS)
+def _tenants(testbed: Testbed, url: str) -> None:
+    jobs = testbed.scaled(JOBS, QUICK_JOBS)
     params = {"queue": "bench", "kind": "noop", "tenants": TENANTS, "first": 0, "seconds": 0}
-    with arena.connect(url) as connection:
+    with testbed.connect(url) as connection:
         for first in range(0, jobs, CHUNK_JOBS):
             chunk = {"jobs": min(CHUNK_JOBS, jobs - first)}
             connection.execute(statement("enqueue_tenants").encode(), params | chunk)
-    vacuum(arena, url)
+    vacuum(testbed, url)
 
 
 @contextmanager
-def _load(arena: Arena, server: str) -> Iterator[None]:
+def _load(testbed: Testbed, server: str) -> Iterator[None]:
     """Keep the server busy during the block, if its name says so."""
     command = [sys.executable, "-c", COMPUTE, str(os.getpid())]
     with ExitStack() as stack:
-        for _ in range(arena.scaled(BUSY_PROCESSES, 1) if server else 0):
+        for _ in range(testbed.scaled(BUSY_PROCESSES, 1) if server else 0):
             stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
         yield

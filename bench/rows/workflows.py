@@ -7,12 +7,12 @@ import time
 from functools import partial
 from typing import Any
 
-from bench.arena import Arena
 from bench.figures import in_turns, median, rate
+from bench.lines import Figure, Limit, Line, at_least, at_most
 from bench.peers import AWA, System, run, running
 from bench.rows.steps import fill
 from bench.statements import statement
-from bench.wanted import Figure, Limit, Line, at_least, at_most
+from bench.testbed import Testbed
 
 STEPS = 10
 IDLE_S = 5
@@ -45,37 +45,37 @@ LINES = (
 )
 
 
-def measure(arena: Arena) -> dict[str, Figure]:
+def measure(testbed: Testbed) -> dict[str, Figure]:
     """Measure workflows alone, beside a long transaction, and while they sleep."""
     return {
-        **_alone(arena),
-        **_in_long_transaction(arena),
-        **_beside_sleepers(arena),
+        **_alone(testbed),
+        **_in_long_transaction(testbed),
+        **_beside_sleepers(testbed),
     }
 
 
-def measure_workflow_growth(arena: Arena) -> dict[str, Figure]:
+def measure_workflow_growth(testbed: Testbed) -> dict[str, Figure]:
     """Measure how the time grows with the size of a workflow."""
-    return {f"workflows-{command}": _tenfold(arena, command) for command in ("branches", "loop")}
+    return {f"workflows-{command}": _tenfold(testbed, command) for command in ("branches", "loop")}
 
 
-def _seconds(arena: Arena, system: System, command: str, **order: Any) -> float:
-    with arena.fresh(system) as url:
-        before_s = arena.server_cpu_s(url)
-        seen = run(system, command, url, **order)
-        server_s = arena.server_cpu_s(url) - before_s
-    arena.say(
-        f"{system.name} {command} {order}: {seen['seconds']:.3f} s, with"
+def _seconds(testbed: Testbed, system: System, command: str, **request: Any) -> float:
+    with testbed.fresh(system) as url:
+        before_s = testbed.server_cpu_s(url)
+        seen = run(system, command, url, **request)
+        server_s = testbed.server_cpu_s(url) - before_s
+    testbed.log(
+        f"{system.name} {command} {request}: {seen['seconds']:.3f} s, with"
         f" {seen['cpu_seconds']:.2f} s of CPU in the worker and {server_s:.2f} s in the server"
     )
     return float(seen["seconds"])
 
 
-def _alone(arena: Arena) -> dict[str, Figure]:
-    children, steps = arena.scaled(100_000, 3_000), arena.scaled(1_000, 20)
-    own = partial(_seconds, arena, AWA)
+def _alone(testbed: Testbed) -> dict[str, Figure]:
+    children, steps = testbed.scaled(100_000, 3_000), testbed.scaled(1_000, 20)
+    own = partial(_seconds, testbed, AWA)
     seen = in_turns(
-        arena.rounds,
+        testbed.rounds,
         {
             "fan-out": partial(own, "fan_out", count=1, batch=children),
             "plain": partial(own, "plain", count=children),
@@ -88,24 +88,26 @@ def _alone(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _tenfold(arena: Arena, command: str) -> Figure:
+def _tenfold(testbed: Testbed, command: str) -> Figure:
     """Compare one workflow of 10,000 steps with one of 1,000."""
-    steps = arena.scaled(1_000, 5)
-    own = partial(_seconds, arena, AWA, command, count=1)
+    steps = testbed.scaled(1_000, 5)
+    own = partial(_seconds, testbed, AWA, command, count=1)
     runs = {"few": partial(own, batch=steps), "many": partial(own, batch=10 * steps)}
-    seen = in_turns(arena.rounds, runs)
+    seen = in_turns(testbed.rounds, runs)
     return Figure(median(seen["many"]), "s", median(seen["few"]))
 
 
-def _in_long_transaction(arena: Arena) -> dict[str, Figure]:
-    count = arena.scaled(500, 5)
-    usual_s = _seconds(arena, AWA, "child_steps", count=count, batch=STEPS)
-    with arena.fresh(AWA) as url:
-        with arena.connect(url) as reader:
+def _in_long_transaction(testbed: Testbed) -> dict[str, Figure]:
+    count = testbed.scaled(500, 5)
+    usual_s = _seconds(testbed, AWA, "child_steps", count=count, batch=STEPS)
+    with testbed.fresh(AWA) as url:
+        with testbed.connect(url) as reader:
             reader.execute(statement("hold_snapshot").encode())
             seconds = run(AWA, "child_steps", url, count=count, batch=STEPS)["seconds"]
-        arena.server_cpu_s(url)  # waits for the sessions, which report their statistics at the end
-        dead = arena.value(url, "workflow_dead_rows")
+        testbed.server_cpu_s(
+            url
+        )  # waits for the sessions, which report their statistics at the end
+        dead = testbed.value(url, "workflow_dead_rows")
     steps = count * STEPS
     return {
         "workflows-reader": Figure(rate(steps, seconds), "steps/s", rate(steps, usual_s)),
@@ -113,18 +115,20 @@ def _in_long_transaction(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _beside_sleepers(arena: Arena) -> dict[str, Figure]:
+def _beside_sleepers(testbed: Testbed) -> dict[str, Figure]:
     """Compare a database with 100,000 sleeping workflows and an empty one."""
-    with arena.fresh(AWA, "sleeping") as sleeping, arena.fresh(AWA, "empty") as empty:
-        run(AWA, "sleepers", sleeping, count=arena.scaled(100_000, 100))
+    with testbed.fresh(AWA, "sleeping") as sleeping, testbed.fresh(AWA, "empty") as empty:
+        run(AWA, "sleepers", sleeping, count=testbed.scaled(100_000, 100))
         urls = {"sleeping": sleeping, "empty": empty}
         for url in urls.values():
-            with arena.connect(url) as connection:
+            with testbed.connect(url) as connection:
                 connection.execute(statement("vacuum").encode())
-        idle = in_turns(arena.rounds, {k: partial(_idle_cpu_s, arena, u) for k, u in urls.items()})
+        idle = in_turns(
+            testbed.rounds, {k: partial(_idle_cpu_s, testbed, u) for k, u in urls.items()}
+        )
         drains = in_turns(
-            arena.rounds * arena.scaled(DRAINS, 1),
-            {name: partial(_drain_rate, arena, url) for name, url in urls.items()},
+            testbed.rounds * testbed.scaled(DRAINS, 1),
+            {name: partial(_drain_rate, testbed, url) for name, url in urls.items()},
         )
     return {
         "workflows-idle": Figure(median(idle["sleeping"]), "s", median(idle["empty"])),
@@ -132,18 +136,21 @@ def _beside_sleepers(arena: Arena) -> dict[str, Figure]:
     }
 
 
-def _idle_cpu_s(arena: Arena, url: str) -> float:
+def _idle_cpu_s(testbed: Testbed, url: str) -> float:
     """Return the CPU seconds per minute of an idle worker and its server."""
-    with running(AWA, "attend", url) as worker:
+    with running(AWA, "run_worker", url) as worker:
         worker.event("ready")
-        time.sleep(arena.scaled(SETTLE_S, 0))
-        before_s, watched_s = arena.present_server_cpu_s() + worker.cpu_s(), arena.scaled(IDLE_S, 1)
+        time.sleep(testbed.scaled(SETTLE_S, 0))
+        before_s, watched_s = (
+            testbed.current_server_cpu_s() + worker.cpu_s(),
+            testbed.scaled(IDLE_S, 1),
+        )
         time.sleep(watched_s)
-        used_s = arena.present_server_cpu_s() + worker.cpu_s() - before_s
+        used_s = testbed.current_server_cpu_s() + worker.cpu_s() - before_s
     return used_s * 60 / watched_s
 
 
-def _drain_rate(arena: Arena, url: str) -> float:
-    count = arena.scaled(50_000, 1_000)
+def _drain_rate(testbed: Testbed, url: str) -> float:
+    count = testbed.scaled(50_000, 1_000)
     fill(url, AWA, count)
     return rate(count, run(AWA, "drain", url, count=count)["seconds"])

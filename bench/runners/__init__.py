@@ -1,5 +1,5 @@
 """One program per job queue. Each runs in the environment of its queue.
 
-`words.py` defines how they receive a command and report its result. They can't import the rest of
+`protocol.py` defines how they receive a command and report its result. They can't import the rest of
 `bench`.
 """

@@ -1,10 +1,10 @@
 """Awa with the canonical storage."""
 
 import awa_runner
-import words
+import protocol
 
 awa_runner.storage = "canonical"
 awa_runner.unfinished = "awa_canonical_unfinished"
 
 if __name__ == "__main__":
-    words.run(awa_runner.COMMANDS)
+    protocol.run(awa_runner.COMMANDS)

@@ -3,7 +3,7 @@
 from importlib import import_module
 from typing import Any
 
-import words
+import protocol
 
 # This package is also named `awa`. The environment contains only one of them.
 awa_pg: Any = import_module("awa")
@@ -15,62 +15,62 @@ CLAIM_BATCH = 512
 CONNECTIONS = 20
 
 
-def _client(order: words.Order) -> Any:
-    return awa_pg.AsyncClient(order.url, CONNECTIONS)
+def _client(request: protocol.Request) -> Any:
+    return awa_pg.AsyncClient(request.url, CONNECTIONS)
 
 
-async def install(order: words.Order) -> dict[str, Any]:
+async def install(request: protocol.Request) -> dict[str, Any]:
     """Run its migrations, and activate its queue storage."""
-    client = _client(order)
+    client = _client(request)
     await client.migrate()
     await client.install_queue_storage()
     return {}
 
 
-async def enqueue(order: words.Order) -> dict[str, Any]:
+async def enqueue(request: protocol.Request) -> dict[str, Any]:
     """Enqueue in bulk with COPY into the queue storage."""
-    client = _client(order)
-    arguments = words.arguments(order)
-    watch = words.Stopwatch()
-    for batch in words.batches(arguments, order.batch):
-        await client.enqueue_many_copy(batch, kind="noop", queue=order.queue)
+    client = _client(request)
+    arguments = protocol.arguments(request)
+    watch = protocol.Stopwatch()
+    for batch in protocol.batches(arguments, request.batch):
+        await client.enqueue_many_copy(batch, kind="noop", queue=request.queue)
     return watch.read()
 
 
-async def drain(order: words.Order) -> dict[str, Any]:
+async def drain(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until no job is available or running."""
-    tally = words.Tally(order.count)
-    client = _client(order)
+    counter = protocol.JobCounter(request.count)
+    client = _client(request)
 
     async def handle(job: Any) -> None:
         assert job.args
-        tally.one()
+        counter.record()
 
-    client.task(dict, kind="noop", queue=order.queue)(handle)
-    watch = words.Stopwatch()
-    await client.start([_queue(order)])
-    await tally.wait()
-    await words.until_none_left(lambda: _unfinished(client, order))
+    client.task(dict, kind="noop", queue=request.queue)(handle)
+    watch = protocol.Stopwatch()
+    await client.start([_queue(request)])
+    await counter.wait()
+    await protocol.until_none_left(lambda: _unfinished(client, request))
     return watch.read()
 
 
-def _queue(order: words.Order) -> dict[str, Any]:
+def _queue(request: protocol.Request) -> dict[str, Any]:
     return {
-        "name": order.queue,
+        "name": request.queue,
         "max_workers": MAX_WORKERS,
         "claimers": CLAIMERS,
         "claim_batch_size": CLAIM_BATCH,
     }
 
 
-async def _unfinished(client: Any, order: words.Order) -> int:
+async def _unfinished(client: Any, request: protocol.Request) -> int:
     """Return the number of jobs that are neither completed nor failed."""
     states = ("available", "running")
-    return sum([len(await client.list_jobs(state=s, queue=order.queue, limit=1)) for s in states])
+    return sum([len(await client.list_jobs(state=s, queue=request.queue, limit=1)) for s in states])
 
 
 if __name__ == "__main__":
-    words.run(
+    protocol.run(
         {
             "install": install,
             "enqueue": enqueue,

@@ -5,7 +5,7 @@ import time
 from typing import Any
 
 import awa_runner
-import words
+import protocol
 
 import awa
 
@@ -16,43 +16,43 @@ WORK_S = 0.05
 """With these, one worker runs at most 200 jobs per second."""
 
 
-async def work(order: words.Order) -> dict[str, Any]:
+async def work(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed. Returns when each `noop` job started, and how
     long the `stamped` jobs waited.
     """
     starts_s: list[float] = []
-    tally = words.Tally(0)
-    client = awa.AsyncClient(order.url)
+    counter = protocol.JobCounter(0)
+    client = awa.AsyncClient(request.url)
 
-    @client.task(dict, kind="noop", queue=order.queue)
+    @client.task(dict, kind="noop", queue=request.queue)
     async def matching(job: awa.Job[dict[str, Any]]) -> None:
         starts_s.append(time.monotonic())
         await asyncio.sleep(WORK_S)
 
-    @client.task(dict, kind="stamped", queue=order.queue)
+    @client.task(dict, kind="stamped", queue=request.queue)
     async def other(job: awa.Job[dict[str, Any]]) -> None:
-        tally.picked_up(job.args["sent"])
+        counter.picked_up(job.args["sent"])
         await asyncio.sleep(WORK_S)
 
-    await client.start([(order.queue, SLOTS)])
+    await client.start([(request.queue, SLOTS)])
     await asyncio.sleep(1)
-    words.say("ready")
-    await words.until_input_ends()
-    return {"starts_s": starts_s, "latencies_ms": tally.latencies_ms}
+    protocol.emit("ready")
+    await protocol.until_input_ends()
+    return {"starts_s": starts_s, "latencies_ms": counter.latencies_ms}
 
 
-async def flood(order: words.Order) -> dict[str, Any]:
+async def flood(request: protocol.Request) -> dict[str, Any]:
     """Enqueue one tenant's jobs at a constant rate until standard input is closed."""
-    batch = [words.SMALL] * max(1, round(order.rate / FLOOD_CALLS_A_SECOND))
+    batch = [protocol.SMALL] * max(1, round(request.rate / FLOOD_CALLS_A_SECOND))
     calls, began = 0, time.monotonic()
-    ended = asyncio.create_task(words.until_input_ends())
-    async with awa.AsyncClient(order.url) as client:
+    ended = asyncio.create_task(protocol.until_input_ends())
+    async with awa.AsyncClient(request.url) as client:
         while not ended.done():
-            await client.insert_many(batch, kind="noop", queue=order.queue, tags=[FLOODER])
+            await client.insert_many(batch, kind="noop", queue=request.queue, tags=[FLOODER])
             calls += 1
             await asyncio.sleep(began + calls / FLOOD_CALLS_A_SECOND - time.monotonic())
     return {"rate": calls * len(batch) / (time.monotonic() - began)}
 
 
 if __name__ == "__main__":
-    words.run(awa_runner.COMMANDS | {"work": work, "flood": flood})
+    protocol.run(awa_runner.COMMANDS | {"work": work, "flood": flood})

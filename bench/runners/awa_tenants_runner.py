@@ -8,7 +8,7 @@ from collections import Counter
 from typing import Any
 
 import awa_runner
-import words
+import protocol
 
 import awa
 
@@ -17,7 +17,7 @@ JOB_S = 0.05
 ATTEMPTS = 3
 
 
-async def work(order: words.Order) -> dict[str, Any]:
+async def work(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed. Returns the tenant, start and end of each job,
     and when it was sent. A job fails within the period `down` of its arguments, and asks to be
     retried if more than `quota` jobs start in one second.
@@ -25,9 +25,9 @@ async def work(order: words.Order) -> dict[str, Any]:
     runs: list[tuple[int, float, float, float | None]] = []
     failures = 0
     calls = Counter[int]()
-    client = awa.AsyncClient(order.url, prepare=True)
+    client = awa.AsyncClient(request.url, prepare=True)
 
-    @client.task(dict, kind="sleep", queue=order.queue)
+    @client.task(dict, kind="sleep", queue=request.queue)
     async def sleep(job: awa.Job[dict[str, Any]]) -> awa.RetryAfter | None:
         nonlocal failures
         began_s, down = time.monotonic(), job.args.get("down")
@@ -42,30 +42,30 @@ async def work(order: words.Order) -> dict[str, Any]:
         runs.append((job.args["tenant"], began_s, time.monotonic(), job.args.get("sent")))
         return None
 
-    await client.start([(order.queue, order.concurrency)])
-    words.say("ready")
-    await words.until_input_ends()
+    await client.start([(request.queue, request.concurrency)])
+    protocol.emit("ready")
+    await protocol.until_input_ends()
     return {"runs": runs, "failures": failures}
 
 
-async def produce(order: words.Order) -> dict[str, Any]:
+async def produce(request: protocol.Request) -> dict[str, Any]:
     """Enqueue jobs of random tenants at a constant rate. `target` is JSON with more arguments."""
-    more = json.loads(order.target)
-    async with awa.AsyncClient(order.url, prepare=True) as client:
+    more = json.loads(request.target)
+    async with awa.AsyncClient(request.url, prepare=True) as client:
 
         async def one(sent_s: float) -> None:
             tenant = random.randrange(TENANTS)
             args = {"tenant": tenant, "seconds": JOB_S, "sent": sent_s, **more}
             tags = [f"tenant:{tenant}"]
             await client.insert(
-                args, kind="sleep", queue=order.queue, tags=tags, max_attempts=ATTEMPTS
+                args, kind="sleep", queue=request.queue, tags=tags, max_attempts=ATTEMPTS
             )
 
         await client.list_rules()  # connect
-        words.say("ready")
-        await words.at_rate(order, one)
+        protocol.emit("ready")
+        await protocol.at_rate(request, one)
     return {}
 
 
 if __name__ == "__main__":
-    words.run(awa_runner.COMMANDS | {"work": work, "produce": produce})
+    protocol.run(awa_runner.COMMANDS | {"work": work, "produce": produce})

@@ -1,5 +1,5 @@
 // Graphile Worker with its fastest settings: a local queue, and completions in batches.
-// It speaks the protocol of words.py. Its packages are in the folder that BENCH_PACKAGES names.
+// It speaks the protocol of protocol.py. Its packages are in the folder that BENCH_PACKAGES names.
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -15,9 +15,9 @@ const CONCURRENT_JOBS = 24;
 const LOCAL_QUEUE_JOBS = 500;
 const DONE_POLL_MS = 5;
 
-const order = JSON.parse(process.argv[2]);
+const request = JSON.parse(process.argv[2]);
 const options = {
-  connectionString: order.url,
+  connectionString: request.url,
   logger: new Logger(() => (level, message) => level === "error" && console.error(message)),
 };
 
@@ -31,8 +31,8 @@ async function enqueue() {
   const jobs = payloads().map((payload) => ({ identifier: "noop", payload }));
   const utils = await makeWorkerUtils(options);
   const read = stopwatch();
-  for (let first = 0; first < jobs.length; first += order.batch) {
-    await utils.addJobs(jobs.slice(first, first + order.batch));
+  for (let first = 0; first < jobs.length; first += request.batch) {
+    await utils.addJobs(jobs.slice(first, first + request.batch));
   }
   return read();
 }
@@ -40,7 +40,7 @@ async function enqueue() {
 // Run one worker until the table of jobs is empty. The driver parses each payload.
 async function drain() {
   const { promise: handled, resolve } = Promise.withResolvers();
-  let left = order.count;
+  let left = request.count;
   const noop = () => void (--left || resolve());
   const worker = {
     concurrentJobs: CONCURRENT_JOBS,
@@ -63,9 +63,9 @@ async function drain() {
 }
 
 function payloads() {
-  const lines = order.payloads && gunzipSync(readFileSync(order.payloads)).toString().trim();
+  const lines = request.payloads && gunzipSync(readFileSync(request.payloads)).toString().trim();
   const all = lines ? lines.split("\n").map((line) => JSON.parse(line).args) : [{ n: 1 }];
-  return Array.from({ length: order.count }, (_, number) => all[number % all.length]);
+  return Array.from({ length: request.count }, (_, number) => all[number % all.length]);
 }
 
 function stopwatch() {
@@ -76,5 +76,5 @@ function stopwatch() {
   };
 }
 
-const result = await { install, enqueue, drain }[order.command]();
+const result = await { install, enqueue, drain }[request.command]();
 process.stdout.write(`${JSON.stringify({ event: "result", ...result })}\n`, () => process.exit(0));

@@ -10,8 +10,8 @@ import os
 from typing import Any
 
 import asyncpg
+import protocol
 import uvloop
-import words
 from pgqueuer import PgQueuer, Queries
 from pgqueuer.models import Job
 
@@ -23,9 +23,9 @@ DEQUEUE_BATCH = 2_000
 """
 
 
-async def install(order: words.Order) -> dict[str, Any]:
+async def install(request: protocol.Request) -> dict[str, Any]:
     """Create its schema with the recommended autovacuum settings."""
-    connection = await asyncpg.connect(order.url)
+    connection = await asyncpg.connect(request.url)
     queries = Queries.from_asyncpg_connection(connection)
     await queries.install()
     await queries.optimize_autovacuum()
@@ -33,92 +33,92 @@ async def install(order: words.Order) -> dict[str, Any]:
     return {}
 
 
-async def enqueue(order: words.Order) -> dict[str, Any]:
+async def enqueue(request: protocol.Request) -> dict[str, Any]:
     """Enqueue in bulk, one statement per batch."""
-    connection = await asyncpg.connect(order.url)
+    connection = await asyncpg.connect(request.url)
     queries = Queries.from_asyncpg_connection(connection)
-    arguments = words.arguments(order)
-    watch = words.Stopwatch()
-    for batch in words.batches(arguments, order.batch):
+    arguments = protocol.arguments(request)
+    watch = protocol.Stopwatch()
+    for batch in protocol.batches(arguments, request.batch):
         size = len(batch)
         payloads: list[bytes | None] = [json.dumps(args).encode() for args in batch]
         await queries.enqueue([ENTRYPOINT] * size, payloads, [0] * size)
     return watch.read()
 
 
-async def drain(order: words.Order) -> dict[str, Any]:
+async def drain(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until the queue's table is empty."""
-    return await _drain(order, batch_size=DEQUEUE_BATCH)
+    return await _drain(request, batch_size=DEQUEUE_BATCH)
 
 
-async def _drain(order: words.Order, **settings: Any) -> dict[str, Any]:
-    tally = words.Tally(order.count)
-    pool = await _pool(order, POOL_SIZE)
+async def _drain(request: protocol.Request, **settings: Any) -> dict[str, Any]:
+    counter = protocol.JobCounter(request.count)
+    pool = await _pool(request, POOL_SIZE)
     pgq = PgQueuer.from_asyncpg_pool(pool)
 
     async def handle(job: Job) -> None:
         json.loads(job.payload or b"{}")
-        tally.one()
+        counter.record()
 
     async def in_thread(job: Job) -> None:
         """PgQueuer accepts only async functions, and recommends this for synchronous ones."""
         json.loads(job.payload or b"{}")
-        await asyncio.to_thread(tally.one)
+        await asyncio.to_thread(counter.record)
 
-    pgq.entrypoint(ENTRYPOINT)(in_thread if order.sync else handle)
-    watch = words.Stopwatch()
+    pgq.entrypoint(ENTRYPOINT)(in_thread if request.sync else handle)
+    watch = protocol.Stopwatch()
     worker = asyncio.create_task(pgq.run(**settings))
-    await tally.wait()
-    await words.until_none_left(lambda: pool.fetchval(words.statement("pgqueuer_unfinished")))
+    await counter.wait()
+    await protocol.until_none_left(lambda: pool.fetchval(protocol.statement("pgqueuer_unfinished")))
     seen = watch.read()
     worker.cancel()
     return seen
 
 
-async def attend(order: words.Order) -> dict[str, Any]:
+async def run_worker(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
-    pgq = PgQueuer.from_asyncpg_pool(await _pool(order, POOL_SIZE))
+    pgq = PgQueuer.from_asyncpg_pool(await _pool(request, POOL_SIZE))
 
     @pgq.entrypoint(ENTRYPOINT)
     async def handle(job: Job) -> None: ...
 
     worker = asyncio.create_task(pgq.run())
     await asyncio.sleep(1)
-    words.say("ready")
-    await words.until_input_ends()
+    protocol.emit("ready")
+    await protocol.until_input_ends()
     worker.cancel()
     return {}
 
 
-async def attend_defaults(order: words.Order) -> dict[str, Any]:
+async def run_worker_defaults(request: protocol.Request) -> dict[str, Any]:
     """Run a worker with one connection and `count` entrypoints until standard input is closed."""
-    pgq = PgQueuer.from_asyncpg_connection(await asyncpg.connect(order.url))
+    pgq = PgQueuer.from_asyncpg_connection(await asyncpg.connect(request.url))
 
     async def handle(job: Job) -> None: ...
 
-    for number in range(order.count):
+    for number in range(request.count):
         pgq.entrypoint(f"queue{number}")(handle)
     worker = asyncio.create_task(pgq.run())
-    words.say("ready", pid=os.getpid())
-    await words.until_input_ends()
+    protocol.emit("ready", pid=os.getpid())
+    await protocol.until_input_ends()
     worker.cancel()
     return {}
 
 
-async def _pool(order: words.Order, size: int) -> Any:
-    return await asyncpg.create_pool(order.url, min_size=size, max_size=size)
+async def _pool(request: protocol.Request, size: int) -> Any:
+    return await asyncpg.create_pool(request.url, min_size=size, max_size=size)
 
 
 if __name__ == "__main__":
     uvloop.install()
-    words.run(
+    protocol.run(
         {
             "install": install,
             "enqueue": enqueue,
             "drain": drain,
             "enqueue_calls": enqueue,
             "drain_defaults": _drain,
-            "attend": attend,
-            "attend_defaults": attend_defaults,
+            "run_worker": run_worker,
+            "run_worker_defaults": run_worker_defaults,
         }
     )

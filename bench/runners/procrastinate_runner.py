@@ -5,36 +5,36 @@ import os
 from typing import Any
 
 import procrastinate
-import words
+import protocol
 
 POOL_SIZE = 20
 
 
-def _app(order: words.Order) -> procrastinate.App:
+def _app(request: protocol.Request) -> procrastinate.App:
     connector = procrastinate.PsycopgConnector(
-        conninfo=order.url, min_size=POOL_SIZE, max_size=POOL_SIZE
+        conninfo=request.url, min_size=POOL_SIZE, max_size=POOL_SIZE
     )
     return procrastinate.App(connector=connector)
 
 
-async def install(order: words.Order) -> dict[str, Any]:
+async def install(request: protocol.Request) -> dict[str, Any]:
     """Create its schema."""
-    app = _app(order)
+    app = _app(request)
     async with app.open_async():
         await app.schema_manager.apply_schema_async()
     return {}
 
 
-async def attend_defaults(order: words.Order) -> dict[str, Any]:
+async def run_worker_defaults(request: protocol.Request) -> dict[str, Any]:
     """Run a worker with default settings and `count` queues until standard input is closed."""
-    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=order.url))
-    queues = [f"queue{number}" for number in range(order.count)]
+    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=request.url))
+    queues = [f"queue{number}" for number in range(request.count)]
     app.task(name="noop", queue=queues[0])(_nothing)
     async with app.open_async():
         running = app.run_worker_async(queues=queues, install_signal_handlers=False)
         worker = asyncio.create_task(running)
-        words.say("ready", pid=os.getpid())
-        await words.until_input_ends()
+        protocol.emit("ready", pid=os.getpid())
+        await protocol.until_input_ends()
         worker.cancel()
     return {}
 
@@ -44,4 +44,4 @@ async def _nothing(**arguments: Any) -> None:
 
 
 if __name__ == "__main__":
-    words.run({"install": install, "attend_defaults": attend_defaults})
+    protocol.run({"install": install, "run_worker_defaults": run_worker_defaults})

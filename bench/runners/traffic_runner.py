@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, NamedTuple
 
-import words
+import protocol
 
 JOB_MEAN_S = 0.1
 LAST_JOBS_S = 1.0
@@ -44,31 +44,31 @@ async def fail_once(sent: float, takes: float) -> None:
     await handle(sent, takes)
 
 
-async def _awa(order: words.Order) -> Queue:
+async def _awa(request: protocol.Request) -> Queue:
     import awa
 
-    client = awa.AsyncClient(order.url)
-    if order.variant == "retried":
+    client = awa.AsyncClient(request.url)
+    if request.variant == "retried":
         task = client.task(queue="bench", backoff=RETRY_DELAY_S)(fail_once)
     else:
         task = client.task(queue="bench")(handle)
 
     def enqueue(sent: float, takes: float) -> Awaitable[Any]:
-        if order.variant == "unique":
+        if request.variant == "unique":
             return task.options(unique_opts={"by_args": ["sent"]}).enqueue(sent, takes)
-        if order.variant == "keyed":
+        if request.variant == "keyed":
             return task.options(concurrency_key=str(sent)).enqueue(sent, takes)
         return task.enqueue(sent, takes)
 
-    return Queue(client.migrate, enqueue, partial(client.start, [("bench", order.slots)]))
+    return Queue(client.migrate, enqueue, partial(client.start, [("bench", request.slots)]))
 
 
-async def _pgqueuer(order: words.Order) -> Queue:
+async def _pgqueuer(request: protocol.Request) -> Queue:
     import asyncpg
     from pgqueuer import PgQueuer, Queries
     from pgqueuer.db import AsyncpgDriver
 
-    driver = AsyncpgDriver(await asyncpg.connect(order.url))
+    driver = AsyncpgDriver(await asyncpg.connect(request.url))
     queries, app = Queries(driver), PgQueuer(driver)
 
     @app.entrypoint("handle")
@@ -81,11 +81,11 @@ async def _pgqueuer(order: words.Order) -> Queue:
     return Queue(queries.install, enqueue, app.run)
 
 
-async def _procrastinate(order: words.Order) -> Queue:
+async def _procrastinate(request: protocol.Request) -> Queue:
     import procrastinate
 
-    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=order.url))
-    if order.variant == "retried":
+    app = procrastinate.App(connector=procrastinate.PsycopgConnector(conninfo=request.url))
+    if request.variant == "retried":
         retry = procrastinate.RetryStrategy(wait=RETRY_DELAY_S)
         task = app.task(name="handle", retry=retry)(fail_once)
     else:
@@ -93,24 +93,24 @@ async def _procrastinate(order: words.Order) -> Queue:
     await app.open_async()
 
     async def enqueue(sent: float, takes: float) -> None:
-        if order.variant == "unique":
+        if request.variant == "unique":
             await task.configure(queueing_lock=str(sent)).defer_async(sent=sent, takes=takes)
-        elif order.variant == "keyed":
+        elif request.variant == "keyed":
             await task.configure(lock=str(sent)).defer_async(sent=sent, takes=takes)
         else:
             await task.defer_async(sent=sent, takes=takes)
 
-    work = partial(app.run_worker_async, concurrency=order.slots)
+    work = partial(app.run_worker_async, concurrency=request.slots)
     return Queue(app.schema_manager.apply_schema_async, enqueue, work)
 
 
-async def _bare_table(order: words.Order) -> Queue:
+async def _bare_table(request: protocol.Request) -> Queue:
     """Return the floor: one table, and three prepared statements for each job."""
     import psycopg
 
-    conn = await psycopg.AsyncConnection.connect(order.url, autocommit=True)
+    conn = await psycopg.AsyncConnection.connect(request.url, autocommit=True)
     create, insert, claim, complete = (
-        words.statement(f"bare_{name}").encode()
+        protocol.statement(f"bare_{name}").encode()
         for name in ("table", "enqueue", "claim", "complete")
     )
 
@@ -119,7 +119,7 @@ async def _bare_table(order: words.Order) -> Queue:
         await conn.execute(complete, [job_id])
 
     async def work() -> None:
-        listener = await psycopg.AsyncConnection.connect(order.url, autocommit=True)
+        listener = await psycopg.AsyncConnection.connect(request.url, autocommit=True)
         await listener.execute("listen jobs")
         async with asyncio.TaskGroup() as jobs:
             async for _ in listener.notifies():
@@ -137,39 +137,39 @@ SYSTEMS = {
 }
 
 
-async def install(order: words.Order) -> dict[str, Any]:
-    """Create the schema, if the order names a system."""
-    if order.library:
-        await (await SYSTEMS[order.library](order)).install()
+async def install(request: protocol.Request) -> dict[str, Any]:
+    """Create the schema, if the request names a system."""
+    if request.library:
+        await (await SYSTEMS[request.library](request)).install()
     return {}
 
 
-async def attend(order: words.Order) -> dict[str, Any]:
+async def run_worker(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
-    worker = asyncio.ensure_future((await SYSTEMS[order.library](order)).work())
-    words.say("ready")
-    await words.until_input_ends()
+    worker = asyncio.ensure_future((await SYSTEMS[request.library](request)).work())
+    protocol.emit("ready")
+    await protocol.until_input_ends()
     if worker.done():
         worker.result()
-    words.say("result", pickups=pickups)  # now, because a shutdown would only take time
+    protocol.emit("result", pickups=pickups)  # now, because a shutdown would only take time
     return {}
 
 
-async def produce(order: words.Order) -> dict[str, Any]:
+async def produce(request: protocol.Request) -> dict[str, Any]:
     """Enqueue jobs at random moments, and report the end of each period."""
-    queue = await SYSTEMS[order.library](order)
-    for period_s in order.periods_s:
-        dice, jobs = random.Random(1), 0
+    queue = await SYSTEMS[request.library](request)
+    for period_s in request.periods_s:
+        generator, jobs = random.Random(1), 0
         due = began = time.monotonic()
-        while (due := due + dice.expovariate(order.rate)) < began + period_s:
+        while (due := due + generator.expovariate(request.rate)) < began + period_s:
             await asyncio.sleep(max(0.0, due - time.monotonic()))
-            await queue.enqueue(time.monotonic(), dice.expovariate(1 / JOB_MEAN_S))
+            await queue.enqueue(time.monotonic(), generator.expovariate(1 / JOB_MEAN_S))
             jobs += 1
-        await asyncio.sleep(LAST_RETRIES_S if order.variant == "retried" else LAST_JOBS_S)
-        words.say("sent", jobs=jobs, began=began)
-    await words.until_input_ends()
+        await asyncio.sleep(LAST_RETRIES_S if request.variant == "retried" else LAST_JOBS_S)
+        protocol.emit("sent", jobs=jobs, began=began)
+    await protocol.until_input_ends()
     return {}
 
 
 if __name__ == "__main__":
-    words.run({"install": install, "attend": attend, "produce": produce})
+    protocol.run({"install": install, "run_worker": run_worker, "produce": produce})

@@ -8,9 +8,9 @@ from rich.console import Console
 
 from bench import table
 from bench.figures import in_turns, percentile
+from bench.lines import Figure, Line, LineResult, at_least, at_most
 from bench.publish import ROOT
 from bench.rows import LINES, RELEASE_ROWS, ROWS
-from bench.wanted import Figure, Line, Verdict, at_least, at_most
 
 
 def test_budgets_and_measurements_correspond() -> None:
@@ -20,24 +20,24 @@ def test_budgets_and_measurements_correspond() -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "reference", "word"),
+    ("value", "reference", "status"),
     [(3.0, 1.0, "met"), (9.0, 8.0, "met"), (9.0, 10.0, "met"), (9.0, 1.0, "missed")],
 )
 def test_budget_with_several_limits_needs_only_one(
-    value: float, reference: float, word: str
+    value: float, reference: float, status: str
 ) -> None:
     line = Line("pickup", "latency", "pickup", (at_most(4, "ms"), at_most(1.2, of="PgQueuer")))
-    assert Verdict(line, Figure(value, "ms", reference)).word == word
+    assert LineResult(line, Figure(value, "ms", reference)).status == status
 
 
 def test_ratio_without_a_reference_misses_its_budget() -> None:
     line = Line("drain", "drain", "drain", (at_least(4, of="PgQueuer"),))
-    assert Verdict(line, Figure(100.0, "jobs/s")).word == "missed"
+    assert LineResult(line, Figure(100.0, "jobs/s")).status == "missed"
 
 
 def test_table_contains_all_budgets() -> None:
     out = io.StringIO()
-    results = [Verdict(line, None, "no peer" if line.row == "drain" else "") for line in LINES]
+    results = [LineResult(line, None, "no peer" if line.row == "drain" else "") for line in LINES]
     table.show(Console(file=out, width=250), results, title="Budgets")
     printed = out.getvalue()
     assert all(line.what in printed for line in LINES)

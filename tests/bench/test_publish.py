@@ -9,25 +9,25 @@ import pytest
 
 from bench import published, summary, table
 from bench.__main__ import _arguments, main
+from bench.lines import Figure, LineResult
 from bench.peers import BenchError
 from bench.publish import CHART, NUMBERS, README, ROOT, STORE, pages, publish
 from bench.published import RELEASE_LINES
 from bench.rows import LINES, RELEASE_ROWS
-from bench.wanted import Figure, Verdict
 
 FILES = (STORE, NUMBERS, CHART, README)
 
 
 @pytest.fixture
-def keep(tmp_path):
-    """A function that keeps a run in which all lines of some rows have one median."""
+def save(tmp_path):
+    """A function that saves a run in which all lines of some rows have one median."""
 
-    def keep(name, value, rows=RELEASE_ROWS, *, failed=(), problem="broken", figure=None, **run):
+    def save(name, value, rows=RELEASE_ROWS, *, failed=(), problem="broken", figure=None, **run):
         figure = figure or Figure.of([value - 10, value, value + 20], "units", [100, 100, 100])
-        verdicts = [
-            Verdict(line, None, problem)
+        results = [
+            LineResult(line, None, problem)
             if {line.row, line.key} & {*failed}
-            else Verdict(line, figure)
+            else LineResult(line, figure)
             for line in LINES
             if line.row in rows
         ]
@@ -38,10 +38,10 @@ def keep(tmp_path):
             "server": "18.6",
             "lz4_server": "15.9",
         } | run
-        table.keep(tmp_path / name, verdicts, **run)
+        table.save(tmp_path / name, results, **run)
         return tmp_path / name
 
-    return keep
+    return save
 
 
 @pytest.fixture
@@ -62,12 +62,12 @@ def rows_with(value, root):
     return {RELEASE_LINES[key].row for key in figures if figures[key].amount.startswith(value)}
 
 
-def test_release_set_replaces_every_figure_and_keeps_the_prose(keep, root, page):
+def test_release_set_replaces_every_figure_and_keeps_the_prose(save, root, page):
     def prose():
         return re.sub(r"(?s)<!-- results.*?end of results -->", "", page.read_text())
 
     before = prose()
-    publish([keep("a", 777)], root)
+    publish([save("a", 777)], root)
     text = page.read_text()
     assert prose() == before
     assert set(re.findall(r"(?m)^Awa (.+), 5 rounds", text)) == {"1.2.3"}
@@ -79,22 +79,22 @@ def test_release_set_replaces_every_figure_and_keeps_the_prose(keep, root, page)
 
 
 @pytest.mark.parametrize("row", RELEASE_ROWS)
-def test_each_row_can_be_published_alone(keep, root, page, row):
-    publish([keep("a", 777)], root)
-    publish([keep("b", 333, [row], rounds=7, version="1.2.4")], root)
+def test_each_row_can_be_published_alone(save, root, page, row):
+    publish([save("a", 777)], root)
+    publish([save("b", 333, [row], rounds=7, version="1.2.4")], root)
     assert rows_with("333", root) == {row}
     assert rows_with("777", root) == set(RELEASE_ROWS) - {row}
     assert f"`make bench ROWS={row}`:\nAwa 1.2.4, 7 rounds on 20" in page.read_text()
 
 
-def test_newest_of_several_runs_counts(keep, root):
-    complete, repeated = keep("a", 777), keep("b", 333, ["drain"])
+def test_newest_of_several_runs_counts(save, root):
+    complete, repeated = save("a", 777), save("b", 333, ["drain"])
     publish([repeated, complete], root)
     assert rows_with("333", root) == {"drain"}
 
 
-def test_chart_and_readme_show_the_published_run(keep, root):
-    publish([keep("a", 1_250)], root)
+def test_chart_and_readme_show_the_published_run(save, root):
+    publish([save("a", 1_250)], root)
     labels = [text.text for text in ElementTree.parse(root / CHART).iterfind("{*}text")]
     assert labels[1:5] == ["Awa", "100 %", "Graphile Worker", "8 %"]
     readme = (root / README).read_text()
@@ -102,23 +102,23 @@ def test_chart_and_readme_show_the_published_run(keep, root):
     assert {readme.count(what) for what in summary.README_ROWS} == {1}
 
 
-def test_failed_row_leaves_no_figure_of_an_earlier_run(keep, root, page):
-    publish([keep("a", 777), keep("b", 333, failed=["cancel"])], root)
+def test_failed_row_leaves_no_figure_of_an_earlier_run(save, root, page):
+    publish([save("a", 777), save("b", 333, failed=["cancel"])], root)
     assert "`make bench ROWS=cancel` measures further figures" in page.read_text()
     assert rows_with("777", root) == set()
     assert "Cancel 100,000" not in (root / README).read_text()
 
 
-def test_interrupted_run_replaces_only_the_rows_that_it_has_finished(keep, root):
+def test_interrupted_run_replaces_only_the_rows_that_it_has_finished(save, root):
     later = RELEASE_ROWS[1:]
-    publish([keep("a", 777), keep("b", 333, failed=later, problem=table.UNFINISHED)], root)
+    publish([save("a", 777), save("b", 333, failed=later, problem=table.UNFINISHED)], root)
     assert rows_with("777", root) == set(later)
 
 
-def test_nothing_is_written_if_a_page_has_lost_its_marker(keep, root):
+def test_nothing_is_written_if_a_page_has_lost_its_marker(save, root):
     (root / README).write_text("# Awa")
     with pytest.raises(BenchError, match="no place for the results"):
-        publish([keep("a", 777)], root)
+        publish([save("a", 777)], root)
     assert (root / STORE).read_text() == (ROOT / STORE).read_text()
 
 
@@ -136,15 +136,15 @@ def test_nothing_is_written_if_a_page_has_lost_its_marker(keep, root):
     ],
 )
 def test_readme_has_a_bold_figure_only_if_the_ranges_are_apart(
-    keep, root, *, unit, own, other, bold
+    save, root, *, unit, own, other, bold
 ):
-    publish([keep("a", 0, ["cancel"], figure=Figure.of(own, unit, other))], root)
+    publish([save("a", 0, ["cancel"], figure=Figure.of(own, unit, other))], root)
     (row,) = re.findall(r"\| Cancel 100,000.*", (root / README).read_text())
     assert re.findall(r"\*\*(.+?)\*\*", row) == bold
 
 
-def test_readme_has_no_bold_figure_if_only_the_last_of_three_is_apart(keep, root):
-    run = keep("a", 50, ["traffic", "workers"])
+def test_readme_has_no_bold_figure_if_only_the_last_of_three_is_apart(save, root):
+    run = save("a", 50, ["traffic", "workers"])
     document = json.loads(run.read_text())
     (line,) = (one for one in document["lines"] if one["line"] == "traffic-cpu-day-pgqueuer")
     line["figure"]["reference_samples"] = [60, 100, 100]
@@ -172,9 +172,9 @@ def test_readme_and_chart_quote_only_the_release_set():
         ({"rows": ["idle"]}, "only the release set"),
     ],
 )
-def test_runs_that_break_the_publishing_rules_are_refused(keep, root, page, run, problem):
+def test_runs_that_break_the_publishing_rules_are_refused(save, root, page, run, problem):
     with pytest.raises(BenchError, match=problem):
-        publish([keep("a", 100), keep("b", 200, **run)], root)
+        publish([save("a", 100), save("b", 200, **run)], root)
     assert page.read_text() == (ROOT / NUMBERS).read_text()
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from bench import __main__ as program
 from bench import table
+from bench.lines import Figure
 from bench.peers import AWA, BenchError
 from bench.regressions import TURNS, is_worse, measure_with, regressions
 from bench.rows import ROWS
-from bench.wanted import Figure
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def bench(tmp_path, monkeypatch):
     monkeypatch.setattr(program, "released", lambda _: nullcontext(replace(AWA, source=tmp_path)))
     monkeypatch.setattr(program, "compile_source", lambda _: None)
     monkeypatch.setitem(ROWS, "dead-rows", lambda _: {"dead-rows": Figure(5_000, "rows")})
-    return lambda *options: program.main([f"--keep={tmp_path / 'run.json'}", *options])
+    return lambda *options: program.main([f"--save={tmp_path / 'run.json'}", *options])
 
 
 @pytest.mark.parametrize(

@@ -12,16 +12,16 @@ LATE = traffic.LateJobs("579 of 580 jobs have run")
 
 
 def measure(monkeypatch, system, *outcomes):
-    said = []
+    output = []
     monkeypatch.setattr(traffic, "run_case", Mock(side_effect=outcomes))
     return traffic.run_case_with_retry(
-        SimpleNamespace(say=said.append), traffic.Case(system, 1)
-    ), said
+        SimpleNamespace(log=output.append), traffic.Case(system, 1)
+    ), output
 
 
 def test_other_queue_is_measured_again_and_the_output_says_so(monkeypatch):
-    seen, said = measure(monkeypatch, PROCRASTINATE, LATE, {"cpu": 1})
-    assert (seen, said) == ({"cpu": 1}, ["579 of 580 jobs have run, so it is measured again"])
+    seen, output = measure(monkeypatch, PROCRASTINATE, LATE, {"cpu": 1})
+    assert (seen, output) == ({"cpu": 1}, ["579 of 580 jobs have run, so it is measured again"])
 
 
 @pytest.mark.parametrize(("system", "times"), [(AWA, 1), (PROCRASTINATE, 2)])

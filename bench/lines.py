@@ -5,30 +5,30 @@ from dataclasses import dataclass
 from statistics import median
 from typing import Literal, Self
 
-Sense = Literal["at least", "at most"]
-SIGNS: dict[Sense, str] = {"at least": "≥", "at most": "≤"}
+Direction = Literal["at least", "at most"]
+SIGNS: dict[Direction, str] = {"at least": "≥", "at most": "≤"}
 
 
 @dataclass(frozen=True, slots=True)
 class Limit:
     """A limit for a value or, with `of`, for its ratio to that reference."""
 
-    sense: Sense
+    direction: Direction
     bound: float
     unit: str = ""
     of: str | None = None
 
     def __str__(self) -> str:
         if self.of is not None:
-            return f"{SIGNS[self.sense]} {self.bound:g} × {self.of}"  # noqa: RUF001
-        return f"{SIGNS[self.sense]} {self.bound:,g} {self.unit}".rstrip()
+            return f"{SIGNS[self.direction]} {self.bound:g} × {self.of}"  # noqa: RUF001
+        return f"{SIGNS[self.direction]} {self.bound:,g} {self.unit}".rstrip()
 
     def is_met(self, figure: "Figure") -> bool:
         """Return whether the value meets this limit. A ratio without a reference doesn't."""
         seen = figure.value if self.of is None else figure.ratio
         if seen is None:
             return False
-        return seen >= self.bound if self.sense == "at least" else seen <= self.bound
+        return seen >= self.bound if self.direction == "at least" else seen <= self.bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Line:
     repeats_reference: bool = False
 
     @property
-    def wanted(self) -> str:
+    def budget(self) -> str:
         """Return the limits as text."""
         return " or ".join(str(limit) for limit in self.limits)
 
@@ -99,7 +99,7 @@ class Figure:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class LineResult:
     """A line and its result: met, missed, or the reason why there is no value."""
 
     line: Line
@@ -107,7 +107,7 @@ class Verdict:
     problem: str = ""
 
     @property
-    def word(self) -> str:
+    def status(self) -> str:
         """Return `met`, `missed`, `shown` (no limit), `not run` or `failed`."""
         if self.figure is None:
             return "failed" if self.problem else "not run"

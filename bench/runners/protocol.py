@@ -1,4 +1,4 @@
-"""The protocol of the programs: a JSON order as the first argument, and JSON lines as output.
+"""The protocol of the programs: a JSON request as the first argument, and JSON lines as output.
 
 This file uses only the standard library, because all environments import it. All processes use the
 machine's monotonic clock, so a job can contain the time at which its producer started.
@@ -24,8 +24,8 @@ DRAIN_TIMEOUT_S = 900
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
-    """The task of a program."""
+class Request:
+    """A command for a runner, with its parameters."""
 
     command: str
     url: str
@@ -55,24 +55,24 @@ class Order:
     """The jobs of ordinary traffic: simple, unique, keyed or retried."""
 
 
-def read_order() -> Order:
-    """Return the order from the first argument. Unknown fields are an error."""
-    return Order(**json.loads(sys.argv[1]))
+def read_request() -> Request:
+    """Return the request from the first argument. Unknown fields are an error."""
+    return Request(**json.loads(sys.argv[1]))
 
 
-def say(event: str, **fields: Any) -> None:
+def emit(event: str, **fields: Any) -> None:
     """Print an event."""
     sys.stdout.write(json.dumps({"event": event, **fields}) + "\n")
     sys.stdout.flush()
 
 
-def arguments(order: Order) -> list[dict[str, Any]]:
+def arguments(request: Request) -> list[dict[str, Any]]:
     """Return `count` arguments: the small one or the real ones, repeated."""
-    if order.payloads is None:
-        return [SMALL] * order.count
-    with gzip.open(order.payloads, "rt", encoding="utf-8") as lines:
+    if request.payloads is None:
+        return [SMALL] * request.count
+    with gzip.open(request.payloads, "rt", encoding="utf-8") as lines:
         real: list[dict[str, Any]] = [json.loads(line)["args"] for line in lines]
-    return [real[i % len(real)] for i in range(order.count)]
+    return [real[i % len(real)] for i in range(request.count)]
 
 
 def batches(items: list[Any], size: int) -> Iterator[list[Any]]:
@@ -93,7 +93,7 @@ class Stopwatch:
         return {"seconds": time.monotonic() - self._wall, "cpu_seconds": _cpu_s() - self._cpu}
 
 
-class Tally:
+class JobCounter:
     """Counts handled jobs and signals when all are done. Records latencies if the jobs contain
     `sent`.
     """
@@ -106,7 +106,7 @@ class Tally:
         self._all = asyncio.Event()
         self.latencies_ms: list[float] = []
 
-    def one(self) -> None:
+    def record(self) -> None:
         """Record a handled job. May be called from any thread."""
         self._seen = number = next(self._numbers)
         if number == self._expected:
@@ -115,7 +115,7 @@ class Tally:
     def picked_up(self, sent: float) -> None:
         """Record a handled job whose producer started at `sent`."""
         self.latencies_ms.append((time.monotonic() - sent) * 1000)
-        self.one()
+        self.record()
 
     async def wait(self) -> None:
         """Wait until all jobs are handled. Fails if there is no progress."""
@@ -127,22 +127,22 @@ class Tally:
 
 async def until_none_left(count_left: Callable[[], Awaitable[int]]) -> None:
     """Wait until the database contains no unfinished jobs."""
-    give_up = time.monotonic() + DRAIN_TIMEOUT_S
+    deadline = time.monotonic() + DRAIN_TIMEOUT_S
     while left := await count_left():
-        if time.monotonic() > give_up:
+        if time.monotonic() > deadline:
             raise SystemExit(f"{left} jobs were handled but are still unfinished in the database")
         await asyncio.sleep(DONE_POLL_S)
 
 
-async def at_rate(order: Order, one: Callable[[float], Awaitable[Any]]) -> None:
-    """Make the order's calls at its rate, without waiting for earlier ones.
+async def at_rate(request: Request, one: Callable[[float], Awaitable[Any]]) -> None:
+    """Make the request's calls at its rate, without waiting for earlier ones.
 
     Each gets its start time.
     """
     start = time.monotonic()
     async with asyncio.TaskGroup() as running:
-        for i in range(order.count):
-            await asyncio.sleep(max(0.0, start + i / order.rate - time.monotonic()))
+        for i in range(request.count):
+            await asyncio.sleep(max(0.0, start + i / request.rate - time.monotonic()))
             running.create_task(_sent(one))
 
 
@@ -155,14 +155,14 @@ async def until_input_ends() -> None:
     await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
 
 
-def run(commands: dict[str, Callable[[Order], Awaitable[dict[str, Any]]]]) -> None:
-    """Run the command of the order, and print its result."""
-    order = read_order()
+def run(commands: dict[str, Callable[[Request], Awaitable[dict[str, Any]]]]) -> None:
+    """Run the command of the request, and print its result."""
+    request = read_request()
 
-    async def carry_out() -> dict[str, Any]:
-        return await commands[order.command](order)
+    async def execute() -> dict[str, Any]:
+        return await commands[request.command](request)
 
-    say("result", **asyncio.run(carry_out()), peak_mb=peak_mb())
+    emit("result", **asyncio.run(execute()), peak_mb=peak_mb())
     sys.stdout.flush()
     os._exit(0)  # threads of some packages would delay the exit by seconds
 

@@ -56,17 +56,17 @@ def lz4_binaries() -> PostgresBinaries | None:
         raise BenchError(f"{LZ4_PG_BIN} must be a bin folder of PostgreSQL: {error}") from error
 
 
-class Arena:
+class Testbed:
     """The server for the measurements. `quick` uses small sizes, which only shows that a row
     works.
     """
 
     def __init__(
-        self, server: Server, *, quick: bool, rounds: int, say: Callable[[str], None]
+        self, server: Server, *, quick: bool, rounds: int, log: Callable[[str], None]
     ) -> None:
         self.quick = quick
         self.rounds = rounds
-        self.say = say
+        self.log = log
         self.version = server.binaries.version
         self._server = server
         self._templates: set[str] = set()
@@ -75,13 +75,13 @@ class Arena:
         """Return the server's CPU time in seconds, after all sessions of this database have
         ended.
         """
-        give_up = time.monotonic() + SETTLE_TIMEOUT_S
-        while self.value(url, "other_sessions") and time.monotonic() < give_up:
+        deadline = time.monotonic() + SETTLE_TIMEOUT_S
+        while self.value(url, "other_sessions") and time.monotonic() < deadline:
             time.sleep(SETTLE_S)
         time.sleep(SETTLE_S)
-        return self.present_server_cpu_s()
+        return self.current_server_cpu_s()
 
-    def present_server_cpu_s(self) -> float:
+    def current_server_cpu_s(self) -> float:
         """Return the server's CPU time in seconds, while there are sessions."""
         return process_cpu_s(self._server.pid)
 
@@ -101,7 +101,7 @@ class Arena:
         self,
         system: System,
         name: str = "bench",
-        fill: Callable[["Arena", str], None] | None = None,
+        fill: Callable[["Testbed", str], None] | None = None,
     ) -> Iterator[str]:
         """Yield the URL of a new database with the system's schema, and drop it afterwards.
 
@@ -129,22 +129,22 @@ class Arena:
         return str(self._server.binaries.program(name))
 
     @contextmanager
-    def with_defaults(self) -> Iterator["Arena"]:
-        """Yield an arena whose server has PostgreSQL's default settings."""
+    def with_defaults(self) -> Iterator["Testbed"]:
+        """Yield a testbed whose server has PostgreSQL's default settings."""
         if self.quick:
             yield self
             return
         with temporary_server(settings=POSTGRES_DEFAULTS) as server:
-            yield Arena(server, quick=False, rounds=self.rounds, say=self.say)
+            yield Testbed(server, quick=False, rounds=self.rounds, log=self.log)
 
     @contextmanager
-    def with_lz4(self) -> Iterator["Arena | None"]:
-        """Yield an arena whose server has lz4. Without one, only a quick run gets an arena."""
+    def with_lz4(self) -> Iterator["Testbed | None"]:
+        """Yield a testbed whose server has lz4. Without one, only a quick run gets a testbed."""
         if binaries := lz4_binaries():
             with temporary_server(settings=SERVER_SETTINGS, binaries=binaries) as server:
-                yield Arena(server, quick=self.quick, rounds=self.rounds, say=self.say)
+                yield Testbed(server, quick=self.quick, rounds=self.rounds, log=self.log)
         else:
-            self.say(f"{LZ4_PG_BIN} doesn't name a PostgreSQL with lz4")
+            self.log(f"{LZ4_PG_BIN} doesn't name a PostgreSQL with lz4")
             yield self if self.quick else None
 
     def url(self, database: str) -> str:
