@@ -26,7 +26,7 @@ def _check_per(given: str) -> str:
 
 @register
 class Dedupe(Kind):
-    """Of the jobs with the same kind and value, one is kept and the others are cancelled."""
+    """In each group of duplicate jobs, one job is kept and the others are cancelled."""
 
     name = sql = "dedupe"
     changes = Changes("errors", "finalized_at", to=["cancelled"])

@@ -122,7 +122,7 @@ Renames = Annotated[dict[str, str], _FEW, BeforeValidator(_split_pairs), checked
 
 @register
 class EditArgs(EditingKind):
-    """The jobs get other arguments. They keep their id, state and history."""
+    """Arguments are set, removed or renamed. The jobs keep their ID, state and history."""
 
     name = sql = "edit_args"
     changes = Changes("args")

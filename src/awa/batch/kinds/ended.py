@@ -65,7 +65,7 @@ class MoveToDlq(EndedKind):
 
 @register
 class RetryFromDlq(EndedKind):
-    """Dead letters run again, with all their attempts."""
+    """Dead letters run again, with their attempt count reset."""
 
     name = sql = "retry_from_dlq"
     changes = Changes("queue", "priority", "attempt", "max_attempts", "run_at", to=DUE)
@@ -128,7 +128,7 @@ class RetryFromDlq(EndedKind):
 
 @register
 class Discard(EndedKind):
-    """Failed and cancelled jobs are deleted, but not their older copies. Dead letters stay."""
+    """Failed and cancelled jobs are deleted. Their earlier rows and all dead letters remain."""
 
     name = "discard"
     changes = Changes(to=[GONE])
@@ -165,7 +165,7 @@ class Discard(EndedKind):
 
 @register
 class PurgeDlq(Discard):
-    """Dead letters are deleted, but not their older copies."""
+    """Dead letters are deleted. Their earlier rows remain in storage until space is reclaimed."""
 
     name = "purge_dlq"
     title = "Purge dead letters"

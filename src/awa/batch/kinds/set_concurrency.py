@@ -32,7 +32,7 @@ Limit = Annotated[int, checked_by(check_concurrency_limit)]
 
 @register
 class SetConcurrency(EditingKind):
-    """Jobs with a concurrency key get another limit, or lose the key. Running jobs keep theirs."""
+    """Waiting jobs get a new concurrency limit, or lose their key. Running jobs don't change."""
 
     name = sql = "set_concurrency"
     changes = Changes("concurrency_key", "concurrency_limit")

@@ -13,7 +13,7 @@ from awa.core.units.formatting import quantity
 
 @register
 class SetMaxAttempts(Kind):
-    """Changes after how many attempts the jobs fail. Each job keeps at least one attempt."""
+    """The jobs get a new maximum number of attempts. Each job has at least one attempt left."""
 
     name = "set_max_attempts"
     changes = Changes("max_attempts")

@@ -11,7 +11,7 @@ from awa.batch.kinds.effects import RELOCATED, Effect
 
 @register
 class SetPriority(Kind):
-    """The jobs stay in their queue and run sooner or later than before."""
+    """The jobs get a new priority within their queue. Priority 1 runs first."""
 
     name = "set_priority"
     changes = Changes("priority")

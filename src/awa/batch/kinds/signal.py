@@ -38,7 +38,7 @@ def _check_payload(given: object, info: ValidationInfo) -> object:
 
 @register
 class Signal(Kind):
-    """Each workflow gets the signal once, and keeps it until it asks for it."""
+    """Each workflow gets the signal once. Awa stores it until the workflow asks for it."""
 
     name = sql = "signal"
     changes = Changes(to=DUE)  # a signal wakes its workflow

@@ -53,14 +53,16 @@ DATABASE_ERRORS = Counter(
 )
 LISTENING = Gauge("awa_listener_connected", "1 while the LISTEN connection is up", across="min")
 LEADING = Gauge("awa_maintenance_leader", "1 while this process leads maintenance")
-DUTY_S = Duration("awa_duty_duration_seconds", "Duration of one run of a duty", ["duty"])
-DUTY_FAILURES = Counter("awa_duty_failures_total", "Runs of a duty that failed", ["duty"])
+DUTY_S = Duration("awa_duty_duration_seconds", "Duration of one maintenance task run", ["duty"])
+DUTY_FAILURES = Counter("awa_duty_failures_total", "Failed runs of a maintenance task", ["duty"])
 LOOP_BLOCKED_S = Counter(
     "awa_event_loop_blocked_seconds_total",
     "Time in seconds during which a handler blocked the event loop",
     ["kind"],
 )
-DECLARED_DEAD = Counter("awa_runtimes_declared_dead_total", "Runtimes declared dead")
+DECLARED_DEAD = Counter(
+    "awa_runtimes_declared_dead_total", "Worker and maintenance processes declared dead"
+)
 RESCUED = Counter(
     "awa_attempts_rescued_total",
     "Rescued attempts, by cause (runtime, deadline, stranded)",
