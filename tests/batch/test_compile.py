@@ -131,14 +131,14 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
     apply = sql.SQL(
         "SELECT unnest(ids) AS job_id, 'moved' AS outcome, NULL AS detail, NULL::jsonb AS before,"
         " NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot, NULL::smallint "
-        "AS attempt FROM chosen"
+        "AS attempt FROM jobs_to_change"
     )
     statement = run.statement("running/change").format(
         filter=predicate.sql,
         kind_filter=sql.SQL("true"),
         skip_reason=sql.SQL("NULL::text"),
         apply=apply,
-        jobs=sql.SQL("job_places" if predicate.asks_for_places_only else "job_rows"),
+        jobs=sql.SQL("locked_job_summaries" if predicate.asks_for_places_only else "locked_jobs"),
         alike=run.statement("running/none_alike"),
     )
     submitted = await submit(conn, "set_priority", given, {"priority": 1}, allow_all=True)

@@ -57,8 +57,8 @@ PAUSE = "(SELECT length(concat(awa.pause_point('{}'))))"
 INNER_POINTS = {
     "claim.in_window": Rewrite(
         "lanes/claim_lane",
-        "r.lane_seq >= window_start",
-        f"r.lane_seq >= window_start + {PAUSE.format('claim.in_window')}",
+        "entry.lane_seq >= window_start",
+        f"entry.lane_seq >= window_start + {PAUSE.format('claim.in_window')}",
     ),
     "claim.in_due": Rewrite(
         "lanes/claim_steps",

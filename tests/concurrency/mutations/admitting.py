@@ -9,7 +9,7 @@ from tests.concurrency.stage import Rewrite
 
 FILE = "claiming/admissions"
 FINISH = "ending/finish_with_outcomes"
-DEFER = "PERFORM awa.store_deferred(ended, p_slot, p_runtime, now_);"
+DEFER = "PERFORM awa.store_deferred(ended, p_slot, p_runtime, ended_at);"
 FOLLOW = "IF k.has_keys THEN PERFORM awa.follow_changes(own_txid, p_changes); END IF;"
 
 MUTATIONS = (
@@ -142,7 +142,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the end of an attempt passes on the place of the job",
-        (Rewrite(FINISH, "IF has_places THEN", "IF false THEN"),),
+        (Rewrite(FINISH, "IF has_concurrency_keys THEN", "IF false THEN"),),
         races.test_ending_attempt_admits_a_job_that_was_committed_before_it_looked,
     ),
     Mutation(
@@ -152,7 +152,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim notices new jobs with keys",
-        (Rewrite("lanes/claim_lane", "FILTER (WHERE q.keyed)", "FILTER (WHERE false)"),),
+        (Rewrite("lanes/claim_lane", "FILTER (WHERE job.is_keyed)", "FILTER (WHERE false)"),),
         races.test_completed_job_hands_its_place_to_the_next,
     ),
     Mutation(

@@ -12,23 +12,19 @@ READ_TOMBSTONES = "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);"
 TRY_LANE = """IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
     ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN o_jobs := 0; RETURN; END IF;"""
 
-READ_HIGH = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
+BEFORE_SNAPSHOT = "    PERFORM awa.pause_point('claim.before_snapshot');\n"
 
-AFTER_SNAPSHOT = "IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;"
-
-READ_HEAD = "IS NOT NULL, pg_current_snapshot()\n"
-
-HEAD_INTO = "had_id, snap\n      FROM awa.ring g\n"
+AFTER_SNAPSHOT = "IF has_pause_points THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;"
 
 MUTATIONS = (
     Mutation(
         "a claim writes a row for each slot of its new jobs",
-        (Rewrite("lanes/claim_lane", "min(q.slot) = max(q.slot) AND", ""),),
+        (Rewrite("lanes/claim_lane", "min(job.slot) = max(job.slot) AND", ""),),
         test_claim_heads.test_claim_returns_the_jobs_of_two_slots,
     ),
     Mutation(
         "a claim writes a row for each slot of its pending jobs",
-        (Rewrite("lanes/claim_lane", "room; o_slot := NULL;", "room;"),),
+        (Rewrite("lanes/claim_lane", "o_slot := NULL;", ""),),
         test_claim_heads.test_claim_returns_a_pending_job_and_a_new_one_of_another_slot,
     ),
     Mutation(
@@ -50,7 +46,7 @@ MUTATIONS = (
                 "lanes/claim_lane",
                 READ_TOMBSTONES,
                 "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
-                " * (int8multirange(int8range(NULL, NULL)) - old_owed);",
+                " * (int8multirange(int8range(NULL, NULL)) - old_pending);",
             ),
         ),
         test_claim_and_move.test_move_of_a_pending_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -62,7 +58,7 @@ MUTATIONS = (
                 "lanes/claim_lane",
                 READ_TOMBSTONES,
                 "o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs)"
-                " * (old_owed + int8multirange(int8range(old_cursor, NULL)));",
+                " * (old_pending + int8multirange(int8range(old_cursor, NULL)));",
             ),
         ),
         test_claim_and_move.test_move_of_a_late_job_wins_between_the_snapshot_and_the_lock_of_a_claim,
@@ -72,8 +68,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "LIMIT room FOR UPDATE SKIP LOCKED",
-                "LIMIT room",
+                "LIMIT new_job_limit FOR UPDATE SKIP LOCKED",
+                "LIMIT new_job_limit",
             ),
         ),
         test_claim_and_move.test_job_locked_by_a_move_is_not_claimed,
@@ -94,20 +90,20 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "LIMIT room FOR UPDATE SKIP LOCKED",
-                "LIMIT room",
+                "LIMIT new_job_limit FOR UPDATE SKIP LOCKED",
+                "LIMIT new_job_limit",
             ),
         ),
         test_claim_and_move.test_claimed_job_is_not_moved,
     ),
     Mutation(
         "a skipped locked row becomes pending",
-        (Rewrite("lanes/claim_steps", "RETURN shown - p_taken;", "RETURN '{}';"),),
+        (Rewrite("lanes/claim_steps", "RETURN visible - p_taken;", "RETURN '{}';"),),
         test_claim_and_move.test_job_is_claimed_next_if_its_move_rolls_back,
     ),
     Mutation(
         "a locked pending row stays pending",
-        (Rewrite("lanes/claim_steps", "IF isempty(passed) THEN RETURN; END IF;", "RETURN;"),),
+        (Rewrite("lanes/claim_steps", "IF isempty(not_locked) THEN RETURN; END IF;", "RETURN;"),),
         test_claim_and_move.test_pending_job_that_is_locked_again_stays_pending,
     ),
     Mutation(
@@ -126,8 +122,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "IF window_end - window_start <> o_jobs THEN",
-                "IF window_end - window_start <> o_jobs AND o_jobs > 0 THEN",
+                "IF new_cursor - window_start <> o_jobs THEN",
+                "IF new_cursor - window_start <> o_jobs AND o_jobs > 0 THEN",
             ),
         ),
         test_claim_and_move.test_locked_job_stays_pending_when_the_head_of_an_idle_lane_is_renewed,
@@ -148,13 +144,13 @@ MUTATIONS = (
         "a claim reads the head in a new statement after locking the lane",
         (
             Rewrite("lanes/claim_lane", TRY_LANE, ""),
-            Rewrite("lanes/claim_lane", READ_HIGH, ""),
+            Rewrite("lanes/claim_lane", BEFORE_SNAPSHOT, ""),
             Rewrite("lanes/claim_lane", "alone boolean;", "alone boolean; is_free boolean;"),
-            Rewrite("lanes/claim_lane", READ_HEAD, READ_HEAD.replace("\n", ", free.lane\n")),
+            Rewrite("lanes/claim_lane", "INTO old_cursor,", ", free.lane INTO old_cursor,"),
             Rewrite(
                 "lanes/claim_lane",
-                HEAD_INTO,
-                "had_id, snap, is_free FROM awa.ring g CROSS JOIN (SELECT"
+                "o_diverted FROM awa.ring",
+                "o_diverted, is_free FROM awa.ring CROSS JOIN (SELECT"
                 " length(awa.pause_point('claim.before_snapshot')::text),"
                 " awa.take_lock(awa.lane_lock(), p_lane) AS lane OFFSET 0) free\n",
             ),
@@ -176,8 +172,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "OR (SELECT t.last_seq >= window_start",
-                "OR (SELECT t.last_seq > window_start",
+                "OR (SELECT tombstone.last_seq >= window_start",
+                "OR (SELECT tombstone.last_seq > window_start",
             ),
         ),
         test_claim_and_move.test_move_of_the_job_at_the_cursor_wins_against_a_claim,

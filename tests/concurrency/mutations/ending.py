@@ -34,8 +34,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/attempts",
-                "c.seqs * d.seqs - coalesce(",
-                "c.seqs * d.seqs - '{}'::int8multirange * coalesce(",
+                "c.seqs * requested.seqs - coalesce(",
+                "c.seqs * requested.seqs - '{}'::int8multirange * coalesce(",
             ),
         ),
         test_ending_twice.test_rescue_ignores_an_attempt_that_has_just_finished,

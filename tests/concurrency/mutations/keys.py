@@ -52,7 +52,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim records the positions of unique jobs",
-        (Rewrite("lanes/claim_lane", "FILTER (WHERE q.keyed)", "FILTER (WHERE false)"),),
+        (Rewrite("lanes/claim_lane", "FILTER (WHERE job.is_keyed)", "FILTER (WHERE false)"),),
         test_unique_races.test_completion_releases_the_keys_recorded_by_the_claim,
     ),
     Mutation(
@@ -87,7 +87,7 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "IF keyed_ IS NOT NULL THEN PERFORM awa.follow_claimed(p_lane, keyed_); END IF;",
+                "PERFORM awa.follow_claimed(p_lane, keyed_positions);",
                 "",
             ),
         ),
@@ -95,7 +95,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a claim notices jobs whose keys it changes",
-        (Rewrite("lanes/claim_lane", "AND bool_or(q.changes_key) IS NOT TRUE", ""),),
+        (Rewrite("lanes/claim_lane", "AND bool_or(job.changes_key) IS NOT TRUE", ""),),
         test_unique_races.test_insert_before_a_claim_that_releases_the_key_is_rejected,
     ),
     Mutation(

@@ -77,7 +77,9 @@ MUTATIONS = (
         "a claim that sees its own rows doesn't see those of running transactions",
         (
             Rewrite(
-                "lanes/claim_lane", "generate_series(past, own - 1)", "generate_series(past, 0)"
+                "lanes/claim_lane",
+                "generate_series(old_xmax, own_txid - 1)",
+                "generate_series(old_xmax, 0)",
             ),
         ),
         values.test_snapshot_with_the_own_transaction_hides_the_running_ones,
@@ -87,8 +89,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "IF p_ruled OR pg_snapshot_xmax(seen) > pg_snapshot_xmax(snap) THEN",
-                "IF p_ruled THEN",
+                "IF p_ruled OR pg_snapshot_xmax(old_snapshot) > pg_snapshot_xmax(claim_snapshot)",
+                "IF p_ruled",
             ),
         ),
         values.test_released_job_is_claimed_once_if_its_rule_ends_in_the_same_transaction,

@@ -6,7 +6,9 @@ from tests.concurrency import (
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
-SHOWN_BY_SNAPSHOT = "(r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))"
+SHOWN_BY_SNAPSHOT = (
+    "(entry.lane_seq < txids_valid_from OR pg_visible_in_snapshot(entry.txid, claim_snapshot))"
+)
 
 BEFORE_TOMBSTONES = "PERFORM awa.pause_point('claim.before_tombstones');"
 
@@ -15,12 +17,12 @@ PAUSE_POINT = "CREATE OR REPLACE FUNCTION awa.pause_point(place text)"
 MUTATIONS = (
     Mutation(
         "a claim is alone only if all older transactions have ended",
-        (Rewrite("lanes/claim_lane", "xmin(snap)", "xmax(snap)"),),
+        (Rewrite("lanes/claim_lane", "xmin(claim_snapshot)", "xmax(claim_snapshot)"),),
         test_open_transactions.test_job_of_a_transaction_listed_as_running_is_late,
     ),
     Mutation(
         "a claim is alone only if it got its id after its snapshot",
-        (Rewrite("lanes/claim_lane", "NOT had_id AND", ""),),
+        (Rewrite("lanes/claim_lane", "NOT had_txid AND", ""),),
         test_open_transactions.test_job_of_a_transaction_younger_than_the_claims_is_late,
     ),
     Mutation(
@@ -29,7 +31,7 @@ MUTATIONS = (
             Rewrite(
                 "lanes/claim_lane",
                 BEFORE_TOMBSTONES,
-                BEFORE_TOMBSTONES + " snap := pg_current_snapshot();",
+                BEFORE_TOMBSTONES + " claim_snapshot := pg_current_snapshot();",
             ),
         ),
         test_open_transactions.test_job_committed_while_a_claim_holds_its_locks_is_late,
@@ -50,13 +52,13 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_lane",
-                "seen, snap, trusted);",
-                "seen, pg_current_snapshot(), trusted);",
+                "old_snapshot, claim_snapshot,",
+                "old_snapshot, pg_current_snapshot(),",
             ),
             Rewrite(
                 "lanes/claim_lane",
-                "p_limit, snap, trusted) d;",
-                "p_limit, pg_current_snapshot(), trusted) d;",
+                "p_limit, claim_snapshot,",
+                "p_limit, pg_current_snapshot(),",
             ),
         ),
         test_open_transactions.test_late_job_committed_after_the_claims_snapshot_is_claimed_once,
@@ -66,8 +68,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "lanes/claim_steps",
-                "FROM unnest(ended) e CROSS JOIN",
-                "FROM unnest(ended[:0]) e CROSS JOIN",
+                "FROM unnest(ended_txids) e CROSS JOIN",
+                "FROM unnest(ended_txids[:0]) e CROSS JOIN",
             ),
         ),
         test_open_transactions.test_job_of_a_transaction_listed_as_running_is_late,
@@ -91,7 +93,7 @@ MUTATIONS = (
                 "awa.late_positions(p_lane, old_cursor,",
                 "awa.late_positions(p_lane, 9223372036854775807,",
             ),
-            Rewrite("lanes/claim_lane", "IF alone IS NOT TRUE AND", "IF"),
+            Rewrite("lanes/claim_lane", "IF old_was_alone IS NOT TRUE AND", "IF"),
         ),
         test_open_transactions.test_new_jobs_beyond_the_cursor_are_claimed_once_in_several_claims,
     ),
@@ -105,8 +107,8 @@ MUTATIONS = (
             ),
             Rewrite(
                 "enqueueing/enqueue",
-                "SELECT k.id, k.id, own_txid,",
-                "SELECT k.id, k.id, pg_current_xact_id(),",
+                "SELECT job.id, job.id, own_txid,",
+                "SELECT job.id, job.id, pg_current_xact_id(),",
             ),
         ),
         test_open_transactions.test_transaction_gets_its_id_before_its_first_position,
@@ -124,7 +126,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the cursor never passes positions that aren't assigned yet",
-        (Rewrite("lanes/claim_lane", "high + 1, window_start)", "high + 100, window_start)"),),
+        (Rewrite("lanes/claim_lane", "last_assigned + 1,", "last_assigned + 100,"),),
         test_open_transactions.test_job_enqueued_after_a_claim_in_the_same_transaction_is_claimed,
     ),
 )

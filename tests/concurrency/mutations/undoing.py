@@ -34,8 +34,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "running/change",
-                "lane_id = o.lane_id, lane_seq = o.lane_seq",
-                "lane_id = o.lane_id, lane_seq = i.lane_seq",
+                "lane_seq = result.lane_seq",
+                "lane_seq = item.lane_seq",
             ),
             Rewrite("changing/relocate_alike", "THEN placed.seqs", "THEN p_seqs"),
         ),

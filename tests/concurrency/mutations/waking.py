@@ -44,7 +44,7 @@ MUTATIONS = (
     Mutation(
         "a claim marks children as keyed",
         (
-            Rewrite("lanes/claim_lane", "OR r.parent_step IS NOT NULL", ""),
+            Rewrite("lanes/claim_lane", "OR entry.parent_step IS NOT NULL", ""),
             Rewrite("lanes/claim_lane", "OR e.parent_step IS NOT NULL", ""),
         ),
         COUNTS,

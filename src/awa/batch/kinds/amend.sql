@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable -> the same
 -- params: changes (see awa.amend_jobs)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.amend_jobs(s.ids, s.lanes, s.seqs, s.slots, %(changes)s) r
 
 

@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable | waiting_external -> cancelled
 -- params: cancel_reason (null: none)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.cancel_many(s.ids, s.lanes, s.seqs, s.slots, %(cancel_reason)s) r
 
 
@@ -19,14 +19,14 @@ WITH claimed AS MATERIALIZED (
                    coalesce(e.tags, ARRAY[]::text[]) AS tags,
                    coalesce(e.errors, jsonb_build_array()) AS errors,
                    NULL::timestamptz AS finalized_at, e.metadata
-              FROM awa.running_attempts((SELECT rest FROM picked)) a
+              FROM awa.running_attempts((SELECT rest FROM chunk)) a
               JOIN awa.lanes l USING (lane_id)
              CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
                                   WHERE x.job_id = a.job_id AND x.lane_seq + 0 = a.lane_seq
                                  OFFSET 0) e) j
 )
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.cancel_many(s.ids, s.lanes, s.seqs, s.slots, %(cancel_reason)s) r
 UNION ALL
 SELECT m.*

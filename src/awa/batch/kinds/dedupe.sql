@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable -> cancelled
 -- params: id (operation), per
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.cancel_duplicates(%(id)s, %(per)s::text, s.ids, s.lanes, s.seqs, s.slots) r
 
 

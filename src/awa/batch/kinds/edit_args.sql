@@ -5,7 +5,7 @@
 -- The spec is read here, because the values of this statement are part of its text, which the
 -- server may log.
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.edit_arguments(
        s.ids, s.lanes, s.seqs, s.slots,
        (SELECT o.spec FROM awa.batch_operations o WHERE o.id = %(id)s)) r

@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable | failed | cancelled -> the same
 -- params: undo_of (the edit)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.undo_edits(%(undo_of)s, s.ids, s.lanes, s.seqs, s.slots) r
 
 

@@ -15,7 +15,7 @@ SELECT k.id AS job_id, CASE WHEN g.job_id IS NULL THEN 'filter_drift' ELSE 'move
 -- name: move_to_dlq
 -- Makes the selected failed jobs dead letters.
 -- params: dlq_reason
-SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.make_letters(s.ids, %(dlq_reason)s::text) r
+SELECT r.* FROM jobs_to_change s CROSS JOIN LATERAL awa.make_letters(s.ids, %(dlq_reason)s::text) r
 
 
 -- name: retry_from_dlq
@@ -23,8 +23,8 @@ SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.make_letters(s.ids, %(dlq_reason
 -- moves: failed -> available | scheduled
 -- params: to_queue, to_priority, to_run_at and spread_s (null: not given)
 SELECT r.*
-  FROM chosen s
- CROSS JOIN progress p
+  FROM jobs_to_change s
+ CROSS JOIN operation_progress p
  CROSS JOIN LATERAL awa.retry_letters(
        s.ids, %(to_queue)s::text, %(to_priority)s::int,
        greatest(coalesce(%(to_run_at)s::timestamptz, p.started_at), p.spread_from),
@@ -37,10 +37,12 @@ SELECT r.*
 -- params: eligible (states), letters (true: only dead letters; false: only other jobs)
 SELECT u.id,
        u.id IN (SELECT f.job_id FROM (SELECT k.job_id, k.state FROM awa.finished_jobs k
-                                       WHERE k.job_id = ANY ((SELECT ids FROM chosen)::bigint[])
+                                       WHERE k.job_id = ANY ((SELECT ids
+                                                                FROM jobs_to_change)::bigint[])
                                       OFFSET 0) f
                  WHERE f.state = ANY (%(eligible)s::text[]))
        AND %(letters)s = (u.id IN (SELECT q.job_id FROM awa.dlq_entries q
-                                    WHERE q.job_id = ANY ((SELECT ids FROM chosen)::bigint[])))
+                                    WHERE q.job_id = ANY ((SELECT ids
+                                                             FROM jobs_to_change)::bigint[])))
            AS eligible
-  FROM chosen s CROSS JOIN unnest(s.ids) u(id)
+  FROM jobs_to_change s CROSS JOIN unnest(s.ids) u(id)

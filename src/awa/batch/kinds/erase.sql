@@ -3,7 +3,7 @@
 -- moves: any state -> gone
 -- params: id (operation), and those of the filter
 WITH wanted AS MATERIALIZED (
-    SELECT p.rest AS ids FROM picked p
+    SELECT p.rest AS ids FROM chunk p
 ), claimed AS MATERIALIZED (
     SELECT j.id, j.state, ({filter}) IS TRUE AS matches
       FROM ({lane_rows} OFFSET 0) j WHERE j.state IN ('running', 'completed')
@@ -12,7 +12,7 @@ SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
        NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot,
        NULL::smallint AS attempt
   FROM (SELECT e.*
-          FROM chosen s
+          FROM jobs_to_change s
          CROSS JOIN LATERAL awa.erase_jobs(
                %(id)s, s.ids, s.lanes, s.seqs, s.slots,
                ARRAY(SELECT unnest(w.ids) FROM wanted w

@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable -> the same
 -- params: to_queue and to_priority (null: unchanged)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.relocate(s.ids, s.lanes, s.seqs, s.slots, %(to_queue)s::text,
                                  %(to_priority)s::int) r
 
@@ -13,7 +13,7 @@ SELECT r.*
 -- moves: available -> available
 -- params: to_queue and to_priority (null: unchanged)
 SELECT r.*
-  FROM whole s
+  FROM intact_chunk s
  CROSS JOIN LATERAL awa.relocate_alike(s.ids, s.lanes, s.seqs, s.slots, %(to_queue)s::text,
                                        %(to_priority)s::int) r
 

@@ -4,9 +4,9 @@
 -- moves: nothing -> available | scheduled
 -- params: to_queue, to_priority and spread_s (null: not given)
 SELECT r.*
-  FROM (SELECT ARRAY(SELECT i.id FROM picked k, unnest(k.items) i(id)
-                      WHERE i.id NOT IN (SELECT id FROM drifted) ORDER BY 1) AS items) s
- CROSS JOIN progress p
+  FROM (SELECT ARRAY(SELECT i.id FROM chunk k, unnest(k.items) i(id)
+                      WHERE i.id NOT IN (SELECT id FROM skipped_jobs) ORDER BY 1) AS items) s
+ CROSS JOIN operation_progress p
  CROSS JOIN LATERAL awa.rerun_jobs(s.items, %(to_queue)s::text, %(to_priority)s::int,
                                    %(spread_s)s::float8, p.done, p.total, p.started_at) r
 
@@ -18,9 +18,9 @@ SELECT r.*
 -- Somebody may retry a failed workflow, so an operation that takes those copies only locked jobs.
 SELECT r.*
   FROM (SELECT ARRAY(SELECT i.id
-                       FROM picked k, unnest(CASE WHEN %(ended)s THEN k.ids ELSE k.items END) i(id)
-                      WHERE i.id NOT IN (SELECT id FROM drifted)) AS items) s
- CROSS JOIN progress p
+                       FROM chunk k, unnest(CASE WHEN %(ended)s THEN k.ids ELSE k.items END) i(id)
+                      WHERE i.id NOT IN (SELECT id FROM skipped_jobs)) AS items) s
+ CROSS JOIN operation_progress p
  CROSS JOIN LATERAL awa.rerun_workflows(
        s.items, %(from_step)s::text, %(to_queue)s::text, %(to_priority)s::int,
        %(spread_s)s::float8, p.done, p.total, p.started_at) r
@@ -124,7 +124,9 @@ SELECT w.id, count(*) OVER () AS total
 -- name: undo_rerun
 -- Cancels the selected copies that haven't started.
 -- moves: available | scheduled -> cancelled
-SELECT r.* FROM chosen s CROSS JOIN LATERAL awa.cancel_copies(s.ids, s.lanes, s.seqs, s.slots) r
+SELECT r.*
+  FROM jobs_to_change s
+ CROSS JOIN LATERAL awa.cancel_copies(s.ids, s.lanes, s.seqs, s.slots) r
 
 
 -- name: undone_copies

@@ -3,8 +3,8 @@
 -- moves: available -> scheduled; scheduled | retryable -> the same | available
 -- params: to_run_at, shift_s and spread_s (null: not given)
 SELECT r.*
-  FROM chosen s
- CROSS JOIN progress p
+  FROM jobs_to_change s
+ CROSS JOIN operation_progress p
  CROSS JOIN LATERAL awa.reschedule_jobs(
        s.ids, s.lanes, s.seqs, s.slots,
        CASE WHEN %(to_run_at)s::timestamptz < p.spread_from THEN p.spread_from

@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable -> the same
 -- params: to_limit (null: no key)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.set_concurrency(s.ids, s.lanes, s.seqs, s.slots, %(to_limit)s::smallint) r
 
 

@@ -3,7 +3,7 @@
 -- moves: available | scheduled | retryable | failed | cancelled -> the same
 -- params: to_kind
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.rename_jobs(s.ids, s.lanes, s.seqs, s.slots, %(to_kind)s::text) r
 
 

@@ -4,19 +4,20 @@
 -- index: those of awa.signal_waiting and awa.send_signal
 -- params: id (operation), signal, payload, and those of the filter
 WITH wanted AS MATERIALIZED (
-    SELECT p.rest AS ids FROM picked p
+    SELECT p.rest AS ids FROM chunk p
 ), signal AS MATERIALIZED (
     SELECT %(signal)s::text AS name, %(payload)s::jsonb::json AS payload,
            coalesce(nullif(left(o.submitted_by, 200), ''), 'an operation') AS sent_by
       FROM awa.batch_operations o WHERE o.id = %(id)s
 ), waiting AS MATERIALIZED (
-    SELECT w.* FROM chosen c, signal s, awa.signal_waiting(c.ids, s.name, s.payload, s.sent_by) w
+    SELECT w.*
+      FROM jobs_to_change c, signal s, awa.signal_waiting(c.ids, s.name, s.payload, s.sent_by) w
 ), running AS MATERIALIZED (
     SELECT j.id, CASE WHEN ({filter}) IS NOT TRUE THEN 'filter_drift'
                       WHEN (j.metadata ? '_awa_workflow') IS NOT TRUE THEN 'not_a_workflow'
                       ELSE (awa.send_signal(j.id, s.name, s.payload, s.sent_by)).refused END
       FROM ({lane_rows} OFFSET 0) j, signal s
-     WHERE j.state = 'running' AND j.id NOT IN (SELECT id FROM drifted)
+     WHERE j.state = 'running' AND j.id NOT IN (SELECT id FROM skipped_jobs)
 )
 SELECT r.* FROM (SELECT * FROM waiting UNION ALL SELECT * FROM running) k,
        awa.not_moved(k.id, CASE WHEN k.refused IS NULL THEN 'moved'

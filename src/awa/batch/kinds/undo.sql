@@ -3,5 +3,5 @@
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
 -- params: undo_of (that operation)
 SELECT r.*
-  FROM chosen s
+  FROM jobs_to_change s
  CROSS JOIN LATERAL awa.undo_changes(%(undo_of)s, s.ids, s.lanes, s.seqs, s.slots) r

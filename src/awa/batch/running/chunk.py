@@ -124,8 +124,10 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
     """Return the statement `change` of `chunk.sql`, with the filter and the kind filled in."""
     changeable = parsed.filter.model_copy(update=dict.fromkeys(CONSTANT_FIELDS + KIND_FIELDS))
     predicate = compile_filter(changeable, recheck=True, ids=False, stored=True)
-    of_kinds = {name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS}
-    kind_predicate = compile_filter(JobFilter.parse(of_kinds))
+    kind_conditions = {
+        name: value for name, value in parsed.filter.given().items() if name in KIND_FIELDS
+    }
+    kind_predicate = compile_filter(JobFilter.parse(kind_conditions))
     change = Change(parsed.spec, parsed.filter)
     needs_rows = change.skips_jobs or not predicate.asks_for_places_only
     apply = run.statement(parsed.spec.statement).format(  # most kinds use none of these
@@ -137,7 +139,7 @@ def change_statement(parsed: ParsedOperation, params: dict[str, Any]) -> Stateme
         filter=predicate.sql,
         kind_filter=kind_predicate.sql,
         skip_reason=sql.SQL(change.skip_reason),
-        jobs=sql.Identifier("job_rows" if needs_rows else "job_places"),
+        jobs=sql.Identifier("locked_jobs" if needs_rows else "locked_job_summaries"),
         alike=run.statement(ALIKE.get(parsed.spec.statement, "running/none_alike")),
         apply=apply,
     )

@@ -1,5 +1,10 @@
+-- A chunk is one transaction with two statements. `pick` locks the jobs of an operation's next
+-- items, and `change` changes them. They must be separate: only a statement that begins after the
+-- locks is sure to see the current rows.
+
+
 -- name: pick
--- LOCK: takes the next pending items and locks their jobs. See awa.pick_chunk in sql/chunks.sql.
+-- Takes the next pending items and locks their jobs. See awa.pick_chunk in sql/chunks.sql.
 -- The commit doesn't wait for the disk: a crash undoes the whole chunk.
 SELECT set_config('synchronous_commit', 'off', true),
        awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
@@ -7,169 +12,276 @@ SELECT set_config('synchronous_commit', 'off', true),
 
 -- name: change
 -- Changes the locked jobs of a chunk that still match, and records the result of every item.
+--
+-- The data flows through five phases. A chunk takes either phase 3 or phase 4.
+--
+--   1. Read           chunk -> locked_jobs, or the cheaper locked_job_summaries
+--   2. Check again    locked_jobs -> skipped_jobs
+--   3. Change at once intact_chunk -> shared_result -> items_with_shared_result
+--   4. Change by job  chunk without skipped_jobs -> jobs_to_change -> change_results
+--                     change_results + skipped_jobs + unlocked_jobs -> item_results
+--                     item_results -> items_with_own_result
+--   5. Count          the items of phase 3 or 4 -> result_counts -> the operation's row
+--
+-- The counts come from the items that this statement updates, so each item is counted once, however
+-- often a chunk is repeated. Items store the old values and the new position, which an undo needs.
+--
+-- `chunk` is a single row. Its main columns are arrays:
+--   items                    the job IDs of the chunk's items, sorted; `taken` is their number
+--   addresses                the row address (ctid) of each item
+--   ids, lanes, seqs, slots  the locked jobs and their positions (null: not in a lane)
+--   rest                     the IDs of the jobs that weren't locked
+--
+-- chunk.py fills in the names in braces. For a move of the queue `email`, they are:
+--   filter       j.queue = 'email': the operation's filter, without conditions on the job's kind
+--   kind_filter  true: the conditions on the job's kind
+--   skip_reason  null, unless batch/consequences skips jobs that have a dependency (a "tie")
+--   jobs         locked_job_summaries; locked_jobs if the filter needs more columns
+--   alike        relocate_alike in kinds/relocate.sql; none_alike for other kinds of operation
+--   apply        the operation's own statement: relocate, in the same file
+-- The statements in batch/kinds read chunk, intact_chunk, skipped_jobs, jobs_to_change and
+-- operation_progress.
+--
+-- The planner has no statistics about a new operation, and may make a join by key quadratic. Two
+-- idioms prevent that. width_bucket(id, sorted_ids) finds an ID's index in an array by binary
+-- search, and OFFSET 0 keeps a subquery from being merged into the query around it.
+--
 -- moves: what the kind moves; items pending -> processed | skipped | errored
 -- index: ready_entries (lane_id, lane_seq), batch_operations_renames; lanes, deferred_jobs and
 --        finished_jobs primary keys
 -- bound: the chunk that running/pick has stored
 -- params: id, runner, ended (whether ended jobs were locked, too), takes_running (whether the kind
---         changes running jobs), spread_s (null: none), those of the kind and the filter
--- A separate statement after the locks, so that the filter sees the current rows. The counters come
--- from the rows that this statement changes, so each item is counted once, however often a chunk is
--- repeated. Items store the old values and the new position, which an undo needs.
--- The names in braces are filled by chunk.py. For a move of the queue `email`, they are:
---   filter       j.queue = 'email', without the conditions on the kind
---   kind_filter  true: the conditions on the kind
---   skip_reason  null, unless batch/consequences skips jobs that have a tie
---   jobs         job_places; job_rows if the filter reads more than queue, priority and state
---   alike        the statement relocate_alike of kinds/relocate.sql; for other kinds, none_alike
---   apply        the kind's own statement: relocate, in the same file
-WITH picked AS MATERIALIZED (
+--         changes running jobs), spread_s (null: none), and the parameters of the kind and filter
+WITH
+-- 1. Read the locked jobs, as they were before the change.
+chunk AS MATERIALIZED (
     SELECT * FROM awa.picked_chunk()
-), outside AS MATERIALIZED (
-    SELECT awa.outside_lanes(ids, lanes) AS ids FROM picked
-), deferred AS NOT MATERIALIZED (  -- as they were before the change
-    SELECT k.* FROM awa.deferred_jobs k WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[])
-     ORDER BY k.job_id OFFSET 0
-), ended AS NOT MATERIALIZED (
-    SELECT k.* FROM awa.finished_jobs k
-     WHERE k.job_id = ANY ((SELECT ids FROM outside)::bigint[]) OFFSET 0
-), stays AS MATERIALIZED (  -- since when each deferred job has been deferred
-    SELECT array_agg(d.job_id) AS ids,
-           array_agg(coalesce(d.first_deferred_at, d.deferred_at)) AS since FROM deferred d
-), job_places AS NOT MATERIALIZED (  -- the locked jobs, without reading their rows in lanes
-    SELECT g.job_id AS id, l.queue, 'available'::text AS state, l.priority
-      FROM picked p
-     CROSS JOIN LATERAL (SELECT DISTINCT unnest(p.lanes) AS id) u
-     CROSS JOIN LATERAL (SELECT k.* FROM awa.lanes k WHERE k.lane_id = u.id OFFSET 0) l
-     CROSS JOIN LATERAL (SELECT p.ids[n]
-                           FROM unnest(array_positions(p.lanes, l.lane_id)) n) g(job_id)
+),
+jobs_outside_lanes AS MATERIALIZED (
+    SELECT awa.outside_lanes(ids, lanes) AS ids FROM chunk
+),
+locked_deferred_jobs AS NOT MATERIALIZED (
+    SELECT *
+      FROM awa.deferred_jobs
+     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
+     ORDER BY job_id
+    OFFSET 0
+),
+locked_ended_jobs AS NOT MATERIALIZED (
+    SELECT *
+      FROM awa.finished_jobs
+     WHERE job_id = ANY ((SELECT ids FROM jobs_outside_lanes)::bigint[])
+    OFFSET 0
+),
+deferral_times AS MATERIALIZED (  -- one row of arrays, sorted by job ID
+    SELECT array_agg(job_id) AS ids,
+           array_agg(coalesce(first_deferred_at, deferred_at)) AS since
+      FROM locked_deferred_jobs
+),
+-- A lane determines the queue, state and priority of its jobs, so their rows needn't be read.
+locked_job_summaries AS NOT MATERIALIZED (
+    SELECT job.id, lane.queue, 'available'::text AS state, lane.priority
+      FROM chunk
+     CROSS JOIN LATERAL (SELECT DISTINCT unnest(chunk.lanes) AS id) used_lane
+     CROSS JOIN LATERAL (SELECT * FROM awa.lanes WHERE lane_id = used_lane.id OFFSET 0) lane
+     CROSS JOIN LATERAL (SELECT chunk.ids[n] AS id
+                           FROM unnest(array_positions(chunk.lanes, lane.lane_id)) n) job
     UNION ALL
-    SELECT d.job_id, d.queue, d.state, d.priority FROM deferred d
+    SELECT job_id, queue, state, priority FROM locked_deferred_jobs
     UNION ALL
-    SELECT f.job_id, f.queue, f.state, f.priority FROM ended f WHERE %(ended)s
-), job_rows AS NOT MATERIALIZED (  -- the same jobs, with every column that a filter can read
-    SELECT r.job_id AS id, r.kind, l.queue, 'available'::text AS state, l.priority, r.attempt,
-           r.created_at, coalesce(r.run_at, r.created_at) AS run_at, r.args,
-           coalesce(r.tags, ARRAY[]::text[]) AS tags,
-           coalesce(r.errors, jsonb_build_array()) AS errors, NULL::timestamptz AS finalized_at,
-           r.metadata
-      FROM (SELECT g.*, k.queue, k.priority
-              FROM picked p, awa.spans_of(p.lanes, p.seqs, p.slots) g
-              JOIN awa.lanes k USING (lane_id) OFFSET 0) l
-     CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
-                          WHERE e.slot = l.slot AND e.lane_id = l.lane_id
-                            AND e.lane_seq BETWEEN l.first_seq AND l.last_seq
-                            AND (l.wanted IS NULL OR e.lane_seq <@ l.wanted)
-                          ORDER BY e.lane_seq OFFSET 0) r
+    SELECT job_id, queue, state, priority FROM locked_ended_jobs WHERE %(ended)s
+),
+-- The same jobs, with every column that a filter can read.
+locked_jobs AS NOT MATERIALIZED (
+    SELECT job.job_id AS id, job.kind, span.queue, 'available'::text AS state, span.priority,
+           job.attempt, job.created_at, job.args, job.metadata,
+           coalesce(job.run_at, job.created_at) AS run_at,
+           coalesce(job.tags, ARRAY[]::text[]) AS tags,
+           coalesce(job.errors, jsonb_build_array()) AS errors,
+           NULL::timestamptz AS finalized_at
+      FROM (SELECT positions.*, lane.queue, lane.priority
+              FROM chunk, awa.spans_of(chunk.lanes, chunk.seqs, chunk.slots) positions
+              JOIN awa.lanes lane USING (lane_id)
+            OFFSET 0) span
+     CROSS JOIN LATERAL (
+           SELECT entry.*
+             FROM awa.ready_entries entry
+            WHERE entry.slot = span.slot
+              AND entry.lane_id = span.lane_id
+              AND entry.lane_seq BETWEEN span.first_seq AND span.last_seq
+              AND (span.wanted IS NULL OR entry.lane_seq <@ span.wanted)
+            ORDER BY entry.lane_seq
+           OFFSET 0) job
     UNION ALL
-    SELECT d.job_id, d.kind, d.queue, d.state, d.priority, d.attempt, d.created_at, d.run_at,
-           d.args, coalesce(d.tags, ARRAY[]::text[]), coalesce(d.errors, jsonb_build_array()),
-           NULL::timestamptz, d.metadata
-      FROM deferred d
+    SELECT job_id, kind, queue, state, priority, attempt, created_at, args, metadata,
+           run_at,
+           coalesce(tags, ARRAY[]::text[]),
+           coalesce(errors, jsonb_build_array()),
+           NULL::timestamptz
+      FROM locked_deferred_jobs
     UNION ALL
-    SELECT f.job_id, f.kind, f.queue, f.state, f.priority, f.attempt, f.created_at,
-           coalesce(f.run_at, f.created_at), f.args, coalesce(f.tags, ARRAY[]::text[]),
-           coalesce(f.errors, jsonb_build_array()), f.finalized_at, f.metadata
-      FROM ended f WHERE %(ended)s
+    SELECT job_id, kind, queue, state, priority, attempt, created_at, args, metadata,
+           coalesce(run_at, created_at),
+           coalesce(tags, ARRAY[]::text[]),
+           coalesce(errors, jsonb_build_array()),
+           finalized_at
+      FROM locked_ended_jobs
+     WHERE %(ended)s
+),
 
--- CHECK AGAIN: leave out the jobs that no longer match, that are skipped because of a tie, or that
--- the preview has announced as skipped.
-), drifted AS MATERIALIZED (
-    SELECT k.id, min(k.reason) AS reason, min(k.detail) AS detail
-      FROM (SELECT s.job_id AS id, s.reason, s.detail FROM awa.announced_skips s
-             WHERE s.operation_id = %(id)s
-               AND s.job_id BETWEEN (SELECT items[1] FROM picked)
-                                AND (SELECT items[taken] FROM picked)
-            UNION ALL
-            SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END, NULL
-              FROM {jobs} j WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE
-            UNION ALL
-            -- A job's kind is read only if jobs may have been renamed since the submission.
-            SELECT j.id, 'filter_drift', NULL FROM job_rows j
-             WHERE ({kind_filter}) IS NOT TRUE AND EXISTS (
-                   SELECT FROM awa.batch_operations r
-                    WHERE (r.op_kind = 'set_kind' OR r.spec ->> 'op_kind' = 'set_kind')
-                      AND (r.finalized_at < (SELECT o.submitted_at FROM awa.batch_operations o
-                                              WHERE o.id = %(id)s)) IS NOT TRUE)) k
-     GROUP BY k.id
+-- 2. Check the jobs again, because they may have changed since the scan.
+skip_reasons AS (
+    -- The preview announced that the job would be skipped.
+    SELECT job_id AS id, reason, detail
+      FROM awa.announced_skips
+     WHERE operation_id = %(id)s
+       AND job_id BETWEEN (SELECT items[1] FROM chunk) AND (SELECT items[taken] FROM chunk)
+    UNION ALL
+    -- The job has a dependency, or no longer matches the filter.
+    SELECT j.id, CASE WHEN {filter} THEN {skip_reason} ELSE 'filter_drift' END, NULL
+      FROM {jobs} j
+     WHERE ({filter} AND {skip_reason} IS NULL) IS NOT TRUE
+    UNION ALL
+    -- The job's kind no longer matches. Only set_kind and its undo change a kind, so the rows are
+    -- read only if such an operation has been active since this one was submitted.
+    SELECT j.id, 'filter_drift', NULL
+      FROM locked_jobs j
+     WHERE ({kind_filter}) IS NOT TRUE
+       AND EXISTS (
+           SELECT FROM awa.batch_operations other
+            WHERE (other.op_kind = 'set_kind' OR other.spec ->> 'op_kind' = 'set_kind')
+              AND (other.finalized_at < (SELECT own.submitted_at
+                                           FROM awa.batch_operations own
+                                          WHERE own.id = %(id)s)) IS NOT TRUE)
+),
+skipped_jobs AS MATERIALIZED (
+    SELECT id, min(reason) AS reason, min(detail) AS detail
+      FROM skip_reasons
+     GROUP BY id
+),
 
--- CHANGE AT ONCE: a chunk whose jobs all get the same result needs no row for each job.
-), whole AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and still match
-    SELECT * FROM picked WHERE ids = items AND NOT EXISTS (SELECT FROM drifted) OFFSET 0
-), alike AS MATERIALIZED (
+-- 3. Change all jobs at once, if they get the same result. This saves a result row for each job.
+intact_chunk AS NOT MATERIALIZED (  -- the chunk, if all its jobs are locked and none is skipped
+    SELECT * FROM chunk WHERE ids = items AND NOT EXISTS (SELECT FROM skipped_jobs) OFFSET 0
+),
+shared_result AS MATERIALIZED (  -- one row, or none if the jobs are left to phase 4
     {alike}
-), noted_alike AS (
-    UPDATE awa.pending_items i
-       SET state = 'processed', before = (SELECT before FROM alike),
+),
+items_with_shared_result AS (
+    UPDATE awa.pending_items item
+       SET state = 'processed',
            processed_at = clock_timestamp(),
-           lane_id = (SELECT lane_id FROM alike), slot = (SELECT slot FROM alike),
-           lane_seq = (SELECT seqs FROM alike)[width_bucket(i.job_id, (SELECT items FROM picked))],
-           found_seq = i.job_id
-     WHERE i.ctid = ANY ((SELECT addresses FROM picked)::tid[]) AND EXISTS (SELECT FROM alike)
-    RETURNING i.job_id
+           before = (SELECT before FROM shared_result),
+           lane_id = (SELECT lane_id FROM shared_result),
+           slot = (SELECT slot FROM shared_result),
+           lane_seq = (SELECT seqs FROM shared_result)
+                      [width_bucket(item.job_id, (SELECT items FROM chunk))],
+           found_seq = item.job_id  -- these jobs were at their first position, which is their ID
+     WHERE item.ctid = ANY ((SELECT addresses FROM chunk)::tid[])
+       AND EXISTS (SELECT FROM shared_result)
+    RETURNING item.job_id
+),
 
--- CHANGE JOB BY JOB: otherwise the kind returns an awa.change_result for each chosen job.
-), chosen AS MATERIALIZED (
-    SELECT c.* FROM picked p,
-           awa.without_jobs(p.ids, p.lanes, p.seqs, p.slots, ARRAY(SELECT id FROM drifted)) c
-     WHERE NOT EXISTS (SELECT FROM alike)
-), progress AS MATERIALIZED (
+-- 4. Otherwise, change the jobs with a result for each.
+jobs_to_change AS MATERIALIZED (  -- one row of arrays: ids, lanes, seqs, slots
+    SELECT remaining.*
+      FROM chunk,
+           awa.without_jobs(chunk.ids, chunk.lanes, chunk.seqs, chunk.slots,
+                            ARRAY(SELECT id FROM skipped_jobs)) remaining
+     WHERE NOT EXISTS (SELECT FROM shared_result)
+),
+operation_progress AS MATERIALIZED (  -- for operations that spread their jobs over time
     SELECT * FROM awa.progress_of(%(id)s, %(spread_s)s)
-), changed AS MATERIALIZED (
+),
+change_results AS MATERIALIZED (  -- an awa.change_result for each job
     {apply}
-), noted AS (  -- the result of each item
-    UPDATE awa.pending_items i
-       SET state = CASE o.outcome WHEN 'moved' THEN 'processed'
-                        WHEN 'unique_conflict' THEN 'errored' WHEN 'too_many_tags' THEN 'errored'
-                        WHEN 'not_editable' THEN 'errored' ELSE 'skipped' END,
-           reason = CASE o.outcome WHEN 'moved' THEN NULL WHEN 'moved_away' THEN 'moved'
-                         ELSE o.outcome END,
-           error = o.detail, before = o.before, processed_at = clock_timestamp(),
-           lane_id = o.lane_id, lane_seq = o.lane_seq, slot = o.slot, attempt = o.attempt,
-           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM picked)
-                              [width_bucket(o.job_id, (SELECT items FROM picked))], 0),
+),
+-- Jobs that weren't locked and have no result yet. Some operations also change unlocked jobs, such
+-- as running ones.
+unlocked_job_ids AS (
+    SELECT unnest(rest) AS id FROM chunk
+    EXCEPT
+    SELECT id FROM skipped_jobs
+    EXCEPT
+    SELECT job_id FROM change_results WHERE (SELECT cardinality(rest) > 0 FROM chunk)
+),
+-- Why they weren't locked. The items of jobs that are left out here stay pending.
+unlocked_jobs AS (
+    SELECT job.job_id, job.reason
+      FROM (SELECT array_agg(id) AS ids FROM unlocked_job_ids HAVING count(*) > 0) unlocked,
+           awa.explain_not_waiting(unlocked.ids) job
+     -- An ended job that couldn't be locked is being changed by another session.
+     WHERE NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs finished
+                                       WHERE finished.job_id = job.job_id))
+       -- This job started after the operation had looked for running jobs.
+       AND NOT (%(takes_running)s AND job.reason = 'claimed')
+),
+item_results AS (
+    SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM change_results
+    UNION ALL
+    SELECT id,     reason,  detail, NULL,   NULL,    NULL,     NULL, NULL    FROM skipped_jobs
+    UNION ALL
+    SELECT job_id, reason,  NULL,   NULL,   NULL,    NULL,     NULL, NULL    FROM unlocked_jobs
+),
+items_with_own_result AS (
+    UPDATE awa.pending_items item
+       SET state = CASE result.outcome
+                       WHEN 'moved' THEN 'processed'  -- the outcome of every successful change
+                       WHEN 'unique_conflict' THEN 'errored'
+                       WHEN 'too_many_tags' THEN 'errored'
+                       WHEN 'not_editable' THEN 'errored'
+                       ELSE 'skipped'
+                   END,
+           reason = CASE result.outcome
+                        WHEN 'moved' THEN NULL
+                        WHEN 'moved_away' THEN 'moved'  -- somebody else has moved the job
+                        ELSE result.outcome
+                    END,
+           error = result.detail,
+           processed_at = clock_timestamp(),
+           before = result.before,
+           -- Where the job is now. An undo checks that it is still there.
+           lane_id = result.lane_id,
+           lane_seq = result.lane_seq,
+           slot = result.slot,
+           attempt = result.attempt,
+           -- Where the job was: its position, or since when it had been deferred. With these,
+           -- several operations can be undone in turn. See awa.earlier_places.
+           found_seq = nullif((SELECT awa.positions_by_item(items, ids, seqs) FROM chunk)
+                              [width_bucket(result.job_id, (SELECT items FROM chunk))], 0),
            found_deferred_at = CASE
-               WHEN o.before ->> 'state' NOT IN ('failed', 'cancelled')
-                    AND o.job_id = (SELECT ids FROM stays)
-                                   [width_bucket(o.job_id, (SELECT ids FROM stays))]
-               THEN (SELECT since FROM stays)[width_bucket(o.job_id, (SELECT ids FROM stays))] END
-      FROM (SELECT job_id, outcome, detail, before, lane_id, lane_seq, slot, attempt FROM changed
-            UNION ALL
-            SELECT id, reason, detail, NULL, NULL, NULL, NULL, NULL FROM drifted
-            UNION ALL
-            SELECT e.job_id, e.reason, NULL, NULL, NULL, NULL, NULL, NULL
-              FROM (SELECT array_agg(k.id) AS ids
-                      FROM (SELECT unnest(rest) FROM picked
-                            EXCEPT SELECT id FROM drifted
-                            EXCEPT SELECT job_id FROM changed
-                                    WHERE (SELECT cardinality(rest) > 0 FROM picked)) k(id)
-                    HAVING count(*) > 0) u, awa.explain_not_waiting(u.ids) e
-             -- An ended job that could not be locked is being changed by others.
-             WHERE NOT (%(ended)s AND EXISTS (SELECT FROM awa.finished_jobs f
-                                               WHERE f.job_id = e.job_id))
-               -- This job has started after the kind looked for running ones.
-               AND NOT (%(takes_running)s AND e.reason = 'claimed')) o
-     -- By row address, found by a binary search. The planner has no statistics about a new
-     -- operation, and may make a join by key quadratic.
-     WHERE i.ctid = (SELECT addresses FROM picked)[width_bucket(o.job_id,
-                                                                (SELECT items FROM picked))]
-       AND i.job_id IS NOT DISTINCT FROM o.job_id
+               WHEN result.before ->> 'state' NOT IN ('failed', 'cancelled')
+                AND result.job_id = (SELECT ids FROM deferral_times)
+                                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+               THEN (SELECT since FROM deferral_times)
+                    [width_bucket(result.job_id, (SELECT ids FROM deferral_times))]
+           END
+      FROM item_results result
+     WHERE item.ctid = (SELECT addresses FROM chunk)
+                       [width_bucket(result.job_id, (SELECT items FROM chunk))]
+       -- Unlike =, this comparison can't become the key of the join.
+       AND item.job_id IS NOT DISTINCT FROM result.job_id
        -- An open transaction holds the job or its unique key, so the item waits for a later pass.
-       AND o.outcome <> 'locked'
-    RETURNING i.job_id, i.state, i.reason
-)
+       AND result.outcome <> 'locked'
+    RETURNING item.job_id, item.state, item.reason
+),
 
--- COUNT: add the results of these items to the operation.
-SELECT (a.operation).*, a.locked_s, a.awaited_s, s.sums, p.taken
-  FROM (SELECT coalesce(jsonb_agg(k), '[]') AS sums
-          FROM (SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items,
-                       max(job_id) AS last_id
-                  FROM noted GROUP BY state, noted.reason
-                UNION ALL
-                SELECT 'processed', 'changed', count(*), max(job_id)
-                  FROM noted_alike HAVING count(*) > 0) k) s,
-       picked p, progress g,
-       awa.account_chunk(%(id)s, %(runner)s, s.sums, p.taken, p.cursor, p.pause_s, g.spread_from) a
+-- 5. Count the results, and add them to the operation.
+result_counts AS (
+    SELECT state, coalesce(reason, 'changed') AS reason, count(*) AS items, max(job_id) AS last_id
+      FROM items_with_own_result item
+     GROUP BY item.state, item.reason
+    UNION ALL
+    SELECT 'processed', 'changed', count(*), max(job_id)
+      FROM items_with_shared_result
+    HAVING count(*) > 0
+)
+SELECT (updated.operation).*, updated.locked_s, updated.awaited_s, totals.sums, chunk.taken
+  FROM (SELECT coalesce(jsonb_agg(result_counts), '[]') AS sums FROM result_counts) totals,
+       chunk,
+       operation_progress,
+       awa.account_chunk(%(id)s, %(runner)s, totals.sums, chunk.taken, chunk.cursor, chunk.pause_s,
+                         operation_progress.spread_from) updated
 
 
 -- name: none_alike
@@ -194,7 +306,7 @@ SELECT i.job_id
 -- moves: item pending -> errored
 -- bound: one item
 -- params: id, job_id, reason, error, cursor, runner
-WITH noted AS (
+WITH errored_item AS (
     UPDATE awa.pending_items
        SET state = 'errored', reason = %(reason)s, error = %(error)s,
            processed_at = clock_timestamp()
@@ -202,18 +314,18 @@ WITH noted AS (
     RETURNING job_id
 ), totals AS (
     INSERT INTO awa.batch_operation_totals AS t (operation_id, outcome, reason, items)
-    SELECT %(id)s, 'errored', %(reason)s, 1 FROM noted
+    SELECT %(id)s, 'errored', %(reason)s, 1 FROM errored_item
     ON CONFLICT (operation_id, outcome, reason) DO UPDATE SET items = t.items + 1
 )
 UPDATE awa.batch_operations b
    SET errored = b.errored + 1,
-       last_error = format('job %%s: %%s', n.job_id, %(error)s::text),
+       last_error = format('job %%s: %%s', errored_item.job_id, %(error)s::text),
        cursor = %(cursor)s,
        runner_instance = %(runner)s,
        wait_until = NULL,
        paced_until = transaction_timestamp()
            + make_interval(secs => 1::float8 / b.max_rows_per_second),
        updated_at = clock_timestamp()
-  FROM noted n
+  FROM errored_item
  WHERE b.id = %(id)s
 RETURNING b.*

@@ -12,39 +12,57 @@ CREATE OR REPLACE FUNCTION awa.pick_chunk(
 RETURNS void
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    after constant bigint := coalesce(p_cursor ->> 'after', '0');
+    after_id constant bigint := coalesce(p_cursor ->> 'after', '0');
     pass constant int := p_cursor ->> 'pass';
-    again bigint := p_cursor ->> 'again';
+    first_unlocked_id bigint := p_cursor ->> 'again';  -- where the next pass will begin
+    last_read_id bigint;                               -- null if this chunk ends the pass
     chunk refcursor := 'awa_chunk';
-    upto bigint;
-    s record;
-    k record;
+    items record;
+    jobs record;
 BEGIN
     PERFORM set_config('awa.in_bulk', 'on', true);  -- see awa.report_failed_children
     PERFORM set_config('awa.chunk_of', p_id::text, true);  -- see awa.undo_changes
-    SELECT coalesce(array_agg(t.job_id), '{}') AS ids, array_agg(t.ctid) AS addresses,
-           array_agg(t.lane_id) AS lanes, array_agg(t.lane_seq) AS seqs, array_agg(t.slot) AS slots,
-           array_agg(t.job_id) FILTER (WHERE t.attempt IS NOT NULL) AS completed
-      INTO s
-      FROM (SELECT * FROM (SELECT i.job_id, i.lane_id, i.lane_seq, i.slot, i.attempt, i.state, i.ctid
-                             FROM awa.batch_operation_items i
-                            WHERE i.operation_id = p_id AND i.job_id > after
-                            ORDER BY i.job_id LIMIT p_walk) w
-             WHERE w.state = 'pending' ORDER BY w.job_id LIMIT p_rows) t;
-    upto := coalesce(s.ids[p_rows], (SELECT i.job_id FROM awa.batch_operation_items i
-                                      WHERE i.operation_id = p_id AND i.job_id > after
-                                      ORDER BY i.job_id OFFSET p_walk - 1 LIMIT 1));
-    k := awa.without_jobs(s.ids, s.lanes, s.seqs, s.slots, s.completed);
-    k := awa.lock_jobs_set(k.ids, k.lanes, k.seqs, k.slots, p_ended);
-    again := least(again, k.rest[1]);
+
+    -- 1. Take the next pending items.
+    WITH next_items AS (
+        SELECT job_id, lane_id, lane_seq, slot, attempt, state, ctid
+          FROM awa.batch_operation_items
+         WHERE operation_id = p_id AND job_id > after_id
+         ORDER BY job_id
+         LIMIT p_walk
+    ), taken_items AS (
+        SELECT * FROM next_items WHERE state = 'pending' ORDER BY job_id LIMIT p_rows
+    )
+    SELECT coalesce(array_agg(job_id), '{}') AS ids,
+           array_agg(ctid) AS addresses,
+           array_agg(lane_id) AS lanes,
+           array_agg(lane_seq) AS seqs,
+           array_agg(slot) AS slots,
+           array_agg(job_id) FILTER (WHERE attempt IS NOT NULL) AS completed
+      INTO items
+      FROM taken_items;
+    last_read_id := coalesce(items.ids[p_rows],
+                             (SELECT job_id FROM awa.batch_operation_items
+                               WHERE operation_id = p_id AND job_id > after_id
+                               ORDER BY job_id OFFSET p_walk - 1 LIMIT 1));
+
+    -- 2. Lock their jobs.
+    jobs := awa.without_jobs(items.ids, items.lanes, items.seqs, items.slots, items.completed);
+    jobs := awa.lock_jobs_set(jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, p_ended);
+    first_unlocked_id := least(first_unlocked_id, jobs.rest[1]);
+
+    -- 3. Leave the chunk for awa.picked_chunk.
     OPEN chunk NO SCROLL FOR
-    SELECT cardinality(s.ids), s.ids, s.addresses, k.ids, k.lanes, k.seqs, k.slots,
-           k.rest || s.completed,
-           jsonb_strip_nulls(CASE WHEN upto IS NULL
-               THEN jsonb_build_object('after', coalesce(again, 1) - 1,
+    SELECT cardinality(items.ids), items.ids, items.addresses,
+           jobs.ids, jobs.lanes, jobs.seqs, jobs.slots,
+           jobs.rest || items.completed,
+           jsonb_strip_nulls(CASE WHEN last_read_id IS NULL
+               THEN jsonb_build_object('after', coalesce(first_unlocked_id, 1) - 1,
                                        'pass', coalesce(pass, 1) + 1)
-               ELSE jsonb_build_object('after', upto, 'pass', pass, 'again', again) END),
-           CASE WHEN upto IS NULL THEN p_pause_s END;
+               ELSE jsonb_build_object('after', last_read_id,
+                                       'pass', pass,
+                                       'again', first_unlocked_id) END),
+           CASE WHEN last_read_id IS NULL THEN p_pause_s END;
 END $$;
 
 -- Returns the chunk of awa.pick_chunk, once: its items and their row addresses, the result of
@@ -68,7 +86,9 @@ CREATE OR REPLACE FUNCTION awa.positions_by_item(p_items bigint[], p_ids bigint[
 RETURNS bigint[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
-    IF p_ids = p_items THEN RETURN array_replace(p_seqs, NULL, 0); END IF;
+    IF p_ids = p_items THEN
+        RETURN array_replace(p_seqs, NULL, 0);
+    END IF;
     RETURN ARRAY(SELECT coalesce(max(u.seq), 0) FROM unnest(p_ids || p_items, p_seqs) u(id, seq)
                   GROUP BY u.id ORDER BY u.id);
 END $$;

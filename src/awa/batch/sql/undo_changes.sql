@@ -10,8 +10,8 @@
 --         outcome is moved_away, changed_since, waiting_external, finished, cancelled, was_running
 --         or forgotten.
 -- Runs in a new statement after the caller has locked the rows, so it sees all committed changes.
--- With p_also_ran, jobs that still wait where a move has put them return although they have changed.
--- The stored spec of the chunk's undo has the same effect, so that a leader needn't know the option.
+-- With p_also_ran, a job that still waits in the queue to which it was moved returns even if it has
+-- run since. The option is also read from the undo's stored spec, so a leader needn't pass it.
 DROP FUNCTION IF EXISTS awa.undo_changes(uuid, bigint[], int[], bigint[], smallint[]);
 CREATE OR REPLACE FUNCTION awa.undo_changes(
     p_operation uuid, p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[],
@@ -25,38 +25,50 @@ DECLARE
         SELECT FROM awa.batch_operations o
          WHERE o.id = nullif(current_setting('awa.chunk_of', true), '')::uuid
            AND o.spec @> '{"also_ran": true}');
-    k record;
+    jobs record;  -- a group of jobs that one call can restore, or that share a reason to be skipped
 BEGIN
     PERFORM awa.require_read_committed();
-    FOR k IN
-        WITH stayed AS MATERIALIZED (
+    FOR jobs IN
+        -- Most jobs are still at the position where the operation left them. Only the others need
+        -- the full check.
+        WITH untouched_jobs AS MATERIALIZED (
             SELECT * FROM awa.jobs_as_left(p_operation, p_ids, p_lanes, p_seqs, p_slots)
-        ), checked AS (
-            SELECT v.* FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots,
-                                             ARRAY(SELECT s.job_id FROM stayed s)) r,
-                   awa.values_to_restore(p_operation, r.ids, r.lanes, r.seqs, r.slots, also_ran) v
-             WHERE r.ids <> '{}'
+        ), checked_jobs AS (
+            SELECT job.*
+              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots,
+                                    ARRAY(SELECT job_id FROM untouched_jobs)) remaining,
+                   awa.values_to_restore(p_operation, remaining.ids, remaining.lanes,
+                                         remaining.seqs, remaining.slots, also_ran) job
+             WHERE remaining.ids <> '{}'
         )
-        SELECT v.why, v.before ? 'state' AS has_state,
-               CASE WHEN NOT v.before ? 'state' THEN v.before END AS before,
-               array_agg(v.before) AS befores, array_agg(v.job_id) AS ids,
-               array_agg(v.lane_id) AS lanes, array_agg(v.lane_seq) AS seqs,
-               array_agg(v.slot) AS slots
-          FROM (SELECT * FROM stayed UNION ALL SELECT * FROM checked) v
-         GROUP BY 1, 2, 3 ORDER BY 1, 2, 3
+        SELECT job.why AS skip_reason,
+               job.before ? 'state' AS restores_state,
+               CASE WHEN NOT job.before ? 'state' THEN job.before END AS shared_before,
+               array_agg(job.before) AS befores,
+               array_agg(job.job_id) AS ids,
+               array_agg(job.lane_id) AS lanes,
+               array_agg(job.lane_seq) AS seqs,
+               array_agg(job.slot) AS slots
+          FROM (SELECT * FROM untouched_jobs UNION ALL SELECT * FROM checked_jobs) job
+         GROUP BY skip_reason, restores_state, shared_before
+         ORDER BY skip_reason, restores_state, shared_before
     LOOP
-        IF k.has_state THEN
-            RETURN QUERY SELECT c.* FROM awa.restore_jobs(k.ids, k.lanes, k.seqs, k.slots,
-                                                          k.befores) c;
-        ELSIF k.before ?| '{with_tags,without_tags,max_attempts}' THEN
-            RETURN QUERY SELECT c.* FROM awa.amend_jobs(k.ids, k.lanes, k.seqs, k.slots,
-                                                        k.before) c;
-        ELSIF k.why IS NULL THEN
-            RETURN QUERY SELECT r.* FROM awa.relocate(
-                k.ids, k.lanes, k.seqs, k.slots, k.before ->> 'queue',
-                (k.before ->> 'priority')::int, k.before) r;
+        IF jobs.restores_state THEN
+            -- The operation changed their state or due time, as a cancellation or a retry does.
+            RETURN QUERY SELECT * FROM awa.restore_jobs(
+                jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, jobs.befores);
+        ELSIF jobs.shared_before ?| '{with_tags,without_tags,max_attempts}' THEN
+            RETURN QUERY SELECT * FROM awa.amend_jobs(
+                jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, jobs.shared_before);
+        ELSIF jobs.skip_reason IS NULL THEN
+            -- The operation changed their queue or priority.
+            RETURN QUERY SELECT * FROM awa.relocate(
+                jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, jobs.shared_before ->> 'queue',
+                (jobs.shared_before ->> 'priority')::int, jobs.shared_before);
         ELSE
-            RETURN QUERY SELECT r.* FROM unnest(k.ids) u(id), awa.not_moved(u.id, k.why) r;
+            RETURN QUERY
+            SELECT result.*
+              FROM unnest(jobs.ids) job(id), awa.not_moved(job.id, jobs.skip_reason) result;
         END IF;
     END LOOP;
 END $$;
@@ -113,59 +125,84 @@ CREATE OR REPLACE FUNCTION awa.values_to_restore(
     p_also_ran boolean DEFAULT false)
 RETURNS TABLE (job_id bigint, lane_id int, lane_seq bigint, slot smallint, why text, before jsonb)
 LANGUAGE sql VOLATILE AS $$
-    SELECT k.id, k.lane_id, k.lane_seq, k.slot, k.why, CASE WHEN k.why IS NULL THEN k.before END
-      FROM (SELECT u.id, u.lane_id, u.lane_seq, u.slot, i.before,
-                   CASE WHEN i.before IS NULL THEN 'forgotten'
-                        WHEN i.before ->> 'state' = 'running' THEN 'was_running'
-                        -- The usual case of awa.is_as_ended, which is too slow to call for each job
-                        WHEN f.state = 'cancelled' AND f.finalized_at <= i.processed_at
-                             AND i.lane_id IS NULL AND NOT i.before ?| '{dlq,callback_id}' THEN NULL
-                        WHEN f.job_id IS NOT NULL AND (
-                             SELECT awa.is_as_ended(x, f.finalized_at)
-                               FROM awa.batch_operation_items x
-                              WHERE x.ctid = i.ctid) THEN NULL
-                        WHEN f.state = 'cancelled' THEN 'cancelled'
-                        WHEN f.job_id IS NOT NULL THEN 'finished'
-                        WHEN awa.is_wanted_back(i.before, i.processed_at, l.queue,
-                                                coalesce(d.queue, n.queue),
-                                                coalesce(d.metadata, r.metadata),
-                                                coalesce(d.replaced_at, r.replaced_at)) THEN NULL
-                        WHEN p_also_ran THEN nullif(w.why, 'changed_since')
-                        WHEN w.why IS NOT NULL THEN w.why
-                        WHEN awa.is_set_since(i.before, i.processed_at,
-                                              coalesce(d.run_at, r.run_at, r.created_at),
-                                              coalesce(d.max_attempts, r.max_attempts),
-                                              coalesce(d.replaced_at, r.replaced_at))
-                             THEN 'changed_since' END AS why
-              FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
-                   u(id, lane_id, lane_seq, slot)
-              -- A full join prevents a nested loop. It adds no rows, because each row matches a
-              -- job.
-              FULL JOIN (SELECT x.ctid, x.* FROM awa.batch_operation_items x
-                          WHERE x.operation_id = p_operation AND x.job_id = ANY (p_ids)
-                            AND x.state = 'processed' ORDER BY x.job_id) i ON i.job_id = u.id
-              FULL JOIN (SELECT x.* FROM awa.deferred_jobs x
-                          WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
-                          ORDER BY x.job_id) d ON d.job_id = u.id
-              FULL JOIN (SELECT x.* FROM awa.finished_jobs x
-                          WHERE x.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))) f
-                ON f.job_id = u.id
-              -- A job with the same position is in the same lane.
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = i.lane_id
-                                    AND (i.lane_seq = u.lane_seq) IS NOT TRUE OFFSET 0) l ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.lanes x WHERE x.lane_id = u.lane_id
-                                    AND l.lane_id IS NOT NULL OFFSET 0) n ON true
-              LEFT JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
-                                  WHERE (i.lane_seq IS DISTINCT FROM u.lane_seq
-                                         OR i.before ?& '{state,instead_of}')
-                                    AND x.slot = u.slot AND x.lane_id = u.lane_id
-                                    AND x.lane_seq = u.lane_seq OFFSET 0) r ON true
-             CROSS JOIN LATERAL awa.check_waiting(
-                   p_operation, u.id, i.before, i.processed_at, i.lane_id, l.queue, l.priority,
-                   i.lane_seq, i.attempt, d.state, coalesce(d.queue, n.queue),
-                   coalesce(d.priority, n.priority), u.lane_seq, coalesce(d.attempt, r.attempt),
-                   coalesce(d.first_deferred_at, d.deferred_at)) w
-             OFFSET 0) k;
+    WITH checked_jobs AS (
+        SELECT job.id, job.lane_id, job.lane_seq, job.slot, item.before,
+               -- The first matching case decides. Null means that the job can be restored.
+               CASE WHEN item.before IS NULL THEN 'forgotten'
+                    WHEN item.before ->> 'state' = 'running' THEN 'was_running'
+
+                    -- An ended job is restored only if the operation itself ended it. The first
+                    -- case is a shortcut, because awa.is_as_ended is too slow to call for each job.
+                    WHEN ended.state = 'cancelled'
+                         AND ended.finalized_at <= item.processed_at
+                         AND item.lane_id IS NULL
+                         AND NOT item.before ?| '{dlq,callback_id}' THEN NULL
+                    WHEN ended.job_id IS NOT NULL
+                         AND (SELECT awa.is_as_ended(item_row, ended.finalized_at)
+                                FROM awa.batch_operation_items item_row
+                               WHERE item_row.ctid = item.ctid) THEN NULL
+                    WHEN ended.state = 'cancelled' THEN 'cancelled'
+                    WHEN ended.job_id IS NOT NULL THEN 'finished'
+
+                    -- A waiting job is restored unless that would overwrite a later change.
+                    WHEN awa.is_wanted_back(
+                             item.before, item.processed_at, item_lane.queue,
+                             coalesce(deferred.queue, job_lane.queue),
+                             coalesce(deferred.metadata, entry.metadata),
+                             coalesce(deferred.replaced_at, entry.replaced_at)) THEN NULL
+                    WHEN p_also_ran THEN nullif(waiting_check.why, 'changed_since')
+                    WHEN waiting_check.why IS NOT NULL THEN waiting_check.why
+                    WHEN awa.is_set_since(
+                             item.before, item.processed_at,
+                             coalesce(deferred.run_at, entry.run_at, entry.created_at),
+                             coalesce(deferred.max_attempts, entry.max_attempts),
+                             coalesce(deferred.replaced_at, entry.replaced_at)) THEN 'changed_since'
+               END AS why
+          FROM (SELECT unnest(p_ids), unnest(p_lanes), unnest(p_seqs), unnest(p_slots))
+               job(id, lane_id, lane_seq, slot)
+          -- A full join prevents a nested loop. It adds no rows, because each row matches a job.
+          FULL JOIN (SELECT i.ctid, i.* FROM awa.batch_operation_items i
+                      WHERE i.operation_id = p_operation
+                        AND i.job_id = ANY (p_ids)
+                        AND i.state = 'processed'
+                      ORDER BY i.job_id) item ON item.job_id = job.id
+          FULL JOIN (SELECT d.* FROM awa.deferred_jobs d
+                      WHERE d.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))
+                      ORDER BY d.job_id) deferred ON deferred.job_id = job.id
+          FULL JOIN (SELECT f.* FROM awa.finished_jobs f
+                      WHERE f.job_id = ANY (awa.outside_lanes(p_ids, p_lanes))) ended
+            ON ended.job_id = job.id
+          -- The lane in which the operation left the job, and its current lane. They can only
+          -- differ if the position does, so they aren't read otherwise.
+          LEFT JOIN LATERAL (SELECT l.* FROM awa.lanes l
+                              WHERE l.lane_id = item.lane_id
+                                AND (item.lane_seq = job.lane_seq) IS NOT TRUE
+                             OFFSET 0) item_lane ON true
+          LEFT JOIN LATERAL (SELECT l.* FROM awa.lanes l
+                              WHERE l.lane_id = job.lane_id
+                                AND item_lane.lane_id IS NOT NULL
+                             OFFSET 0) job_lane ON true
+          LEFT JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
+                              WHERE (item.lane_seq IS DISTINCT FROM job.lane_seq
+                                     OR item.before ?& '{state,instead_of}')
+                                AND e.slot = job.slot
+                                AND e.lane_id = job.lane_id
+                                AND e.lane_seq = job.lane_seq
+                             OFFSET 0) entry ON true
+         CROSS JOIN LATERAL awa.check_waiting(
+               p_operation, job.id, item.before, item.processed_at,
+               item.lane_id, item_lane.queue, item_lane.priority, item.lane_seq, item.attempt,
+               p_now_state => deferred.state,
+               p_now_queue => coalesce(deferred.queue, job_lane.queue),
+               p_now_priority => coalesce(deferred.priority, job_lane.priority),
+               p_now_seq => job.lane_seq,
+               p_now_attempt => coalesce(deferred.attempt, entry.attempt),
+               p_deferred_at => coalesce(deferred.first_deferred_at, deferred.deferred_at)
+               ) waiting_check
+        OFFSET 0  -- computes `why` once, and not at each reference
+    )
+    SELECT id, lane_id, lane_seq, slot, why, CASE WHEN why IS NULL THEN before END
+      FROM checked_jobs;
 $$;
 
 -- Returns whether an ended job hasn't changed since an operation ended it, and can be restored. A
@@ -224,7 +261,8 @@ RETURNS TABLE (seq bigint, deferred_at timestamptz)
 LANGUAGE sql STABLE BEGIN ATOMIC
     WITH RECURSIVE undos AS MATERIALIZED (
         SELECT o.id, o.undo_of FROM awa.batch_operations o
-         WHERE o.undo_of <> p_operation AND NOT o.spec ? 'also_ran'  -- it can't take back an attempt
+         WHERE o.undo_of <> p_operation
+           AND NOT o.spec ? 'also_ran'  -- such an undo can't take back an attempt
            AND o.submitted_at > (SELECT x.submitted_at FROM awa.batch_operations x
                                   WHERE x.id = p_operation)
     ), places(seq, deferred_at, until) AS (

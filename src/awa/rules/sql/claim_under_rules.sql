@@ -11,51 +11,66 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
     has_held boolean := EXISTS (SELECT FROM awa.limits_holding(p_queue) h WHERE NOT h.spec ? 'per');
-    served int := 0; has_more boolean := false;
-    sweeps int := 4;  -- how many more sweeps this claim may run
+    claimed_count int := 0;
+    has_more boolean := false;
+    sweeps_left int := 4;
     is_busy boolean := false;  -- another session has one of the lanes
-    lane awa.lanes; room int; again_s float8; taken record; released record;
+    lane awa.lanes;
+    lane_limit int;
+    again_s float8;
+    lane_claim record;
+    released record;
 BEGIN
+    -- Round 0 claims from the queue's lanes. Each later round claims the jobs that rules released
+    -- at the end of the round before.
     FOR round IN 0 .. 10 LOOP
         FOREACH lane IN ARRAY p_lanes LOOP
-            room := CASE WHEN p_aged_lanes > 0 THEN p_aged_share ELSE p_limit END - served;
+            lane_limit := CASE WHEN p_aged_lanes > 0 THEN p_aged_share ELSE p_limit END
+                          - claimed_count;
             p_aged_lanes := p_aged_lanes - 1;
-            CONTINUE WHEN room <= 0;
+            CONTINUE WHEN lane_limit <= 0;
             -- A limit is holding jobs, so hold the next ones in one large step, which is cheaper.
-            IF has_held THEN PERFORM awa.sweep_lane(lane.lane_id, 1, 250); END IF;
+            IF has_held THEN
+                PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
+            END IF;
             LOOP
-                taken := awa.claim_lane(p_runtime, lane.lane_id, room, p_claimed_at, deadline,
-                                        true, p_has_rate, p_may_bypass);
-                has_more := has_more OR taken.o_more;
-                served := served + taken.o_jobs; room := room - taken.o_jobs;
-                IF taken.o_jobs > 0 THEN
-                    IF taken.o_expired > 0 AND p_note.kind = 'rate' THEN
+                lane_claim := awa.claim_lane(
+                    p_runtime, lane.lane_id, lane_limit, p_claimed_at, deadline,
+                    p_ruled => true, p_has_rate => p_has_rate, p_may_bypass => p_may_bypass);
+                has_more := has_more OR lane_claim.o_more;
+                claimed_count := claimed_count + lane_claim.o_jobs;
+                lane_limit := lane_limit - lane_claim.o_jobs;
+                IF lane_claim.o_jobs > 0 THEN
+                    IF lane_claim.o_expired > 0 AND p_note.kind = 'rate' THEN
                         p_note.run_at := p_claimed_at;
                     END IF;
                     RETURN QUERY SELECT * FROM awa.claimed_jobs(
-                        lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs,
-                        taken.o_slot, p_claimed_at, deadline);
+                        lane.lane_id, p_queue, lane.priority, lane_claim.o_claim_no,
+                        lane_claim.o_seqs, lane_claim.o_slot, p_claimed_at, deadline);
                 END IF;
-                is_busy := is_busy OR taken.o_diverted IS NULL;
-                EXIT WHEN taken.o_diverted IS NOT TRUE;
+                is_busy := is_busy OR lane_claim.o_diverted IS NULL;
+                EXIT WHEN lane_claim.o_diverted IS NOT TRUE;
                 -- A rule removed jobs from this claim. Sweep the lane for more, and claim again.
-                again_s := 0; sweeps := sweeps - 1;
-                EXIT WHEN sweeps < 0;
+                again_s := 0;
+                sweeps_left := sweeps_left - 1;
+                EXIT WHEN sweeps_left < 0;
                 PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
             END LOOP;
         END LOOP;
-        EXIT WHEN p_limit = 0 OR round = 10 OR round > 0 AND served = p_limit;
+        EXIT WHEN p_limit = 0 OR round = 10 OR (round > 0 AND claimed_count = p_limit);
         released := awa.release_for_claim(
             p_queue, p_limit,
-            CASE WHEN served = p_limit OR NOT is_busy AND has_more IS NOT TRUE
-                 THEN p_limit - served END,
-            p_claimed_at, has_more IS FALSE AND sweeps >= 0, round);
+            CASE WHEN claimed_count = p_limit OR (NOT is_busy AND has_more IS NOT TRUE)
+                 THEN p_limit - claimed_count END,
+            p_claimed_at, has_more IS FALSE AND sweeps_left >= 0, round);
         again_s := least(again_s, released.again_s);
         EXIT WHEN released.lanes IS NULL;
-        p_lanes := released.lanes; has_held := false; p_aged_lanes := 0;
+        p_lanes := released.lanes;
+        has_held := false;
+        p_aged_lanes := 0;
     END LOOP;
-    IF served < p_limit OR p_note.kind IS NOT NULL THEN
-        RETURN QUERY SELECT * FROM awa.claim_note(p_note, p_limit, served, has_more, again_s,
+    IF claimed_count < p_limit OR p_note.kind IS NOT NULL THEN
+        RETURN QUERY SELECT * FROM awa.claim_note(p_note, p_limit, claimed_count, has_more, again_s,
                                                   p_claimed_at);
     END IF;
 END $$;

@@ -3,7 +3,6 @@
 -- index: ready_entries primary key
 -- bound: the given rows
 -- params: runtime, then arrays of equal length: lane, claim_no, lane_seq
-
 CREATE OR REPLACE FUNCTION awa.complete(p_runtime uuid, p_lanes int[], p_claim_nos bigint[],
                                         p_seqs bigint[])
 RETURNS TABLE (lane_seq bigint)
@@ -12,15 +11,20 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-    ended int8multirange;
+    completed_seqs int8multirange;
 BEGIN
     PERFORM awa.require_read_committed();
     IF EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL AND r.action = 'breaker') THEN
         PERFORM awa.tally_completions(p_lanes, p_seqs);
     END IF;
+
+    -- 1. Lock the claims, so that nobody else ends these attempts at the same time.
     PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.pause_point('finish.after_locks');
-    WITH closed AS (
+
+    -- 2. Complete the plain jobs. This is a new statement, so it sees attempts that ended before
+    -- the locks were granted.
+    WITH completed_jobs AS (
         UPDATE awa.ready_entries r SET closed_at = clock_timestamp()
           FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
          WHERE r.lane_id = u.lane_id AND r.lane_seq = u.lane_seq AND r.claim_id = u.claim_no
@@ -28,15 +32,20 @@ BEGIN
            AND (p_runtime IS NULL OR r.runtime_id = p_runtime) AND NOT awa.is_keyed(r)
         RETURNING r.lane_seq
     )
-    SELECT coalesce(range_agg(int8range(c.lane_seq, c.lane_seq + 1)), '{}') INTO ended
-      FROM closed c;
-    IF awa.positions_in(ended) < cardinality(p_seqs) THEN
-        ended := ended + awa.complete_keyed(p_runtime, p_lanes, p_claim_nos, p_seqs, ended);
+    SELECT coalesce(range_agg(int8range(c.lane_seq, c.lane_seq + 1)), '{}') INTO completed_seqs
+      FROM completed_jobs c;
+
+    -- 3. Complete the jobs that have a key or belong to a workflow.
+    IF awa.positions_in(completed_seqs) < cardinality(p_seqs) THEN
+        completed_seqs := completed_seqs + awa.complete_keyed(
+            p_runtime, p_lanes, p_claim_nos, p_seqs, completed_seqs);
     END IF;
+
+    -- 4. Clean up, notify waiting clients, and return the attempts that the caller had lost.
     PERFORM awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.announce_attempts(p_lanes, p_seqs);
-    IF awa.positions_in(ended) < cardinality(p_seqs) THEN
-        RETURN QUERY SELECT DISTINCT s FROM unnest(p_seqs) s WHERE NOT ended @> s;
+    IF awa.positions_in(completed_seqs) < cardinality(p_seqs) THEN
+        RETURN QUERY SELECT DISTINCT s FROM unnest(p_seqs) s WHERE NOT completed_seqs @> s;
     END IF;
 END $$;
 

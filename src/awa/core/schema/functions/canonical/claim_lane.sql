@@ -2,64 +2,98 @@
 -- moves: available -> running
 -- index: ready_entries_waiting
 -- bound: p_limit rows, and the locked ones among them
--- params: runtime, lane, limit, claimed_at, deadline_at. Returns the claim's number, the positions,
---         their number, and whether another call may find more at once (null: once other sessions
---         release jobs). Call it only through awa.claim, which sets the planner's options.
---         o_slot is always null, because this storage has no partitions.
---         With p_ruled, rules take their jobs first, and o_diverted says whether they took any.
---         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
---         p_may_bypass is ignored, because this storage locks no lanes.
--- SKIP LOCKED checks the newest version of a row, so rows that were claimed, moved or cancelled
--- since this statement's snapshot are skipped.
+-- params: the same parameters and results as in lanes/claim_lane.sql, with two exceptions. o_slot
+--         is always null, because this storage has no partitions. p_may_bypass is ignored, because
+--         this storage locks no lanes.
+-- Call it only through awa.claim, which sets the planner's options.
 CREATE OR REPLACE FUNCTION awa.claim_lane(
-    p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    p_ruled boolean DEFAULT false, p_has_rate boolean DEFAULT false,
+    p_runtime uuid,
+    p_lane int,
+    p_limit int,
+    p_claimed_at timestamptz,
+    p_deadline_at timestamptz,
+    p_ruled boolean DEFAULT false,
+    p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
-    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint, OUT o_diverted boolean, OUT o_expired int)
+    OUT o_claim_no bigint,
+    OUT o_seqs int8multirange,
+    OUT o_jobs int,
+    OUT o_more boolean,
+    OUT o_slot smallint,
+    OUT o_diverted boolean,
+    OUT o_expired int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    number bigint;
-    taken bigint[];
-    keyed_ int8multirange;
+    locked_positions bigint[];
+    keyed_positions int8multirange;  -- jobs with a unique key, a concurrency key or a workflow
 BEGIN
-    o_more := false; o_seqs := '{}'; o_jobs := 0; o_diverted := false;
+    o_more := false;
+    o_seqs := '{}';
+    o_jobs := 0;
+    o_diverted := false;
     PERFORM awa.pause_point('claim.before_snapshot');
-    SELECT array_agg(k.lane_seq) INTO taken
-      FROM (SELECT r.lane_seq FROM awa.ready_entries r
-             WHERE r.lane_id = p_lane AND r.claim_id IS NULL
-             ORDER BY r.lane_seq LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
-    IF coalesce(cardinality(taken), 0) < p_limit
-       AND EXISTS (SELECT FROM awa.ready_entries r WHERE r.lane_id = p_lane AND r.claim_id IS NULL
-                      AND r.lane_seq <> ALL (coalesce(taken, '{}'))) THEN
-        o_more := NULL;
+
+    -- 1. Lock the oldest waiting jobs. FOR UPDATE checks the newest version of a row, so it skips
+    -- jobs that were claimed, moved or cancelled since this statement's snapshot.
+    SELECT array_agg(job.lane_seq)
+      INTO locked_positions
+      FROM (SELECT entry.lane_seq
+              FROM awa.ready_entries entry
+             WHERE entry.lane_id = p_lane AND entry.claim_id IS NULL
+             ORDER BY entry.lane_seq
+             LIMIT p_limit
+               FOR UPDATE SKIP LOCKED) job;
+    IF coalesce(cardinality(locked_positions), 0) < p_limit
+       AND EXISTS (SELECT FROM awa.ready_entries entry
+                    WHERE entry.lane_id = p_lane
+                      AND entry.claim_id IS NULL
+                      AND entry.lane_seq <> ALL (coalesce(locked_positions, '{}'))) THEN
+        o_more := NULL;  -- the only jobs left are locked by other sessions
     END IF;
-    IF taken IS NULL THEN RETURN; END IF;
+    IF locked_positions IS NULL THEN
+        RETURN;
+    END IF;
     PERFORM awa.pause_point('claim.after_locks');
-    number := nextval('awa.claim_numbers');
-    o_claim_no := number;
+    o_claim_no := nextval('awa.claim_numbers');
+
+    -- 2. Apply rules. The jobs that they take leave the lane, so phase 3 doesn't find them.
     IF p_ruled THEN
-        -- The jobs that rules take leave the lane, so the update doesn't find them.
         o_diverted := NOT isempty(awa.apply_rules(
-            p_lane, (SELECT range_agg(int8range(s, s + 1)) FROM unnest(taken) s), NULL, number));
+            p_lane, (SELECT range_agg(int8range(seq, seq + 1)) FROM unnest(locked_positions) seq),
+            NULL, o_claim_no));
     END IF;
-    UPDATE awa.ready_entries r
-       SET claim_id = number, attempted_at = p_claimed_at, deadline_at = p_deadline_at,
+
+    -- 3. Mark the remaining jobs as running.
+    UPDATE awa.ready_entries entry
+       SET claim_id = o_claim_no,
+           attempted_at = p_claimed_at,
+           deadline_at = p_deadline_at,
            runtime_id = p_runtime
-     WHERE r.lane_id = p_lane AND r.lane_seq = ANY (taken) AND r.claim_id IS NULL;
+     WHERE entry.lane_id = p_lane
+       AND entry.lane_seq = ANY (locked_positions)
+       AND entry.claim_id IS NULL;
     GET DIAGNOSTICS o_jobs = ROW_COUNT;
-    IF o_jobs = 0 THEN RETURN; END IF;
-    SELECT range_agg(int8range(r.lane_seq, r.lane_seq + 1)),
-           range_agg(int8range(r.lane_seq, r.lane_seq + 1)) FILTER (WHERE awa.is_keyed(r))
-               INTO o_seqs, keyed_
-      FROM awa.ready_entries r WHERE r.lane_id = p_lane AND r.lane_seq = ANY (taken)
-       AND r.claim_id = number;
+    IF o_jobs = 0 THEN
+        RETURN;
+    END IF;
+    SELECT range_agg(int8range(job.lane_seq, job.lane_seq + 1)),
+           range_agg(int8range(job.lane_seq, job.lane_seq + 1)) FILTER (WHERE awa.is_keyed(job))
+      INTO o_seqs,
+           keyed_positions
+      FROM awa.ready_entries job
+     WHERE job.lane_id = p_lane
+       AND job.lane_seq = ANY (locked_positions)
+       AND job.claim_id = o_claim_no;
+
+    -- 4. Count the jobs towards the queue's rate limit, and take or release their unique keys.
     IF p_has_rate THEN
         o_expired := awa.count_expired(p_lane, o_seqs, p_claimed_at);
         INSERT INTO awa.limited_claims (lane_id, jobs, claimed_at)
         SELECT p_lane, o_jobs - o_expired, p_claimed_at WHERE o_jobs > o_expired;
     END IF;
-    IF keyed_ IS NOT NULL THEN PERFORM awa.follow_claimed(p_lane, keyed_); END IF;
+    IF keyed_positions IS NOT NULL THEN
+        PERFORM awa.follow_claimed(p_lane, keyed_positions);
+    END IF;
 END $$;
 
 DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);

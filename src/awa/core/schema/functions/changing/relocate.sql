@@ -21,50 +21,61 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    refused record;
-    moves awa.move_plan;
-    stamped awa.job_stamps;
-    placed awa.new_places;
-    shared jsonb;
+    conflicts record;           -- jobs whose unique key is taken in the new queue
+    moves awa.move_plan;        -- for each old lane, where its jobs go
+    old_stamps awa.job_stamps;  -- the original queues and priorities that earlier moves recorded
+    placed awa.new_places;      -- the new lane and position of each moved job
+    shared_before jsonb;        -- the old values, if they are the same for all jobs
 BEGIN
     PERFORM awa.require_read_committed();
+
+    -- 1. Move the unique keys. A job whose key is taken in the new queue stays where it is.
     IF p_queue IS NOT NULL THEN
-        SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO refused
+        SELECT array_agg(k.job_id) AS ids, array_agg(k.holder) AS holders INTO conflicts
           FROM awa.move_keys(p_ids, p_lanes, p_seqs, p_slots, p_queue) k;
-        IF refused.ids IS NOT NULL THEN
-            RETURN QUERY SELECT r.* FROM unnest(refused.ids, refused.holders) k(id, holder),
+        IF conflicts.ids IS NOT NULL THEN
+            RETURN QUERY SELECT r.* FROM unnest(conflicts.ids, conflicts.holders) k(id, holder),
                                          awa.key_conflict(k.id, k.holder, p_queue) r;
             SELECT * INTO p_ids, p_lanes, p_seqs, p_slots
-              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, refused.ids);
+              FROM awa.without_jobs(p_ids, p_lanes, p_seqs, p_slots, conflicts.ids);
         END IF;
     END IF;
+
+    -- 2. Update deferred jobs in place.
     IF cardinality(awa.outside_lanes(p_ids, p_lanes)) > 0 THEN
         RETURN QUERY SELECT * FROM awa.relocate_deferred(awa.outside_lanes(p_ids, p_lanes),
                                                          p_queue, p_priority, p_before);
     END IF;
+
+    -- 3. Append the other jobs to their new lanes, and put tombstones on their old positions.
     moves := awa.plan_lane_moves(
         CASE WHEN p_lanes[1] = ALL (p_lanes) THEN p_lanes[1:1] ELSE p_lanes END,
         p_queue, p_priority);
     -- Read before the jobs move. If each position equals the job's id, no job was moved before.
     IF p_seqs IS DISTINCT FROM p_ids THEN
-        stamped := awa.stamps_of(p_lanes, p_seqs, p_slots);
+        old_stamps := awa.stamps_of(p_lanes, p_seqs, p_slots);
     END IF;
     placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, p_before);
     PERFORM awa.notify_if_idle(q.queue)
        FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (moves.targets)) q;
-    IF placed.routed IS NULL AND cardinality(moves.lanes) = 1 AND (stamped.ids IS NULL
-       OR stamped.ids = placed.ids AND stamped.stamps[1] = ALL (stamped.stamps)) THEN
+
+    -- 4. Return each job's old values and new position.
+    IF placed.routed IS NULL  -- no job has an ordering key
+       AND cardinality(moves.lanes) = 1
+       AND (old_stamps.ids IS NULL
+            OR (old_stamps.ids = placed.ids AND old_stamps.stamps[1] = ALL (old_stamps.stamps)))
+    THEN
         -- Usually all moved jobs had the same values, and nothing has to be looked up per job.
-        shared := awa.with_optional_values(moves.befores[1], stamped.stamps[1], NULL);
+        shared_before := awa.with_optional_values(moves.befores[1], old_stamps.stamps[1], NULL);
         RETURN QUERY
         SELECT r.* FROM (SELECT unnest(placed.ids), unnest(placed.lanes), unnest(placed.seqs))
                         n(id, lane_id, lane_seq),
-                        awa.moved(n.id, shared, n.lane_id, n.lane_seq, placed.slot) r;
+                        awa.moved(n.id, shared_before, n.lane_id, n.lane_seq, placed.slot) r;
         RETURN QUERY
         SELECT r.* FROM unnest(p_ids, p_lanes) u(id, lane_id), awa.not_moved(u.id, 'noop') r
          WHERE cardinality(placed.ids) < cardinality(p_ids) AND u.lane_id <> moves.lanes[1];
     ELSE
-        RETURN QUERY SELECT * FROM awa.relocated(p_ids, p_lanes, moves, stamped, placed);
+        RETURN QUERY SELECT * FROM awa.relocated(p_ids, p_lanes, moves, old_stamps, placed);
     END IF;
 END $$;
 
@@ -79,23 +90,29 @@ RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE SET enable_nestloop = off AS $$
 BEGIN
     RETURN QUERY
-    SELECT r.*
-      FROM unnest(p_ids, p_lanes) u(id, lane_id)
-      JOIN unnest(p_moves.lanes, p_moves.befores, p_moves.shards) m(lane_id, before, shard)
-        ON m.lane_id = u.lane_id
-      LEFT JOIN unnest(p_placed.ids, p_placed.lanes, p_placed.seqs) n(id, lane_id, lane_seq)
-        ON n.id = u.id
-      LEFT JOIN unnest(p_placed.routed, p_placed.shards) t(id, shard) ON t.id = u.id
-      LEFT JOIN unnest(p_stamped.ids, p_stamped.stamps) s(id, stamps) ON s.id = u.id
+    SELECT result.*
+      FROM unnest(p_ids, p_lanes) job(id, lane_id)
+      JOIN unnest(p_moves.lanes, p_moves.befores, p_moves.shards) old_lane(id, before, shard)
+        ON old_lane.id = job.lane_id
+      LEFT JOIN unnest(p_placed.ids, p_placed.lanes, p_placed.seqs) placed(id, lane_id, lane_seq)
+        ON placed.id = job.id
+      LEFT JOIN unnest(p_placed.routed, p_placed.shards) routed(id, shard) ON routed.id = job.id
+      LEFT JOIN unnest(p_stamped.ids, p_stamped.stamps) stamped(id, stamps) ON stamped.id = job.id
      CROSS JOIN awa.moved(
-           u.id,
-           CASE WHEN s.stamps IS NULL AND (t.shard = m.shard) IS NOT FALSE THEN m.before
-                ELSE awa.with_optional_values(m.before, s.stamps,
-                                              nullif(m.shard, coalesce(t.shard, m.shard))) END,
-           n.lane_id, n.lane_seq, CASE WHEN n.id IS NOT NULL THEN p_placed.slot END) r;
+           job.id,
+           CASE WHEN stamped.stamps IS NULL AND (routed.shard = old_lane.shard) IS NOT FALSE
+                THEN old_lane.before
+                ELSE awa.with_optional_values(
+                    old_lane.before, stamped.stamps,
+                    nullif(old_lane.shard, coalesce(routed.shard, old_lane.shard)))
+           END,
+           placed.lane_id,
+           placed.lane_seq,
+           CASE WHEN placed.id IS NOT NULL THEN p_placed.slot END) result;
     RETURN QUERY
-    SELECT r.* FROM unnest(p_ids, p_lanes) u(id, lane_id), awa.not_moved(u.id, 'noop') r
-     WHERE u.lane_id IS NOT NULL AND u.lane_id NOT IN (SELECT unnest(p_moves.lanes));
+    SELECT result.*
+      FROM unnest(p_ids, p_lanes) job(id, lane_id), awa.not_moved(job.id, 'noop') result
+     WHERE job.lane_id IS NOT NULL AND job.lane_id NOT IN (SELECT unnest(p_moves.lanes));
 END $$;
 
 -- Returns the existing origin stamps of these jobs: the metadata keys _awa_original_queue and
@@ -109,7 +126,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     stamped awa.job_stamps;
 BEGIN
-    WITH alike AS MATERIALIZED (  -- the object is built once for all jobs that share it
+    WITH stamp_groups AS MATERIALIZED (  -- the object is built once for all jobs that share it
         SELECT array_agg(r.job_id) AS ids,
                jsonb_strip_nulls(jsonb_build_object('_awa_original_queue', k.queue,
                                                     '_awa_original_priority', k.priority)) AS stamps
@@ -119,7 +136,8 @@ BEGIN
          WHERE r.lane_seq <> r.job_id GROUP BY k.queue, k.priority
     )
     SELECT array_agg(s.id), array_agg(s.stamps) INTO stamped
-      FROM (SELECT unnest(a.ids), a.stamps FROM alike a WHERE a.stamps <> '{}') s(id, stamps);
+      FROM (SELECT unnest(a.ids), a.stamps FROM stamp_groups a
+             WHERE a.stamps <> '{}') s(id, stamps);
     RETURN stamped;
 END $$;
 
@@ -131,7 +149,7 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.plan_lane_moves(p_lanes int[], p_queue text, p_priority int)
 RETURNS awa.move_plan
 LANGUAGE sql VOLATILE AS $$
-    WITH left_lanes AS MATERIALIZED (
+    WITH source_lanes AS MATERIALIZED (
         SELECT l.lane_id, l.queue, l.priority, l.enqueue_shard,
                coalesce(p_queue, l.queue) AS new_queue,
                coalesce(p_priority, l.priority)::smallint AS new_priority,
@@ -139,18 +157,20 @@ LANGUAGE sql VOLATILE AS $$
                           WHERE m.queue = coalesce(p_queue, l.queue)), 1)::int AS width
           FROM awa.lanes l
          WHERE l.lane_id IN (SELECT unnest(p_lanes))
-           AND (coalesce(p_queue, l.queue), coalesce(p_priority, l.priority)) <> (l.queue,
-               l.priority)
+           AND (coalesce(p_queue, l.queue), coalesce(p_priority, l.priority))
+               <> (l.queue, l.priority)
     ), destinations AS MATERIALIZED (
         SELECT k.*, awa.lane_for(k.new_queue, k.new_priority, k.shard) AS target
           FROM (SELECT DISTINCT l.new_queue, l.new_priority, s.shard
-                  FROM left_lanes l, generate_series(0, l.width - 1) s(shard)) k
+                  FROM source_lanes l, generate_series(0, l.width - 1) s(shard)) k
     ), lane_moves AS (
         SELECT l.*, d.shard, d.target,
                (row_number() OVER (ORDER BY l.lane_id, d.shard))::int AS place
-          FROM left_lanes l JOIN destinations d ON d.new_queue = l.new_queue
-           AND d.new_priority = l.new_priority
+          FROM source_lanes l
+          JOIN destinations d ON d.new_queue = l.new_queue AND d.new_priority = l.new_priority
     )
+    -- `targets` has an element for each source lane and destination shard. The other arrays have
+    -- one for each source lane, whose `widths` targets begin at the index `firsts`.
     SELECT array_agg(w.lane_id ORDER BY w.place) FILTER (WHERE w.shard = 0) AS lanes,
            array_agg(w.enqueue_shard ORDER BY w.place) FILTER (WHERE w.shard = 0) AS shards,
            array_agg(awa.changed_values(w.queue, w.priority, w.new_queue, w.new_priority)
@@ -172,7 +192,7 @@ CREATE OR REPLACE FUNCTION awa.relocate_deferred(p_ids bigint[], p_queue text, p
                                                  p_before jsonb)
 RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
-    WITH old AS MATERIALIZED (
+    WITH locked_jobs AS MATERIALIZED (
         SELECT d.ctid AS address, d.job_id, d.queue, d.priority, d.attempt,
                d.state = 'waiting_external' AS waits, d.route_shard,
                awa.origin_stamps(d.metadata) AS stamps, coalesce(p_queue, d.queue) AS new_queue,
@@ -187,28 +207,28 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
         SELECT k.queue, k.priority, awa.lane_for(k.new_queue, k.new_priority) AS lane_id,
                awa.changed_values(k.queue, k.priority, k.new_queue, k.new_priority) AS before,
                awa.with_origin(NULL, k.queue, k.priority, k.new_queue, k.new_priority) AS stamp
-          FROM (SELECT DISTINCT o.queue, o.priority, o.new_queue, o.new_priority FROM old o
+          FROM (SELECT DISTINCT o.queue, o.priority, o.new_queue, o.new_priority FROM locked_jobs o
                  WHERE (o.new_queue, o.new_priority) <> (o.queue, o.priority) AND NOT o.waits) k
-    ), routed AS MATERIALIZED (
+    ), planned_jobs AS MATERIALIZED (  -- lane_id is null if the job doesn't move
         SELECT o.*, w.lane_id, w.before, w.stamp
-          FROM old o
+          FROM locked_jobs o
           LEFT JOIN lane_moves w ON w.queue = o.queue AND w.priority = o.priority AND NOT o.waits
-    ), changed AS (
+    ), updated_jobs AS (
         UPDATE awa.deferred_jobs d
            SET queue = o.new_queue, priority = o.new_priority, route_shard = o.new_shard,
                metadata = CASE WHEN p_before IS NOT NULL
                                THEN awa.restored_metadata(d.metadata, p_before)
                                ELSE coalesce(o.stamp || d.metadata, o.stamp) END
-          FROM routed o WHERE d.ctid = o.address AND o.lane_id IS NOT NULL
+          FROM planned_jobs o WHERE d.ctid = o.address AND o.lane_id IS NOT NULL
     )
-    SELECT r.* FROM routed o, awa.moved(
+    SELECT r.* FROM planned_jobs o, awa.moved(
            o.job_id, CASE WHEN o.stamps IS NULL AND o.route_shard IS NULL THEN o.before
                           ELSE awa.with_optional_values(o.before, o.stamps,
                                                         nullif(o.route_shard, o.new_shard)) END,
            p_lane => o.lane_id, p_attempt => o.attempt) r
      WHERE o.lane_id IS NOT NULL
     UNION ALL
-    SELECT r.* FROM routed o, awa.not_moved(
+    SELECT r.* FROM planned_jobs o, awa.not_moved(
            o.job_id, CASE WHEN o.waits THEN 'waiting_external' ELSE 'noop' END) r
      WHERE o.lane_id IS NULL;
 $$;
@@ -218,10 +238,10 @@ CREATE OR REPLACE FUNCTION awa.with_origin(
     p_metadata jsonb, p_queue text, p_priority smallint, p_new_queue text,
     p_new_priority smallint) RETURNS jsonb
 LANGUAGE sql STABLE
-    RETURN CASE WHEN p_queue <> p_new_queue THEN jsonb_build_object('_awa_original_queue', p_queue)
-           ELSE '{}' END
+    RETURN CASE WHEN p_queue <> p_new_queue
+                THEN jsonb_build_object('_awa_original_queue', p_queue) ELSE '{}' END
         || CASE WHEN p_priority <> p_new_priority
-            THEN jsonb_build_object('_awa_original_priority', p_priority) ELSE '{}' END
+                THEN jsonb_build_object('_awa_original_priority', p_priority) ELSE '{}' END
         || coalesce(p_metadata, '{}');
 
 -- Returns the old values of what changes, as the items of an operation store them.
@@ -249,11 +269,10 @@ LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.origin_stamps(p_metadata jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN p_metadata ?| '{_awa_original_queue,_awa_original_priority}'
-                THEN jsonb_strip_nulls(jsonb_build_object('_awa_original_queue',
-                                                          p_metadata -> '_awa_original_queue',
-                                                          '_awa_original_priority',
-                                                          p_metadata -> '_awa_original_priority'))
-                                                              END;
+                THEN jsonb_strip_nulls(jsonb_build_object(
+                    '_awa_original_queue', p_metadata -> '_awa_original_queue',
+                    '_awa_original_priority', p_metadata -> '_awa_original_priority'))
+           END;
 
 -- Returns the metadata of a job that is put back, with the origin stamps that it had before.
 CREATE OR REPLACE FUNCTION awa.restored_metadata(p_metadata jsonb, p_before jsonb) RETURNS jsonb

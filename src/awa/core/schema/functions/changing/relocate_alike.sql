@@ -20,9 +20,15 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     -- A job's first position is its id, so these jobs have no origin stamps from an earlier move.
-    IF (p_seqs = p_ids AND p_lanes[1] = ALL (p_lanes)) IS NOT TRUE THEN RETURN; END IF;
+    IF (p_seqs = p_ids AND p_lanes[1] = ALL (p_lanes)) IS NOT TRUE THEN
+        RETURN;
+    END IF;
     moves := awa.plan_lane_moves(p_lanes[1:1], p_queue, p_priority);
-    IF (cardinality(moves.targets) = 1 AND moves.shards[1] = 0) IS NOT TRUE THEN RETURN; END IF;
+    -- The jobs share a result only if they all go to one lane and keep their shard.
+    IF (cardinality(moves.targets) = 1 AND moves.shards[1] = 0) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    -- A unique key may be taken in the new queue, which awa.relocate has to check for each job.
     IF p_queue IS NOT NULL AND EXISTS (
         SELECT FROM awa.spans_of(p_lanes, p_seqs, p_slots) g
          CROSS JOIN LATERAL (SELECT FROM awa.ready_entries e

@@ -2,14 +2,15 @@
 -- moves: available -> running
 -- index: those of awa.claim_lane
 -- bound: p_limit jobs; lanes that another worker is claiming from are skipped
--- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null).
---         A row without job_id means that nothing was claimed, but that another call may find jobs
---         at once. If such a row has a `kind`, it comes last and says why the claim was cut short.
---         'locked' means that other sessions hold jobs, which may become free without a
---         notification. Otherwise a queue limit reduced this claim: kind is busy, max_running or
---         rate (see awa.limit_claim), and run_at - claimed_at is the time to wait (null: until a
---         job ends). The kind 'rule' means that a rule holds jobs which may start after that time.
--- Slots that are left go to jobs that rules release in the same call.
+-- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null)
+-- If the lanes have too few jobs, rules may release held jobs in the same call.
+--
+-- The last row may be a note without a job_id. Its `kind` tells the worker when to claim again:
+--   null                     At once. Nothing was claimed, but the search stopped early.
+--   locked                   Soon. Other sessions hold jobs, and won't notify when they let go.
+--   busy, max_running, rate  After run_at - claimed_at, or if that is null, when a job ends. A
+--                            queue limit has reduced this claim: see awa.limit_claim.
+--   rule                     After run_at - claimed_at, when a rule may release jobs.
 CREATE OR REPLACE FUNCTION awa.claim(p_queue text, p_limit int, p_runtime uuid,
                                      p_deadline_s float8 DEFAULT NULL)
 RETURNS SETOF awa.claimed_job
@@ -17,90 +18,127 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
-    claimed_at_ timestamptz := clock_timestamp();
+    claim_time timestamptz := clock_timestamp();
+
+    -- The queue
     lanes awa.lanes[];
-    has_rules boolean; has_paused_release boolean; may_bypass boolean;
-    is_paused boolean; is_limited boolean; has_rate boolean;
-    served int; has_more boolean;
-    lane awa.lanes;
-    aged_lanes int; aged_share int;
-    room int;
-    ordered record;
-    taken record;
+    has_rules boolean;
+    has_paused_release boolean;  -- any release, not necessarily the caller's
+    may_bypass boolean;          -- whether a lane's advisory lock may have been replaced
+    is_paused boolean;
+    is_limited boolean;
+    has_rate boolean;
     queue_limit record;
-    note awa.claimed_job;  -- has a kind if something reduced this claim
+
+    -- The loop over its lanes
+    lane_order record;
+    aged_lanes int;              -- how many of the next lanes come first because they have aged
+    aged_share int;              -- how many jobs those lanes get together
+    lane awa.lanes;
+    lane_limit int;
+    lane_claim record;
+
+    -- The result
+    claimed_count int;
+    has_more boolean;            -- true, false or null, like o_more of awa.claim_lane
+    note awa.claimed_job;        -- has a kind if a queue limit has reduced this claim
 BEGIN
-    -- Locked before they are read, so that awa.confirm_rule and awa.bypass_foreign_locks can wait
-    -- for this claim.
+    -- 1. Read the queue's lanes and settings. The tables are locked first, so that
+    -- awa.confirm_rule and awa.bypass_foreign_locks can wait for this claim.
     LOCK TABLE awa.rules, awa.bypassed_locks IN ROW SHARE MODE;
     SELECT ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue),
-           EXISTS (SELECT FROM awa.active_rules r
-                    WHERE r.queues IS NULL OR p_queue = ANY (r.queues)),
-           EXISTS (SELECT FROM awa.releases p WHERE p.paused_at IS NOT NULL),
-           EXISTS (SELECT FROM awa.bypassed_locks), m.paused,
-           coalesce(m.max_running, m.rate_limit) IS NOT NULL, m.rate_limit IS NOT NULL, 0, false
-      INTO lanes, has_rules, has_paused_release, may_bypass, is_paused, is_limited, has_rate,
-           served, has_more
-      FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = p_queue;
-    -- One condition for all that is unusual, because this function decides how soon a job starts.
+           EXISTS (SELECT FROM awa.active_rules WHERE queues IS NULL OR p_queue = ANY (queues)),
+           EXISTS (SELECT FROM awa.releases WHERE paused_at IS NOT NULL),
+           EXISTS (SELECT FROM awa.bypassed_locks),
+           settings.paused,
+           coalesce(settings.max_running, settings.rate_limit) IS NOT NULL,
+           settings.rate_limit IS NOT NULL,
+           0, false  -- initial values, which saves two assignments
+      INTO lanes,
+           has_rules,
+           has_paused_release,
+           may_bypass,
+           is_paused,
+           is_limited,
+           has_rate,
+           claimed_count, has_more
+      FROM (SELECT) single_row  -- a queue needn't have settings
+      LEFT JOIN awa.queue_meta settings ON settings.queue = p_queue;
+
+    -- 2. Handle pauses, limits, priorities and rules. The outer condition repeats the inner ones,
+    -- so that a plain queue evaluates only one expression before its job starts.
     IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(lanes) > 1
        OR current_setting('transaction_isolation') <> 'read committed' THEN
         IF current_setting('transaction_isolation') <> 'read committed' THEN
             PERFORM awa.require_read_committed();
         END IF;
-        IF is_paused OR has_paused_release AND awa.is_paused_runtime(p_runtime) THEN
+        IF is_paused OR (has_paused_release AND awa.is_paused_runtime(p_runtime)) THEN
             PERFORM awa.require_alive(p_runtime);
             RETURN;
         END IF;
         IF is_limited THEN
             queue_limit := awa.limit_claim(p_queue, p_limit);
             p_limit := queue_limit.allowed;
-            claimed_at_ := clock_timestamp();  -- keeps the claim times of a limited queue in order
-            note.kind := queue_limit.held; note.claimed_at := claimed_at_;
-            note.run_at := claimed_at_ + make_interval(secs => queue_limit.again_s);
+            claim_time := clock_timestamp();  -- keeps the claim times of a limited queue in order
+            note.kind := queue_limit.held;
+            note.claimed_at := claim_time;
+            note.run_at := claim_time + make_interval(secs => queue_limit.again_s);
         END IF;
         IF cardinality(lanes) > 1 THEN
-            ordered := awa.order_lanes(lanes, p_limit);
-            lanes := ordered.lanes; aged_lanes := ordered.aged_lanes;
-            aged_share := ordered.aged_share;
+            lane_order := awa.order_lanes(lanes, p_limit);
+            lanes := lane_order.lanes;
+            aged_lanes := lane_order.aged_lanes;
+            aged_share := lane_order.aged_share;
         END IF;
         IF has_rules THEN
             IF EXISTS (SELECT FROM awa.enforced_rules r
                         WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) THEN
                 RETURN QUERY SELECT * FROM awa.claim_under_rules(
-                    p_queue, p_limit, p_runtime, claimed_at_, p_deadline_s, has_rate, may_bypass,
+                    p_queue, p_limit, p_runtime, claim_time, p_deadline_s, has_rate, may_bypass,
                     lanes, aged_lanes, aged_share, note);
-                lanes := '{}'; note := NULL;  -- only the check of the runtime is left
+                -- That function has done phases 3 and 5, so skip them.
+                lanes := '{}';
+                note := NULL;
             END IF;
         END IF;
     END IF;
+
+    -- 3. Claim from each lane in turn, until the limit is reached.
     FOREACH lane IN ARRAY lanes LOOP
-        room := CASE WHEN aged_lanes > 0 THEN aged_share ELSE p_limit END - served;
+        lane_limit := CASE WHEN aged_lanes > 0 THEN aged_share ELSE p_limit END - claimed_count;
         aged_lanes := aged_lanes - 1;
-        CONTINUE WHEN room <= 0;
-        taken := awa.claim_lane(p_runtime, lane.lane_id, room, claimed_at_,
-                                claimed_at_ + make_interval(secs => p_deadline_s), false, has_rate,
-                                may_bypass);
-        has_more := has_more OR taken.o_more;
-        CONTINUE WHEN taken.o_jobs = 0;
-        served := served + taken.o_jobs;
+        CONTINUE WHEN lane_limit <= 0;
+        lane_claim := awa.claim_lane(
+            p_runtime, lane.lane_id, lane_limit, claim_time,
+            p_deadline_at => claim_time + make_interval(secs => p_deadline_s),
+            p_ruled => false, p_has_rate => has_rate, p_may_bypass => may_bypass);
+        has_more := has_more OR lane_claim.o_more;
+        CONTINUE WHEN lane_claim.o_jobs = 0;
+        claimed_count := claimed_count + lane_claim.o_jobs;
         -- Expired jobs don't count towards the rate, so the next claim needn't wait.
-        IF taken.o_expired > 0 AND note.kind = 'rate' THEN note.run_at := claimed_at_; END IF;
+        IF lane_claim.o_expired > 0 AND note.kind = 'rate' THEN
+            note.run_at := claim_time;
+        END IF;
         RETURN QUERY SELECT * FROM awa.claimed_jobs(
-            lane.lane_id, p_queue, lane.priority, taken.o_claim_no, taken.o_seqs, taken.o_slot,
-            claimed_at_, claimed_at_ + make_interval(secs => p_deadline_s));
+            lane.lane_id, p_queue, lane.priority, lane_claim.o_claim_no, lane_claim.o_seqs,
+            lane_claim.o_slot, claim_time, claim_time + make_interval(secs => p_deadline_s));
     END LOOP;
+
+    -- 4. Check that the runtime is alive, in a new statement after this transaction has its ID. A
+    -- rescue that sees the runtime as ended then knows that all its claims have lower transaction
+    -- IDs, and can wait for them before its final search for open attempts.
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('claim.before_alive');
     END IF;
-    -- A new statement, after this transaction has its id. A rescue that sees the runtime as ended
-    -- then knows that all its claims have lower transaction ids, and can wait for them before its
-    -- final search for open attempts.
     PERFORM FROM awa.runtimes t WHERE t.id = p_runtime AND t.state = 'alive';
-    IF NOT FOUND THEN PERFORM awa.require_alive(p_runtime); END IF;
-    IF note.kind IS NOT NULL OR served < p_limit AND has_more IS NOT FALSE THEN
-        RETURN QUERY SELECT * FROM awa.claim_note(note, p_limit, served, has_more, NULL,
-                                                  claimed_at_);
+    IF NOT FOUND THEN
+        PERFORM awa.require_alive(p_runtime);
+    END IF;
+
+    -- 5. If jobs may be left, tell the worker when to claim again.
+    IF note.kind IS NOT NULL OR (claimed_count < p_limit AND has_more IS NOT FALSE) THEN
+        RETURN QUERY SELECT * FROM awa.claim_note(note, p_limit, claimed_count, has_more, NULL,
+                                                  claim_time);
     END IF;
 END $$;
 
@@ -115,7 +153,8 @@ BEGIN
     IF p_claimed >= p_allowed THEN
         RETURN NEXT p_note;
     ELSIF p_again_s IS NOT NULL THEN
-        p_note.kind := 'rule'; p_note.claimed_at := p_claimed_at;
+        p_note.kind := 'rule';
+        p_note.claimed_at := p_claimed_at;
         p_note.run_at := p_claimed_at + make_interval(
             secs => CASE WHEN p_has_more THEN 0 ELSE p_again_s END);
         RETURN NEXT p_note;
@@ -153,10 +192,14 @@ CREATE OR REPLACE FUNCTION awa.order_lanes(
     p_lanes awa.lanes[], p_limit int, OUT lanes awa.lanes[], OUT aged_lanes int, OUT aged_share int)
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
+    -- A claim of fewer than five jobs gives one job to aged lanes, at random, so that they still
+    -- get a fifth on average.
     aged_share := CASE WHEN random() * 5 < p_limit THEN greatest(1, p_limit / 5) ELSE 0 END;
+    -- An aged lane is listed twice: at the front, and at its own priority.
     SELECT array_agg(l ORDER BY aged.first DESC,
                      CASE WHEN aged.first THEN l.effective_priority ELSE l.priority END, random()),
-           count(*) FILTER (WHERE aged.first) INTO lanes, aged_lanes
+           count(*) FILTER (WHERE aged.first)
+      INTO lanes, aged_lanes
       FROM unnest(p_lanes) l CROSS JOIN (VALUES (true), (false)) aged(first)
      WHERE NOT aged.first OR l.effective_priority < l.priority;
 END $$;

@@ -4,10 +4,15 @@
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no), ready_entries
 --        (lane_id, lane_seq)
 -- bound: the given rows
--- params: runtime (null: any runtime, for rescue and cancel), then arrays of equal length: lane,
---         claim_no, lane_seq, outcome (completed, retried, failed, cancelled, snoozed, returned or
---         waiting), delay_s (null: awa.backoff_s), error (a JSON object or null), metadata to merge
---         (or null), and the callback to wait for (null: no attempt waits)
+-- params: p_runtime owns the attempts (null: any runtime, for rescue and cancel). The arrays have
+--         one element for each attempt:
+--   p_lanes, p_claim_nos, p_seqs  identify the attempt
+--   p_outcomes   completed, retried, failed, cancelled, snoozed, returned or waiting
+--   p_delays_s   the delay until the next attempt (null: awa.backoff_s)
+--   p_errors     a JSON object, or null
+--   p_metadata   metadata to merge into the job's, or null
+--   p_callbacks  the callback to wait for (the array is null if no attempt waits)
+-- The steps are numbered as under "End attempts" in docs/internals/engine.md.
 -- An attempt ends at most once. If it was rescued or cancelled, or the call is repeated, nothing
 -- changes.
 CREATE OR REPLACE FUNCTION awa.finish(
@@ -22,23 +27,30 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    only_slot smallint;
+    only_slot smallint;  -- the slot of all claim rows, or null if they are in several
     ended record;
-    failures awa.rule_failures[];
+    breaker_failures awa.rule_failures[];
 BEGIN
     PERFORM awa.require_read_committed();
+
+    -- 1. Lock the claim rows, so that nobody else ends these attempts at the same time.
     only_slot := awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
-    -- Locked after the claims and before the closures, so a response comes either before or after
-    -- the wait has begun.
-    IF p_callbacks IS NOT NULL THEN PERFORM awa.lock_callbacks(p_callbacks); END IF;
+    -- Callbacks are locked before the attempts end, so that a response arrives either before the
+    -- wait begins or after it has begun, never in between.
+    IF p_callbacks IS NOT NULL THEN
+        PERFORM awa.lock_callbacks(p_callbacks);
+    END IF;
     PERFORM awa.pause_point('finish.after_locks');
+    -- Circuit breakers count the outcomes, and may change them.
     IF EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL AND r.action = 'breaker') THEN
-        SELECT j.outcomes, j.metadata, j.failures INTO p_outcomes, p_metadata, failures
+        SELECT j.outcomes, j.metadata, j.failures
+          INTO p_outcomes, p_metadata, breaker_failures
           FROM awa.tally_endings(p_runtime, p_lanes, p_claim_nos, p_seqs, p_errors, p_outcomes,
                                  p_metadata) j;
     END IF;
-    -- A new statement, so that it sees closures and responses committed before the locks were
-    -- granted.
+
+    -- 2 to 6. End the attempts. This is a new statement, so it sees closures and callback responses
+    -- that were committed before the locks were granted.
     IF p_callbacks IS NULL THEN
         RETURN QUERY SELECT * FROM awa.finish_with_outcomes(
             own_txid, p_runtime, p_lanes, p_claim_nos, p_seqs, p_outcomes, p_delays_s, p_errors,
@@ -56,13 +68,18 @@ BEGIN
                 WHERE c.callback_id = ANY (p_callbacks) AND c.resolution IS NOT NULL
                   AND c.applied_at IS NULL)) a ON a.lane_seq = u.lane_seq;
     END IF;
-    IF failures IS NOT NULL THEN PERFORM awa.note_failures(failures); END IF;
+
+    -- 7. Record failures for breakers, delete the rows in awa.attempts, and notify clients that
+    -- wait for these jobs.
+    IF breaker_failures IS NOT NULL THEN
+        PERFORM awa.note_failures(breaker_failures);
+    END IF;
     PERFORM awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.announce_attempts(p_lanes, p_seqs);
 END $$;
 
--- Completes the attempts that awa.complete can't end itself: those of jobs with a unique key or a
--- concurrency key. Returns the positions that the caller still owned.
+-- Completes the attempts that awa.complete can't end itself: their jobs have a unique key, a
+-- concurrency key or a workflow. Returns the positions that the caller still owned.
 -- index: those of awa.finish_with_outcomes
 -- bound: the given rows
 -- params: those of awa.complete, the positions that it has ended, and the slot of the locked claims
@@ -77,7 +94,9 @@ BEGIN
           INTO p_lanes, p_claim_nos, p_seqs
           FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
          WHERE NOT p_ended @> u.lane_seq;
-        IF p_seqs IS NULL THEN RETURN '{}'; END IF;
+        IF p_seqs IS NULL THEN
+            RETURN '{}';
+        END IF;
     END IF;
     RETURN (SELECT coalesce(range_agg(int8range(f.lane_seq, f.lane_seq + 1)), '{}')
               FROM awa.finish_with_outcomes(

@@ -7,7 +7,8 @@
 -- params: as awa.finish; the transaction id, taken before any position is drawn; the slot from
 --         awa.lock_claims
 -- PostgreSQL sets up every part of a statement, even one that gets no rows. So each step is a
--- statement of its own, which runs only if an attempt needs it.
+-- statement of its own, which runs only if an attempt needs it. The steps are numbered as under
+-- "End attempts" in docs/internals/engine.md. The caller has done step 1, locking the claims.
 DROP FUNCTION IF EXISTS awa.finish_with_outcomes(
     xid8, uuid, int[], bigint[], bigint[], text[], float8[], jsonb[], jsonb[], uuid[]);
 CREATE OR REPLACE FUNCTION awa.finish_with_outcomes(
@@ -17,39 +18,59 @@ CREATE OR REPLACE FUNCTION awa.finish_with_outcomes(
 RETURNS TABLE (lane_seq bigint, state text)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    now_ constant timestamptz := clock_timestamp();
+    ended_at constant timestamptz := clock_timestamp();
     ended awa.ended_attempt[];
     outcomes awa.attempt_outcome[];
     error_kinds text[];
-    has_unique_keys boolean; has_places boolean; has_children boolean;
+    has_unique_keys boolean;
+    has_concurrency_keys boolean;
+    has_children boolean;
 BEGIN
-    WITH given AS MATERIALIZED (
+    -- 2. Keep the attempts that still belong to the caller, and decide their final outcomes.
+    WITH reports AS MATERIALIZED (
         SELECT * FROM awa.reported_outcomes(p_lanes, p_claim_nos, p_seqs, p_outcomes, p_delays_s,
                                             p_errors, p_metadata, p_callbacks)
     )
     SELECT array_agg(ROW(
-               o.slot, g.lane_id, g.claim_no, g.lane_seq, o.claimed_at, r.job_id, r.kind, l.queue,
-               l.priority, r.unique_key, r.concurrency_key, r.parent_step, n.attempt, v.allowed,
-               g.outcome, v.outcome, v.closed_as, g.error, g.new_metadata, g.delay_s,
-               g.callback_id, g.expires_at)::awa.ended_attempt),
-           array_agg(v.outcome), array_agg(g.error ->> 'kind'), bool_or(r.unique_key IS NOT NULL),
-           bool_or(r.concurrency_key IS NOT NULL), bool_or(r.parent_step IS NOT NULL)
-      INTO ended, outcomes, error_kinds, has_unique_keys, has_places, has_children
-      FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, p_slot) o
-      JOIN given g ON g.lane_id = o.lane_id AND g.claim_no = o.claim_no AND o.own @> g.lane_seq
-     CROSS JOIN awa.claimed_row(o.slot, g.lane_id, g.lane_seq, p_slot) r
-     CROSS JOIN LATERAL (SELECT x.queue, x.priority FROM awa.lanes x
-                          WHERE x.lane_id = o.lane_id OFFSET 0) l
+               claim.slot, report.lane_id, report.claim_no, report.lane_seq, claim.claimed_at,
+               job.job_id, job.kind, lane.queue, lane.priority,
+               job.unique_key, job.concurrency_key, job.parent_step,
+               counted.attempt, final.allowed, report.outcome, final.outcome, final.closed_as,
+               report.error, report.new_metadata, report.delay_s, report.callback_id,
+               report.expires_at)::awa.ended_attempt),
+           array_agg(final.outcome),
+           array_agg(report.error ->> 'kind'),
+           bool_or(job.unique_key IS NOT NULL),
+           bool_or(job.concurrency_key IS NOT NULL),
+           bool_or(job.parent_step IS NOT NULL)
+      INTO ended,
+           outcomes,
+           error_kinds,
+           has_unique_keys,
+           has_concurrency_keys,
+           has_children
+      FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, p_slot) claim
+      JOIN reports report
+        ON report.lane_id = claim.lane_id
+       AND report.claim_no = claim.claim_no
+       AND claim.own @> report.lane_seq
+     CROSS JOIN awa.claimed_row(claim.slot, report.lane_id, report.lane_seq, p_slot) job
+     CROSS JOIN LATERAL (SELECT l.queue, l.priority FROM awa.lanes l
+                          WHERE l.lane_id = claim.lane_id OFFSET 0) lane
      CROSS JOIN LATERAL (
-           SELECT 1 + CASE WHEN r.attempt > 0 AND g.outcome <> 'completed'
-                                AND r.metadata ? '_awa_workflow'
-                           THEN awa.counted_attempts(r.job_id, r.attempt, o.claimed_at)
-                           ELSE r.attempt END OFFSET 0) n(attempt)
-      LEFT JOIN awa.saved_values(g.lane_seq, g.claim_no) s ON true
-     CROSS JOIN awa.final_outcome(g.outcome, g.error, n.attempt, r.max_attempts, r.unique_key,
-                                  coalesce(g.new_metadata, s.metadata) IS NOT NULL) v;
-    IF ended IS NULL THEN RETURN; END IF;
+           SELECT 1 + CASE WHEN job.attempt > 0 AND report.outcome <> 'completed'
+                                AND job.metadata ? '_awa_workflow'
+                           THEN awa.counted_attempts(job.job_id, job.attempt, claim.claimed_at)
+                           ELSE job.attempt END OFFSET 0) counted(attempt)
+      LEFT JOIN awa.saved_values(report.lane_seq, report.claim_no) saved ON true
+     CROSS JOIN awa.final_outcome(
+           report.outcome, report.error, counted.attempt, job.max_attempts, job.unique_key,
+           coalesce(report.new_metadata, saved.metadata) IS NOT NULL) final;
+    IF ended IS NULL THEN
+        RETURN;
+    END IF;
 
+    -- 3. Update unique keys, and count the completed children of workflows.
     IF has_unique_keys THEN
         PERFORM awa.follow_keys(array_agg(j.job_id), array_agg(j.unique_key), array_agg(j.queue),
                                 array_agg('running'::text), array_agg(awa.state_after(j.outcome)))
@@ -60,30 +81,39 @@ BEGIN
            FROM unnest(ended) j WHERE j.parent_step IS NOT NULL
             AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0;
     END IF;
-    IF has_places AND error_kinds && awa.interrupting_errors() THEN
+    -- The handler of an interrupted sequential job may still run, so its key waits for it.
+    IF has_concurrency_keys AND error_kinds && awa.interrupting_errors() THEN
         PERFORM awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
                                   coalesce(p_runtime, awa.error_runtime(j.error)))
            FROM unnest(ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r
           WHERE j.error ->> 'kind' = ANY (awa.interrupting_errors())
             AND awa.is_sequential(j.concurrency_key, r.metadata);
     END IF;
+
+    -- 4. Insert each job where its outcome sends it.
     IF outcomes && '{retried,snoozed,waiting}' THEN
-        PERFORM awa.store_deferred(ended, p_slot, p_runtime, now_);
+        PERFORM awa.store_deferred(ended, p_slot, p_runtime, ended_at);
     END IF;
     IF 'waiting' = ANY (outcomes) THEN
-        UPDATE awa.callbacks c SET waiting_since = now_ WHERE c.callback_id = ANY (ARRAY(
+        UPDATE awa.callbacks c SET waiting_since = ended_at WHERE c.callback_id = ANY (ARRAY(
             SELECT j.callback_id FROM unnest(ended) j WHERE j.outcome = 'waiting'));
     END IF;
-    IF 'returned' = ANY (outcomes) THEN PERFORM awa.store_returned(ended, p_slot, p_txid); END IF;
-    IF outcomes && '{failed,cancelled,recorded}' THEN
-        PERFORM awa.store_finished(ended, p_slot, p_runtime, now_);
+    IF 'returned' = ANY (outcomes) THEN
+        PERFORM awa.store_returned(ended, p_slot, p_txid);
     END IF;
-    -- After the steps that read the jobs' old rows, because the canonical storage deletes them.
+    IF outcomes && '{failed,cancelled,recorded}' THEN
+        PERFORM awa.store_finished(ended, p_slot, p_runtime, ended_at);
+    END IF;
+
+    -- 5. Close the attempts. This follows the steps that read the jobs' old rows, because the
+    -- canonical storage deletes those rows.
     PERFORM awa.close_attempts(array_agg(j.slot), array_agg(j.lane_id), array_agg(j.claim_no),
-                               array_agg(j.lane_seq), array_agg(j.closed_as), now_)
+                               array_agg(j.lane_seq), array_agg(j.closed_as), ended_at)
        FROM unnest(ended) j;
-    -- After the new rows are written, because they keep the order of sequential jobs.
-    IF has_places THEN
+
+    -- 6. Pass the permits of concurrency keys to the next jobs. This follows step 4, because the
+    -- new rows keep the order of sequential jobs.
+    IF has_concurrency_keys THEN
         PERFORM awa.release_places(p_txid, array_agg(j.job_id), array_agg(j.concurrency_key))
            FROM unnest(ended) j
           WHERE j.concurrency_key IS NOT NULL AND j.outcome <> 'returned' HAVING count(*) > 0;

@@ -17,18 +17,18 @@ DECLARE
     options constant awa.job_options := ROW(
         kind, queue, priority, run_at, max_attempts, tags, metadata, ordering_key, unique_opts,
         concurrency_key, concurrency_limit);
-    done record;
+    enqueued record;
 BEGIN
     IF unique_opts IS NULL AND concurrency_key IS NULL THEN
         RETURN (awa.enqueue_alike(ARRAY[args], options)).job_ids[1];
     END IF;
-    SELECT * INTO done FROM awa.enqueue_many(ARRAY[args], jsonb_build_array(options));
-    IF done.outcome = 'conflict' THEN
-        RAISE EXCEPTION 'job % holds the unique key', done.job_id
+    SELECT * INTO enqueued FROM awa.enqueue_many(ARRAY[args], jsonb_build_array(options));
+    IF enqueued.outcome = 'conflict' THEN
+        RAISE EXCEPTION 'job % holds the unique key', enqueued.job_id
             USING ERRCODE = '23505',
             HINT = 'Set on_conflict, or use awa.enqueue_many, which returns the outcome.';
     END IF;
-    RETURN done.job_id;
+    RETURN enqueued.job_id;
 END $$;
 
 -- Adds jobs that differ only in their arguments, and returns their ids in the order given.
@@ -44,11 +44,13 @@ CREATE OR REPLACE FUNCTION awa.enqueue_alike(
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET default_toast_compression = pglz AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    shards int; lanes int[];
-    shard int; route bytea;  -- of the ordering key
-    unused text;
+    shard_count int;
+    lanes int[];    -- the lanes over which the jobs are spread
+    shard int;      -- the ordering key's shard (null: no ordering key)
+    route bytea;    -- the ordering key, as the jobs store it
+    unused text;    -- assigning a call's result is faster than PERFORM, which starts the executor
 BEGIN
-    -- PERFORM starts the executor, unlike conditions and assignments. Single jobs notice that.
+    -- 1. Check the options.
     IF current_setting('transaction_isolation') <> 'read committed' THEN
         PERFORM awa.require_read_committed();
     END IF;
@@ -58,47 +60,57 @@ BEGIN
     END IF;
     created_at := clock_timestamp();
     state := CASE WHEN o.run_at > created_at THEN 'scheduled' ELSE 'available' END;
-    -- Also finds the lane in the usual case of one shard, which saves a call.
+
+    -- 2. Choose the lanes. If there is one shard, this query finds its lane, which saves a call.
     SELECT coalesce((SELECT m.enqueue_shards FROM awa.queue_meta m WHERE m.queue = o.queue), 1),
            (SELECT ARRAY[l.lane_id] FROM awa.lanes l
              WHERE l.queue = o.queue AND l.priority = o.priority AND l.enqueue_shard = 0
                AND l.copy = 0)
-      INTO shards, lanes;
+      INTO shard_count, lanes;
     IF o.ordering_key IS NOT NULL THEN
-        shard := awa.shard_for(shards, o.ordering_key); route := awa.route_key(o.ordering_key);
+        shard := awa.shard_for(shard_count, o.ordering_key);
+        route := awa.route_key(o.ordering_key);
     END IF;
-    IF state = 'available' AND (shards > 1 OR lanes IS NULL) THEN
-        lanes := awa.lanes_to_enter(o.queue, o.priority, shards, shard);
+    IF state = 'available' AND (shard_count > 1 OR lanes IS NULL) THEN
+        lanes := awa.lanes_to_enter(o.queue, o.priority, shard_count, shard);
     END IF;
-    -- Draws all positions before inserting, because an insert with RETURNING costs a fifth more.
+
+    -- 3. Draw the positions, which are also the job IDs. Getting them from the insert with
+    -- RETURNING would cost a fifth more.
     IF cardinality(p_args) = 1 THEN
         job_ids := ARRAY[nextval('awa.job_positions')];
     ELSE
         job_ids := ARRAY(SELECT nextval('awa.job_positions')
                            FROM generate_series(1, cardinality(p_args)));
     END IF;
-    IF pg_column_size(p_args) > 1500 THEN PERFORM awa.prefer_lz4(); END IF;
+
+    -- 4. Insert the jobs: into deferred_jobs if they run later, and otherwise into their lanes.
+    IF pg_column_size(p_args) > 1500 THEN
+        PERFORM awa.prefer_lz4();
+    END IF;
     IF state = 'scheduled' THEN
         INSERT INTO awa.deferred_jobs
                (job_id, created_at, run_at, priority, max_attempts, route_shard, state, queue, kind,
                 args, tags, metadata, route_key)
-        SELECT k.id, created_at, o.run_at, o.priority, o.max_attempts, shard, state, o.queue,
-               o.kind, k.args, o.tags, o.metadata, route
-          FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
+        SELECT job.id, created_at, o.run_at, o.priority, o.max_attempts, shard, state, o.queue,
+               o.kind, job.args, o.tags, o.metadata, route
+          FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) job;
         RETURN;
     END IF;
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
             route_shard, kind, args, tags, metadata, route_key)
-    SELECT k.id, k.id, own_txid, created_at, created_at, o.run_at,
-           lanes[1 + (hashint8(k.id) & 2147483647) % cardinality(lanes)],
-           (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, k.args, o.tags,
-           o.metadata, route
-      FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) k;
+    SELECT job.id, job.id, own_txid, created_at, created_at, o.run_at,
+           lanes[1 + (hashint8(job.id) & 2147483647) % cardinality(lanes)],
+           (SELECT g.current_slot FROM awa.ring g), o.max_attempts, shard, o.kind, job.args,
+           o.tags, o.metadata, route
+      FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) job;
+
+    -- 5. Wake an idle worker.
     unused := awa.notify_if_idle(o.queue);
 END $$;
 
--- Returns the lane of a shard, or without one the lanes of all shards. Creates those that are new.
+-- Returns the lane of p_shard, or the lanes of all shards if it is null. Creates missing lanes.
 CREATE OR REPLACE FUNCTION awa.lanes_to_enter(
     p_queue text, p_priority int, p_shards int, p_shard int) RETURNS int[]
 LANGUAGE plpgsql VOLATILE AS $$
@@ -110,8 +122,8 @@ BEGIN
                    FROM generate_series(0, p_shards - 1) s);
 END $$;
 
--- Does the same in a transaction of its own, and wakes an idle worker, or the maintenance leader
--- for jobs that run later, after its commit.
+-- Runs awa.enqueue_alike in a transaction of its own. After the commit, it wakes an idle worker,
+-- or the maintenance leader if the jobs run later.
 -- moves: nothing -> available | scheduled
 -- index: as awa.enqueue_alike
 -- bound: the given rows, two commits
@@ -126,18 +138,20 @@ CREATE OR REPLACE PROCEDURE awa.enqueue_and_wake(
     INOUT created_at timestamptz DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    o constant awa.job_options
+    options constant awa.job_options
         := pg_catalog.jsonb_populate_record(awa.default_options(), p_options);
-    done record;
+    enqueued record;
     unused pg_catalog.text;
 BEGIN
     unused := pg_catalog.set_config('awa.wake', 'later', true);
-    done := awa.enqueue_alike(p_args, o);
-    job_ids := done.job_ids; state := done.state; created_at := done.created_at;
+    enqueued := awa.enqueue_alike(p_args, options);
+    job_ids := enqueued.job_ids;
+    state := enqueued.state;
+    created_at := enqueued.created_at;
     IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN
         COMMIT;
         unused := awa.wake_if_idle(
-            CASE WHEN state OPERATOR(pg_catalog.=) 'available' THEN o.queue ELSE '' END);
+            CASE WHEN state OPERATOR(pg_catalog.=) 'available' THEN options.queue ELSE '' END);
     END IF;
 END $$;
 

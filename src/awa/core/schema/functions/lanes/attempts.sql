@@ -4,7 +4,6 @@
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no)
 -- bound: the given rows
 -- params: runtime, then arrays of equal length: lane, claim_no, lane_seq
-
 CREATE OR REPLACE FUNCTION awa.complete(p_runtime uuid, p_lanes int[], p_claim_nos bigint[],
                                         p_seqs bigint[])
 RETURNS TABLE (lane_seq bigint)
@@ -13,8 +12,8 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-    ended int8multirange;
-    only_slot smallint;
+    completed_seqs int8multirange;
+    only_slot smallint;  -- the slot of all claim rows, or null if they are in several
     open_slot smallint;
     has_breaker boolean;
     was_open boolean;
@@ -24,32 +23,48 @@ BEGIN
     END IF;
     SELECT g.current_slot,
            EXISTS (SELECT FROM awa.rules r WHERE r.ended_at IS NULL AND r.action = 'breaker')
-      INTO open_slot, has_breaker FROM awa.ring g;
-    IF has_breaker THEN PERFORM awa.tally_completions(p_lanes, p_seqs); END IF;
+      INTO open_slot, has_breaker
+      FROM awa.ring g;
+    IF has_breaker THEN
+        PERFORM awa.tally_completions(p_lanes, p_seqs);
+    END IF;
+    -- A single attempt has a shortcut, which returns null if it does not apply.
     IF cardinality(p_seqs) = 1 THEN
         was_open := awa.complete_one(p_runtime, open_slot, p_lanes[1], p_claim_nos[1], p_seqs[1]);
-        IF NOT was_open THEN RETURN QUERY SELECT p_seqs[1]; END IF;
-        IF was_open IS NOT NULL THEN RETURN; END IF;
+        IF NOT was_open THEN
+            RETURN QUERY SELECT p_seqs[1];
+        END IF;
+        IF was_open IS NOT NULL THEN
+            RETURN;
+        END IF;
     END IF;
+
+    -- 1. Lock the claims, so that nobody else ends these attempts at the same time.
     only_slot := awa.lock_claims(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.pause_point('finish.after_locks');
-    -- A new statement, so that it sees closures committed before the locks were granted.
-    WITH closed AS (
+
+    -- 2. Complete the plain jobs. This is a new statement, so it sees attempts that ended before
+    -- the locks were granted.
+    WITH closures AS (
         INSERT INTO awa.attempt_closures AS x (claim_no, lane_id, jobs, slot, outcome, seqs)
         SELECT o.claim_no, o.lane_id, awa.positions_in(o.plain), o.slot, 'completed', o.plain
           FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, only_slot) o
          WHERE NOT isempty(o.plain)
         RETURNING x.seqs
     )
-    SELECT coalesce(range_agg(c.seqs), '{}') INTO ended FROM closed c;
-    IF awa.positions_in(ended) < cardinality(p_seqs) THEN
-        ended := ended + awa.complete_keyed(p_runtime, p_lanes, p_claim_nos, p_seqs, ended,
-                                            only_slot);
+    SELECT coalesce(range_agg(c.seqs), '{}') INTO completed_seqs FROM closures c;
+
+    -- 3. Complete the jobs that have a key or belong to a workflow.
+    IF awa.positions_in(completed_seqs) < cardinality(p_seqs) THEN
+        completed_seqs := completed_seqs + awa.complete_keyed(
+            p_runtime, p_lanes, p_claim_nos, p_seqs, completed_seqs, only_slot);
     END IF;
+
+    -- 4. Clean up, notify waiting clients, and return the attempts that the caller had lost.
     PERFORM awa.forget_attempts(p_lanes, p_claim_nos, p_seqs);
     PERFORM awa.announce_attempts(p_lanes, p_seqs);
-    IF awa.positions_in(ended) < cardinality(p_seqs) THEN
-        RETURN QUERY SELECT DISTINCT s FROM unnest(p_seqs) s WHERE NOT ended @> s;
+    IF awa.positions_in(completed_seqs) < cardinality(p_seqs) THEN
+        RETURN QUERY SELECT DISTINCT s FROM unnest(p_seqs) s WHERE NOT completed_seqs @> s;
     END IF;
 END $$;
 
@@ -68,7 +83,9 @@ BEGIN
     SELECT c.keyed @> p_seq INTO is_keyed FROM awa.lane_claims c
       WHERE c.slot = p_slot AND c.lane_id = p_lane AND c.claim_no = p_claim_no
         AND c.runtime_id = p_runtime AND c.seqs @> p_seq FOR UPDATE;
-    IF NOT FOUND THEN RETURN NULL; END IF;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
     IF current_setting('awa.pause_points', true) <> '' THEN
         PERFORM awa.pause_point('finish.after_locks');
     END IF;
@@ -85,9 +102,13 @@ BEGIN
                             WHERE x.slot = p_slot AND x.lane_id = p_lane AND x.claim_no = p_claim_no
                               AND x.seqs @> p_seq);
     END IF;
-    IF NOT FOUND THEN RETURN false; END IF;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
     DELETE FROM awa.attempts a WHERE a.lane_seq = p_seq;
-    IF awa.is_awaited() THEN PERFORM awa.announce_attempts(ARRAY[p_lane], ARRAY[p_seq]); END IF;
+    IF awa.is_awaited() THEN
+        PERFORM awa.announce_attempts(ARRAY[p_lane], ARRAY[p_seq]);
+    END IF;
     RETURN true;
 END $$;
 
@@ -104,8 +125,8 @@ BEGIN
     INSERT INTO awa.attempt_closures (claim_no, closed_at, lane_id, jobs, slot, outcome, seqs)
     SELECT j.claim_no, p_at, j.lane_id, count(*), j.slot, j.outcome,
            range_agg(int8range(j.lane_seq, j.lane_seq + 1))
-      FROM unnest(p_slots, p_lanes, p_claim_nos, p_seqs, p_outcomes) j(slot, lane_id, claim_no,
-          lane_seq, outcome)
+      FROM unnest(p_slots, p_lanes, p_claim_nos, p_seqs, p_outcomes)
+           j(slot, lane_id, claim_no, lane_seq, outcome)
      GROUP BY j.lane_id, j.claim_no, j.slot, j.outcome;
 END $$;
 
@@ -163,21 +184,32 @@ DECLARE
     last_slot constant smallint := coalesce(p_slot, 32767);
 BEGIN
     RETURN QUERY
-    SELECT k.slot, k.lane_id, k.claim_no, k.claimed_at, k.own, CASE WHEN k.keyed IS NULL THEN k.own
-           ELSE k.own - k.keyed END FROM (
+    WITH requested AS (
+        SELECT u.lane_id, u.claim_no, range_agg(int8range(u.lane_seq, u.lane_seq + 1)) AS seqs
+          FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
+         GROUP BY u.lane_id, u.claim_no
+    ), own_claims AS (
         SELECT c.slot, c.lane_id, c.claim_no, c.claimed_at, c.keyed,
-               c.seqs * d.seqs - coalesce((SELECT range_agg(x.seqs) FROM awa.attempt_closures x
-                                            WHERE x.slot = c.slot AND x.lane_id = c.lane_id
-                                              AND x.slot BETWEEN first_slot AND last_slot
-                                              AND x.claim_no = c.claim_no), '{}') AS own
-          FROM (SELECT u.lane_id, u.claim_no,
-                       range_agg(int8range(u.lane_seq, u.lane_seq + 1)) AS seqs
-                  FROM unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
-                 GROUP BY u.lane_id, u.claim_no) d
-         CROSS JOIN LATERAL (SELECT * FROM awa.lane_claims h
-                              WHERE h.lane_id = d.lane_id AND h.claim_no = d.claim_no
-                                AND h.slot BETWEEN first_slot AND last_slot OFFSET 0) c
+               -- The positions that are claimed and requested (* intersects), but not closed
+               c.seqs * requested.seqs - coalesce(
+                   (SELECT range_agg(closure.seqs)
+                      FROM awa.attempt_closures closure
+                     WHERE closure.slot = c.slot
+                       AND closure.lane_id = c.lane_id
+                       AND closure.slot BETWEEN first_slot AND last_slot
+                       AND closure.claim_no = c.claim_no), '{}') AS own
+          FROM requested
+         CROSS JOIN LATERAL (SELECT *
+                               FROM awa.lane_claims claim
+                              WHERE claim.lane_id = requested.lane_id
+                                AND claim.claim_no = requested.claim_no
+                                AND claim.slot BETWEEN first_slot AND last_slot
+                             OFFSET 0) c
          WHERE p_runtime IS NULL OR c.runtime_id = p_runtime
-        OFFSET 0) k  -- computed once, not at each reference
+        OFFSET 0  -- computes `own` once, and not at each reference
+    )
+    SELECT k.slot, k.lane_id, k.claim_no, k.claimed_at, k.own,
+           CASE WHEN k.keyed IS NULL THEN k.own ELSE k.own - k.keyed END
+      FROM own_claims k
      WHERE NOT isempty(k.own);
 END $$;

@@ -1,133 +1,253 @@
--- Claims up to p_limit positions of one lane and appends the lane's new head. Correctness depends
--- on the order of the statements. Read docs/internals/engine.md before changing it.
+-- Claims up to p_limit jobs of one lane. Call it only through awa.claim, which sets the planner's
+-- options.
+--
+-- A claim doesn't update job rows. It locks them, and appends a row with their positions to
+-- awa.lane_claims. That row is the lane's new "head", which tells the next claim where to look:
+--
+--   new jobs      are at or beyond the head's cursor.
+--   pending jobs  are below the cursor and listed in the head's column `owed`. An earlier claim
+--                 saw them, but they were locked or exceeded its limit.
+--   late jobs     are below the cursor, but invisible in the head's snapshot `seen`. Their enqueue
+--                 committed after the cursor had passed them.
+--
+-- Before you change this function:
+-- - Keep the order of the phases, and don't merge their statements: each statement has a snapshot
+--   of its own. "Claim" in docs/internals/engine.md explains the phases under the same numbers.
+-- - Put work that the usual claim doesn't need behind a condition. PostgreSQL sets up each query
+--   and call again in every transaction, so one more call costs a single claim about 2 %.
+-- - Run tests/concurrency. Its tests stop a claim at the pause points to replay each race.
+--
 -- moves: available -> running
 -- index: lane_claims (lane_id, claim_no); ready_entries (lane_id, lane_seq) and
 --        (lane_id, txid, lane_seq); ready_tombstones (lane_id, first_seq)
 -- bound: p_limit claimed positions, 5,000 skipped ones, and late ones once
--- params: runtime, lane, limit, claimed_at, deadline_at. Returns the claim's number, the positions,
---         their number, and whether another call may find more at once (null: once other sessions
---         release the lane or its jobs). Call it only through awa.claim, which sets the planner's
---         options. o_slot is set only if all claimed jobs are in that slot, and the claim
---         takes or releases none of their unique keys.
---         With p_ruled, rules take their jobs first, and o_diverted says whether they took any
---         (null: another session has the lane).
---         With p_has_rate, o_expired counts the claimed jobs that don't use up the rate.
---         Without p_may_bypass, the caller has locked awa.bypassed_locks and found it empty.
--- PostgreSQL sets up each query, expression and call again in every transaction. So whatever the
--- usual claim doesn't need stands behind a condition.
+-- params:
+--   p_runtime      the worker process that gets the jobs
+--   p_deadline_at  when the attempts time out (null: never)
+--   p_ruled        whether standing rules apply to the queue
+--   p_has_rate     whether the queue has a rate limit
+--   p_may_bypass   false if the caller has locked awa.bypassed_locks and found it empty
+-- returns:
+--   o_claim_no     the number of this claim within its lane
+--   o_seqs         the claimed positions
+--   o_jobs         the number of claimed jobs
+--   o_more         true if the search stopped early, so that another call may find jobs at once;
+--                  null if it may find jobs once other sessions release the lane or its rows
+--   o_slot         the slot (partition) of all claimed jobs; null if they may be in several slots,
+--                  or if starting them takes or releases a unique key
+--   o_diverted     whether rules took jobs out of the claim (null: another session has the lane)
+--   o_expired      with p_has_rate, the number of expired jobs, which don't count towards the rate
 CREATE OR REPLACE FUNCTION awa.claim_lane(
-    p_runtime uuid, p_lane int, p_limit int, p_claimed_at timestamptz, p_deadline_at timestamptz,
-    p_ruled boolean DEFAULT false, p_has_rate boolean DEFAULT false,
+    p_runtime uuid,
+    p_lane int,
+    p_limit int,
+    p_claimed_at timestamptz,
+    p_deadline_at timestamptz,
+    p_ruled boolean DEFAULT false,
+    p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
-    OUT o_claim_no bigint, OUT o_seqs int8multirange, OUT o_jobs int, OUT o_more boolean,
-    OUT o_slot smallint, OUT o_diverted boolean, OUT o_expired int)
+    OUT o_claim_no bigint,
+    OUT o_seqs int8multirange,
+    OUT o_jobs int,
+    OUT o_more boolean,
+    OUT o_slot smallint,
+    OUT o_diverted boolean,
+    OUT o_expired int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    pauses constant boolean := current_setting('awa.pause_points', true) <> '';
-    high bigint;  -- the last assigned position
-    -- From the old head, and from awa.ring:
-    old_cursor bigint; old_owed int8multirange; total bigint; seen pg_snapshot; alone boolean;
-    trusted bigint; ids_until xid8; open_slot smallint;
-    snap pg_snapshot; had_id boolean;
-    owed int8multirange;  -- the positions that stay pending
-    due int8multirange;  -- the pending and late positions that this claim has locked
-    room int;  -- what they leave of the limit
-    -- The search from the cursor on. Its end becomes the new cursor.
-    window_start bigint; window_end bigint; dead int8multirange; last_taken bigint;
-    keyed_seqs int8multirange;
+    has_pause_points constant boolean := current_setting('awa.pause_points', true) <> '';
+
+    -- The lane's previous head
+    old_cursor bigint;
+    old_pending int8multirange;
+    old_snapshot pg_snapshot;        -- null if this is the lane's first claim
+    old_was_alone boolean;           -- true if no job can be late: see phase 9
+
+    -- The state of the database
+    last_assigned bigint;            -- the highest position that an enqueue has drawn
+    claim_snapshot pg_snapshot;      -- decides which jobs exist for this claim, in all phases
+    had_txid boolean;                -- whether this transaction had an ID before that snapshot
+    last_known_txid xid8;            -- a transaction ID that this database has already reached
+    txids_valid_from bigint;         -- lower positions predate a restore, and are always visible
+    open_slot smallint;
+
+    -- The search for jobs
+    locked_pending int8multirange;   -- the pending and late positions that this claim has locked
+    new_job_limit int;               -- the part of p_limit that they leave for new jobs
+    window_start bigint;             -- the first position to search for new jobs
+    window_end bigint;               -- exclusive; null means the end of the lane
+    tombstoned int8multirange;       -- positions in the window whose jobs are known to have left
+    last_locked bigint;
+
+    -- The lane's new head
+    new_cursor bigint;
+    pending int8multirange;
+    keyed_positions int8multirange;  -- jobs with a unique key, a concurrency key or a workflow
+    lane_total bigint;               -- the running count of claimed jobs, for rate limits
 BEGIN
+    -- 1. Lock the lane, so that only one claim at a time extends its head. Never wait for it.
     IF NOT (CASE WHEN p_may_bypass THEN awa.take_lock(awa.lane_lock(), p_lane)
                  ELSE pg_try_advisory_xact_lock(awa.lane_lock(), p_lane) END) THEN
-        o_jobs := 0; RETURN;
-    END IF;
-    -- Read before the snapshot. The owner of any position up to `high` already has its transaction
-    -- id, so a row up to there that the snapshot doesn't show will be recognized as late.
-    high := coalesce(pg_sequence_last_value('awa.job_positions'), 0);
-    IF pauses THEN PERFORM awa.pause_point('claim.before_snapshot'); END IF;
-    -- A new statement: head and snapshot together, after the lane's lock and before any row lock.
-    SELECT coalesce(h.claim_no, 0) + 1, coalesce(h.cursor, 0), coalesce(h.cursor, 0),
-           coalesce(h.owed, '{}'), coalesce(h.owed, '{}'), coalesce(h.total, 0), h.seen, h.alone,
-           g.trusted_from, g.last_txid, g.current_slot, p_limit, false,
-           pg_current_xact_id_if_assigned() IS NOT NULL, pg_current_snapshot()
-      INTO o_claim_no, old_cursor, window_start, old_owed, owed, total, seen, alone,
-           trusted, ids_until, open_slot, room, o_diverted, had_id, snap
-      FROM awa.ring g
-      LEFT JOIN LATERAL (SELECT c.claim_no, c.cursor, c.seen, c.owed, c.total, c.alone
-                           FROM awa.lane_claims c
-                          WHERE c.lane_id = p_lane ORDER BY c.claim_no DESC LIMIT 1) h ON true;
-    IF pauses THEN PERFORM awa.pause_point('claim.after_snapshot'); END IF;
-    IF pg_snapshot_xmax(snap) < ids_until THEN
-        RAISE EXCEPTION
-            'transaction ids went backwards: this database was restored into another cluster'
-            USING ERRCODE = 'AW002', HINT = 'Run: awa migrate';
-    ELSIF p_ruled OR pg_snapshot_xmax(seen) > pg_snapshot_xmax(snap) THEN
-        snap := awa.with_own_transaction(snap);
-    END IF;
-    IF alone IS NOT TRUE AND seen IS NOT NULL THEN
-        owed := owed + awa.late_positions(p_lane, old_cursor, seen, snap, trusted);
-    END IF;
-    IF NOT isempty(owed) THEN
-        SELECT d.o_taken, d.o_left, p_limit - d.o_count INTO due, owed, room
-          FROM awa.take_due(p_lane, owed, p_limit, snap, trusted) d;
+        o_jobs := 0;
+        RETURN;
     END IF;
 
-    -- Tombstoned ranges are skipped without locks, because a committed tombstone is final. If
-    -- there are few new positions, the check after the locks is cheaper.
-    IF high - window_start >= least(room, 16) AND room > 0 THEN
-        IF (SELECT t.last_seq >= window_start FROM awa.ready_tombstones t
-             WHERE t.lane_id = p_lane ORDER BY t.first_seq DESC LIMIT 1) THEN
-            SELECT * INTO window_start, window_end, dead
+    -- 2. Read the last assigned position, before taking the snapshot. Every enqueue up to there
+    -- already has its transaction ID. If the snapshot doesn't show its job, a later claim will
+    -- recognize that job as late, so the cursor can safely pass it.
+    last_assigned := coalesce(pg_sequence_last_value('awa.job_positions'), 0);
+    IF has_pause_points THEN
+        PERFORM awa.pause_point('claim.before_snapshot');
+    END IF;
+
+    -- 3. Read the head and take the snapshot. This statement begins after the lane's lock, so it
+    -- sees the head of the previous claim. Each line of SELECT fills the same line of INTO. The
+    -- last two lines are initial values, which saves an assignment for each.
+    SELECT coalesce(head.cursor, 0), coalesce(head.owed, '{}'), head.seen, head.alone,
+           ring.trusted_from, ring.last_txid, ring.current_slot,
+           pg_current_xact_id_if_assigned() IS NOT NULL, pg_current_snapshot(),
+           coalesce(head.cursor, 0), coalesce(head.owed, '{}'), coalesce(head.total, 0),
+           coalesce(head.claim_no, 0) + 1, p_limit, false
+      INTO old_cursor, old_pending, old_snapshot, old_was_alone,
+           txids_valid_from, last_known_txid, open_slot,
+           had_txid, claim_snapshot,
+           window_start, pending, lane_total,
+           o_claim_no, new_job_limit, o_diverted
+      FROM awa.ring
+      LEFT JOIN LATERAL (
+           SELECT claim.claim_no, claim.cursor, claim.seen, claim.owed, claim.total, claim.alone
+             FROM awa.lane_claims claim
+            WHERE claim.lane_id = p_lane
+            ORDER BY claim.claim_no DESC
+            LIMIT 1) head ON true;
+    IF has_pause_points THEN
+        PERFORM awa.pause_point('claim.after_snapshot');
+    END IF;
+    IF pg_snapshot_xmax(claim_snapshot) < last_known_txid THEN
+        PERFORM awa.raise_restored_database();
+    END IF;
+    -- Rules may have released jobs into the lane in this very transaction. Once a head's snapshot
+    -- includes those jobs, the following heads must include them too.
+    IF p_ruled OR pg_snapshot_xmax(old_snapshot) > pg_snapshot_xmax(claim_snapshot) THEN
+        claim_snapshot := awa.with_own_transaction(claim_snapshot);
+    END IF;
+
+    -- 4. Lock pending and late jobs. They go first because they are the oldest.
+    IF old_was_alone IS NOT TRUE AND old_snapshot IS NOT NULL THEN
+        pending := pending + awa.late_positions(p_lane, old_cursor, old_snapshot, claim_snapshot,
+                                                txids_valid_from);
+    END IF;
+    IF NOT isempty(pending) THEN
+        SELECT due.o_taken, due.o_left, p_limit - due.o_count
+          INTO locked_pending, pending, new_job_limit
+          FROM awa.take_due(p_lane, pending, p_limit, claim_snapshot, txids_valid_from) due;
+    END IF;
+
+    -- 5. Lock new jobs.
+    -- A bulk move leaves long ranges of tombstones. A committed tombstone is final, so the search
+    -- can skip them without locks. This only saves time: phase 7 checks the tombstones anyway, and
+    -- is cheaper if there are few new positions.
+    IF last_assigned - window_start >= least(new_job_limit, 16) AND new_job_limit > 0 THEN
+        IF (SELECT tombstone.last_seq >= window_start
+              FROM awa.ready_tombstones tombstone
+             WHERE tombstone.lane_id = p_lane
+             ORDER BY tombstone.first_seq DESC
+             LIMIT 1) THEN
+            SELECT o_start, o_end, o_dead
+              INTO window_start, window_end, tombstoned
               FROM awa.window_among_tombstones(p_lane, window_start);
         END IF;
     END IF;
-    SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}'), count(*)::int,
-           CASE WHEN min(q.slot) = max(q.slot) AND bool_or(q.changes_key) IS NOT TRUE
-                THEN min(q.slot) END,
-           range_agg(int8range(q.lane_seq, q.lane_seq + 1)) FILTER (WHERE q.keyed),
-           max(q.lane_seq), count(*) < room AND window_end IS NOT NULL
-      INTO o_seqs, o_jobs, o_slot, keyed_seqs, last_taken, o_more
-      FROM (SELECT r.lane_seq, r.slot, r.unique_key IS NOT NULL OR r.concurrency_key IS NOT NULL
-                                           OR r.parent_step IS NOT NULL AS keyed,
-                   awa.claim_changes_key(r.unique_key) AS changes_key
-              FROM awa.ready_entries r
-             WHERE r.lane_id = p_lane AND r.lane_seq >= window_start
-               AND r.lane_seq < coalesce(window_end, 9223372036854775807)
-               AND (r.lane_seq < trusted OR pg_visible_in_snapshot(r.txid, snap))
-               AND (r.lane_seq <@ dead) IS NOT TRUE
-             ORDER BY r.lane_seq LIMIT room FOR UPDATE SKIP LOCKED) q;
-    window_end := CASE WHEN o_jobs = room THEN coalesce(last_taken + 1, window_start)
-                       WHEN o_more THEN window_end
-                       ELSE greatest(last_taken + 1, high + 1, window_start) END;
+    SELECT coalesce(range_agg(int8range(job.lane_seq, job.lane_seq + 1)), '{}'),
+           count(*)::int,
+           CASE WHEN min(job.slot) = max(job.slot) AND bool_or(job.changes_key) IS NOT TRUE
+                THEN min(job.slot) END,
+           range_agg(int8range(job.lane_seq, job.lane_seq + 1)) FILTER (WHERE job.is_keyed),
+           max(job.lane_seq),
+           count(*) < new_job_limit AND window_end IS NOT NULL
+      INTO o_seqs,
+           o_jobs,
+           o_slot,
+           keyed_positions,
+           last_locked,
+           o_more
+      FROM (SELECT entry.lane_seq,
+                   entry.slot,
+                   entry.unique_key IS NOT NULL
+                       OR entry.concurrency_key IS NOT NULL
+                       OR entry.parent_step IS NOT NULL AS is_keyed,
+                   awa.claim_changes_key(entry.unique_key) AS changes_key
+              FROM awa.ready_entries entry
+             WHERE entry.lane_id = p_lane
+               AND entry.lane_seq >= window_start
+               AND entry.lane_seq < coalesce(window_end, 9223372036854775807)
+               -- Leave jobs that committed after phase 3, or the next claim would take them
+               -- a second time, as late jobs.
+               AND (entry.lane_seq < txids_valid_from
+                    OR pg_visible_in_snapshot(entry.txid, claim_snapshot))
+               AND (entry.lane_seq <@ tombstoned) IS NOT TRUE
+             ORDER BY entry.lane_seq
+             LIMIT new_job_limit
+               FOR UPDATE SKIP LOCKED) job;
+
+    -- 6. Advance the cursor, and remember the jobs that it passes.
+    new_cursor := CASE
+        -- The claim is full: continue after its last job.
+        WHEN o_jobs = new_job_limit THEN coalesce(last_locked + 1, window_start)
+        -- The search stopped at the end of its window: continue there.
+        WHEN o_more THEN window_end
+        -- The lane has no more jobs: continue after all assigned positions.
+        ELSE greatest(last_locked + 1, last_assigned + 1, window_start)
+    END;
     IF o_jobs = 0 THEN
-        -- An idle head is renewed once 5,000 positions have been assigned.
-        IF room = p_limit AND owed = old_owed AND window_start = old_cursor AND NOT o_more
-           AND window_end - old_cursor < 5000 THEN
-            o_more := CASE WHEN isempty(owed) THEN false END; RETURN;
+        -- Polling an idle lane writes nothing. All lanes share one sequence, so the head is still
+        -- renewed when its cursor has fallen 5,000 positions behind.
+        IF new_job_limit = p_limit                       -- no pending job was locked
+           AND pending = old_pending
+           AND window_start = old_cursor AND NOT o_more  -- no tombstones need to be passed
+           AND new_cursor - old_cursor < 5000 THEN
+            o_more := CASE WHEN isempty(pending) THEN false ELSE NULL END;
+            RETURN;
         END IF;
     END IF;
-    IF pauses THEN PERFORM awa.pause_point('claim.after_locks'); END IF;
-    -- Visible rows of the window that others had locked become pending.
-    IF window_end - window_start <> o_jobs THEN
-        owed := owed + awa.passed_over(p_lane, window_start, window_end, o_seqs, o_jobs, snap,
-                                       trusted);
+    IF has_pause_points THEN
+        PERFORM awa.pause_point('claim.after_locks');
     END IF;
-    IF o_jobs < room AND NOT isempty(owed) AND NOT o_more THEN o_more := NULL; END IF;
-    IF room < p_limit THEN
-        o_seqs := o_seqs + due; o_jobs := o_jobs + p_limit - room; o_slot := NULL;
+    -- A gap between the locked positions may be a job that another session has locked. That
+    -- session may roll back, so the job becomes pending.
+    IF new_cursor - window_start <> o_jobs THEN
+        pending := pending + awa.passed_over(p_lane, window_start, new_cursor, o_seqs, o_jobs,
+                                             claim_snapshot, txids_valid_from);
+    END IF;
+    IF o_jobs < new_job_limit AND NOT isempty(pending) AND NOT o_more THEN
+        o_more := NULL;  -- the only jobs left are locked by other sessions
+    END IF;
+    -- From here on, the result includes the jobs of phase 4, whose slots are unknown.
+    IF new_job_limit < p_limit THEN
+        o_seqs := o_seqs + locked_pending;
+        o_jobs := o_jobs + p_limit - new_job_limit;
+        o_slot := NULL;
     END IF;
 
-    IF pauses AND o_jobs > 0 THEN PERFORM awa.pause_point('claim.before_tombstones'); END IF;
-    -- A new statement after the row locks, so that it sees the tombstones of a mover that
-    -- committed before the locks were granted.
-    IF o_slot IS NULL OR (SELECT t.last_seq >= window_start FROM awa.ready_tombstones t
-                           WHERE t.slot = o_slot AND t.lane_id = p_lane
-                           ORDER BY t.first_seq DESC LIMIT 1) THEN
+    -- 7. Drop jobs that have left the lane. A move or cancellation may have committed just before
+    -- a row was locked, and only a statement that begins after the locks sees its tombstone.
+    IF has_pause_points AND o_jobs > 0 THEN
+        PERFORM awa.pause_point('claim.before_tombstones');
+    END IF;
+    IF o_slot IS NULL OR (SELECT tombstone.last_seq >= window_start
+                            FROM awa.ready_tombstones tombstone
+                           WHERE tombstone.slot = o_slot AND tombstone.lane_id = p_lane
+                           ORDER BY tombstone.first_seq DESC
+                           LIMIT 1) THEN
         o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);
+        -- If a full claim has lost all its jobs, more may be waiting behind them.
         o_more := o_more OR (o_jobs = p_limit AND isempty(o_seqs));
         o_jobs := awa.positions_in(o_seqs);
     END IF;
+
+    -- 8. Apply rules and count expired jobs. Until phase 9 the locked jobs are still waiting, so
+    -- a rule can hold, move or cancel them like any other waiting job.
     IF p_ruled OR p_has_rate THEN
-        -- Until the new head is appended, the locked jobs are waiting and can leave like others.
         IF p_ruled AND o_jobs > 0 THEN
             o_seqs := o_seqs - awa.apply_rules(p_lane, o_seqs, NULL, o_claim_no);
             o_diverted := awa.positions_in(o_seqs) < o_jobs;
@@ -135,33 +255,66 @@ BEGIN
         END IF;
         IF p_has_rate AND o_jobs > 0 THEN
             o_expired := awa.count_expired(p_lane, o_seqs, p_claimed_at);
-            total := total - o_expired;
+            lane_total := lane_total - o_expired;
         END IF;
     END IF;
 
+    -- 9. Append the new head. This is what makes the jobs running.
     IF o_jobs > 0 AND o_slot IS NOT NULL THEN
-        -- Alone: the row locks gave this transaction its id, and all lower ids had ended in the
-        -- snapshot. Higher ids get positions beyond the cursor, so no row can be late.
-        INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, deadline_at, total, runtime_id,
-                                     lane_id, jobs, slot, seqs, seen, owed, keyed, alone)
-        VALUES (o_claim_no, window_end, p_claimed_at, p_deadline_at, total + o_jobs, p_runtime,
-                p_lane, o_jobs, o_slot, o_seqs, snap, owed, nullif(keyed_seqs * o_seqs, '{}'),
-                NOT had_id AND pg_current_xact_id() = pg_snapshot_xmin(snap));
+        INSERT INTO awa.lane_claims
+               (lane_id, claim_no, runtime_id, claimed_at, deadline_at,
+                slot, seqs, jobs, keyed,
+                cursor, owed, seen, total,
+                alone)
+        VALUES (p_lane, o_claim_no, p_runtime, p_claimed_at, p_deadline_at,
+                o_slot, o_seqs, o_jobs, nullif(keyed_positions * o_seqs, '{}'),
+                new_cursor, pending, claim_snapshot, lane_total + o_jobs,
+                -- The claim was alone if it got its ID after the snapshot, and all lower IDs had
+                -- ended by then. Higher IDs draw positions beyond the cursor, so none can be late.
+                NOT had_txid AND pg_current_xact_id() = pg_snapshot_xmin(claim_snapshot));
     ELSIF o_jobs > 0 THEN
-        PERFORM awa.append_heads(p_runtime, p_lane, o_claim_no, o_seqs, window_end, snap, owed,
-                                 total + o_jobs, p_claimed_at, p_deadline_at);
-    ELSIF window_end <> old_cursor OR owed <> old_owed THEN
-        INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, total, lane_id, jobs, slot, seqs,
-                                     seen, owed)
-        VALUES (o_claim_no, window_end, p_claimed_at, total, p_lane, 0, open_slot, '{}', snap,
-                owed);
+        PERFORM awa.append_heads(p_runtime, p_lane, o_claim_no, o_seqs, new_cursor, claim_snapshot,
+                                 pending, lane_total + o_jobs, p_claimed_at, p_deadline_at);
+    ELSIF new_cursor <> old_cursor OR pending <> old_pending THEN
+        PERFORM awa.append_empty_head(p_lane, o_claim_no, open_slot, new_cursor, claim_snapshot,
+                                      pending, lane_total, p_claimed_at);
     END IF;
 END $$;
 
-DROP FUNCTION IF EXISTS awa.begin_claim, awa.take_new,
-    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);
+-- Raises the error for a database whose stored transaction IDs belong to another cluster (phase 3).
+CREATE OR REPLACE FUNCTION awa.raise_restored_database() RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RAISE EXCEPTION
+        'transaction ids went backwards: this database was restored into another cluster'
+        USING ERRCODE = 'AW002', HINT = 'Run: awa migrate';
+END $$;
 
--- Appends the head of a claim that changes unique keys or may span slots: one row for each slot.
+-- Returns a snapshot that also shows this transaction's rows, so that a claim can take the jobs
+-- that it has just released (phase 3). The head stores this snapshot. Otherwise the next claim
+-- would take the same jobs again, as late jobs.
+CREATE OR REPLACE FUNCTION awa.with_own_transaction(p_snap pg_snapshot) RETURNS pg_snapshot
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    own_txid constant bigint := pg_current_xact_id_if_assigned()::text::bigint;
+    old_xmax constant bigint := pg_snapshot_xmax(p_snap)::text::bigint;
+BEGIN
+    IF own_txid IS NULL OR own_txid < old_xmax THEN
+        RETURN p_snap;
+    END IF;
+    -- A snapshot's text is xmin:xmax:running. Raise xmax past this transaction, and list the
+    -- transactions in between as running, so that they stay invisible.
+    RETURN format(
+        '%s:%s:%s',
+        pg_snapshot_xmin(p_snap),
+        own_txid + 1,
+        array_to_string(ARRAY(SELECT pg_snapshot_xip(p_snap)::text::bigint)
+                        || ARRAY(SELECT generate_series(old_xmax, own_txid - 1)), ',')
+    )::pg_snapshot;
+END $$;
+
+-- Appends the head of a claim that changes unique keys or may span slots (phase 9). It writes one
+-- row for each slot, because a claim row is truncated together with its jobs.
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given positions
 -- Keyed jobs need more than a closure when they end. The claim records them, so that awa.complete
@@ -172,41 +325,54 @@ CREATE OR REPLACE FUNCTION awa.append_heads(
     p_deadline_at timestamptz) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    keyed_ int8multirange;
+    keyed_positions int8multirange;
 BEGIN
-    WITH head AS (
-        INSERT INTO awa.lane_claims AS c
-               (claim_no, cursor, claimed_at, deadline_at, total, runtime_id, lane_id, jobs,
-                slot, seqs, seen, owed, keyed)
-        SELECT p_claim_no, p_cursor, p_claimed_at, p_deadline_at, p_total, p_runtime,
-               p_lane, count(*), k.slot,
-               range_agg(int8range(k.lane_seq, k.lane_seq + 1)), p_seen, p_owed,
-               range_agg(int8range(k.lane_seq, k.lane_seq + 1)) FILTER (WHERE k.keyed)
-          FROM (SELECT r.slot, r.lane_seq, r.keyed FROM unnest(p_seqs) g CROSS JOIN LATERAL (
-                   SELECT e.slot, e.lane_seq, e.unique_key IS NOT NULL
-                       OR e.concurrency_key IS NOT NULL OR e.parent_step IS NOT NULL AS keyed
-                     FROM awa.ready_entries e
-                    WHERE e.lane_id = p_lane AND e.lane_seq >= lower(g)
-                      AND e.lane_seq < upper(g) OFFSET 0) r) k
-         GROUP BY k.slot
-        RETURNING c.keyed
+    WITH claimed_jobs AS (
+        SELECT job.slot, job.lane_seq, job.keyed
+          FROM unnest(p_seqs) span
+         CROSS JOIN LATERAL (
+               SELECT e.slot,
+                      e.lane_seq,
+                      e.unique_key IS NOT NULL
+                          OR e.concurrency_key IS NOT NULL
+                          OR e.parent_step IS NOT NULL AS keyed
+                 FROM awa.ready_entries e
+                WHERE e.lane_id = p_lane AND e.lane_seq >= lower(span) AND e.lane_seq < upper(span)
+               OFFSET 0) job
+    ), new_heads AS (
+        INSERT INTO awa.lane_claims
+               (lane_id, claim_no, runtime_id, claimed_at, deadline_at,
+                slot, seqs, jobs,
+                keyed,
+                cursor, owed, seen, total)
+        SELECT p_lane, p_claim_no, p_runtime, p_claimed_at, p_deadline_at,
+               job.slot, range_agg(int8range(job.lane_seq, job.lane_seq + 1)), count(*),
+               range_agg(int8range(job.lane_seq, job.lane_seq + 1)) FILTER (WHERE job.keyed),
+               p_cursor, p_owed, p_seen, p_total
+          FROM claimed_jobs job
+         GROUP BY job.slot
+        RETURNING keyed
     )
-    SELECT range_agg(h.keyed) INTO keyed_ FROM head h;
-    IF keyed_ IS NOT NULL THEN PERFORM awa.follow_claimed(p_lane, keyed_); END IF;
+    SELECT range_agg(keyed) INTO keyed_positions FROM new_heads;
+    IF keyed_positions IS NOT NULL THEN
+        PERFORM awa.follow_claimed(p_lane, keyed_positions);
+    END IF;
 END $$;
 
--- Returns a snapshot in which this transaction's rows are visible, so that a claim can take the
--- jobs that it has just released. The head records it, or the next claim would take them again as
--- late.
--- The transactions in between were running, and stay invisible.
-CREATE OR REPLACE FUNCTION awa.with_own_transaction(p_snap pg_snapshot) RETURNS pg_snapshot
+-- Appends a head without jobs, which only stores a new cursor or new pending positions (phase 9).
+-- bound: one row
+CREATE OR REPLACE FUNCTION awa.append_empty_head(
+    p_lane int, p_claim_no bigint, p_slot smallint, p_cursor bigint, p_snapshot pg_snapshot,
+    p_pending int8multirange, p_total bigint, p_claimed_at timestamptz) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    own constant bigint := pg_current_xact_id_if_assigned()::text::bigint;
-    past constant bigint := pg_snapshot_xmax(p_snap)::text::bigint;
 BEGIN
-    IF own IS NULL OR own < past THEN RETURN p_snap; END IF;
-    RETURN format('%s:%s:%s', pg_snapshot_xmin(p_snap), own + 1, array_to_string(
-               ARRAY(SELECT pg_snapshot_xip(p_snap)::text::bigint)
-               || ARRAY(SELECT generate_series(past, own - 1)), ','))::pg_snapshot;
+    INSERT INTO awa.lane_claims
+           (lane_id, claim_no, claimed_at, slot, seqs, jobs,
+            cursor, owed, seen, total)
+    VALUES (p_lane, p_claim_no, p_claimed_at, p_slot, '{}', 0,
+            p_cursor, p_pending, p_snapshot, p_total);
 END $$;
+
+-- Functions and signatures of earlier schema versions.
+DROP FUNCTION IF EXISTS awa.begin_claim, awa.take_new,
+    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);

@@ -1,7 +1,9 @@
--- The steps of a claim. awa.claim_lane calls each in its own statement.
+-- The helpers of awa.claim_lane, in the order of its phases. They share two parameters: p_snap is
+-- the claim's snapshot, and positions below p_trusted are always visible, because they predate a
+-- restore.
 
--- Returns rows below the cursor whose transactions were running when it passed and have ended
--- since.
+-- Returns the positions of late jobs (phase 4). They are below the cursor, and their transactions
+-- were running when the cursor passed them but have ended since.
 -- index: ready_entries (lane_id, txid, lane_seq)
 -- bound: the late rows; rows of running transactions are never read
 -- Only two groups of transactions matter: those listed in `seen` that the snapshot shows, and those
@@ -12,31 +14,39 @@ CREATE OR REPLACE FUNCTION awa.late_positions(
     p_trusted bigint) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    after_seen constant xid8 := pg_snapshot_xmax(p_seen);
-    after_snap constant xid8 := pg_snapshot_xmax(p_snap);
-    ended xid8[];
+    old_xmax constant xid8 := pg_snapshot_xmax(p_seen);
+    new_xmax constant xid8 := pg_snapshot_xmax(p_snap);
+    ended_txids xid8[];
     late int8multirange := '{}';
-    ranges int;
+    range_count int;
 BEGIN
     -- If neither snapshot lists a running transaction, one index range holds all late rows.
-    IF pg_snapshot_xmin(p_seen) = after_seen AND pg_snapshot_xmin(p_snap) = after_snap THEN
-        IF after_seen = after_snap THEN RETURN late; END IF;
+    IF pg_snapshot_xmin(p_seen) = old_xmax AND pg_snapshot_xmin(p_snap) = new_xmax THEN
+        IF old_xmax = new_xmax THEN
+            RETURN late;
+        END IF;
         PERFORM FROM awa.ready_entries k
-          WHERE k.lane_id = p_lane AND k.txid >= after_seen AND k.txid < after_snap
+          WHERE k.lane_id = p_lane AND k.txid >= old_xmax AND k.txid < new_xmax
             AND k.lane_seq < p_cursor ORDER BY k.txid LIMIT 1;
-        IF NOT FOUND THEN RETURN late; END IF;
+        IF NOT FOUND THEN
+            RETURN late;
+        END IF;
     END IF;
-    SELECT coalesce(array_agg(x), '{}') INTO ended
+    SELECT coalesce(array_agg(x), '{}') INTO ended_txids
       FROM pg_snapshot_xip(p_seen) x WHERE pg_visible_in_snapshot(x, p_snap);
-    IF ended = '{}' AND after_seen = after_snap THEN RETURN late; END IF;
-    WITH running AS (
-        SELECT (after_seen::text::bigint - 1)::text::xid8 AS x
-        UNION SELECT x FROM pg_snapshot_xip(p_snap) x WHERE x >= after_seen
-        UNION SELECT after_snap
+    IF ended_txids = '{}' AND old_xmax = new_xmax THEN
+        RETURN late;
+    END IF;
+    -- Of the transactions that started after the old snapshot, the ended ones lie in the gaps
+    -- between the IDs that are still running.
+    WITH boundaries AS (
+        SELECT (old_xmax::text::bigint - 1)::text::xid8 AS x
+        UNION SELECT x FROM pg_snapshot_xip(p_snap) x WHERE x >= old_xmax
+        UNION SELECT new_xmax
     ), gaps AS (
-        SELECT x AS after, lead(x) OVER (ORDER BY x) AS before FROM running
-    ), rows AS (
-        SELECT r.lane_seq FROM unnest(ended) e CROSS JOIN LATERAL (
+        SELECT x AS after, lead(x) OVER (ORDER BY x) AS before FROM boundaries
+    ), late_jobs AS (
+        SELECT r.lane_seq FROM unnest(ended_txids) e CROSS JOIN LATERAL (
             SELECT k.lane_seq FROM awa.ready_entries k
              WHERE k.lane_id = p_lane AND k.txid = e AND k.lane_seq < p_cursor
                AND (k.lane_seq >= p_trusted) IS TRUE OFFSET 0) r
@@ -46,13 +56,16 @@ BEGIN
              WHERE k.lane_id = p_lane AND k.txid > g.after AND k.txid < g.before
                AND k.lane_seq < p_cursor AND (k.lane_seq >= p_trusted) IS TRUE OFFSET 0) r
     )
-    SELECT coalesce(range_agg(int8range(lane_seq, lane_seq + 1)), '{}') INTO late FROM rows;
-    IF isempty(late) THEN RETURN late; END IF;
-    SELECT count(*) INTO ranges FROM (SELECT FROM unnest(late) LIMIT 65) few;
-    RETURN CASE WHEN ranges > 64 THEN awa.join_ranges(p_lane, late) ELSE late END;
+    SELECT coalesce(range_agg(int8range(lane_seq, lane_seq + 1)), '{}') INTO late FROM late_jobs;
+    IF isempty(late) THEN
+        RETURN late;
+    END IF;
+    SELECT count(*) INTO range_count FROM (SELECT FROM unnest(late) LIMIT 65) few;
+    RETURN CASE WHEN range_count > 64 THEN awa.join_ranges(p_lane, late) ELSE late END;
 END $$;
 
--- Locks the first p_limit of the positions that are due, and returns them and the remaining ones.
+-- Locks up to p_limit of the pending and late positions in p_due (phase 4). Returns the locked
+-- positions, the positions that stay pending, and the number of locked jobs.
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: p_limit rows, and locked or tombstoned ones among them
 CREATE OR REPLACE FUNCTION awa.take_due(
@@ -61,7 +74,7 @@ CREATE OR REPLACE FUNCTION awa.take_due(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     examined bigint;  -- all due positions below it were examined
-    passed int8multirange;
+    not_locked int8multirange;
 BEGIN
     SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}'), count(*),
            max(q.lane_seq) + 1
@@ -70,28 +83,41 @@ BEGIN
                 SELECT r.lane_seq FROM awa.ready_entries r
                  WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) AND r.lane_seq < upper(g)
                    AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-                   AND coalesce((SELECT t.last_seq FROM awa.ready_tombstones t WHERE t.slot = r.slot
-                                    AND t.lane_id = p_lane AND t.first_seq <= r.lane_seq
-                                   ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq
+                   -- No tombstone covers the position.
+                   AND coalesce((SELECT t.last_seq
+                                   FROM awa.ready_tombstones t
+                                  WHERE t.slot = r.slot AND t.lane_id = p_lane
+                                    AND t.first_seq <= r.lane_seq
+                                  ORDER BY t.first_seq DESC
+                                  LIMIT 1), -1) < r.lane_seq
                  ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED) k LIMIT p_limit) q;
     PERFORM awa.pause_point('claim.after_due_locks');
-    IF o_count < p_limit THEN examined := upper(p_due); END IF;
+    IF o_count < p_limit THEN
+        examined := upper(p_due);
+    END IF;
     o_left := p_due * int8multirange(int8range(examined, NULL));
-    passed := p_due * int8multirange(int8range(NULL, examined)) - o_taken;
-    IF isempty(passed) THEN RETURN; END IF;
-    -- A new statement: locked positions remain due, those without a live row are dropped.
+    not_locked := p_due * int8multirange(int8range(NULL, examined)) - o_taken;
+    IF isempty(not_locked) THEN
+        RETURN;
+    END IF;
+    -- A new statement: a position stays pending if another session has locked its job, and is
+    -- dropped if it has no job or a tombstone.
     SELECT o_left + coalesce(range_agg(int8range(k.lane_seq, k.lane_seq + 1)), '{}') INTO o_left
-      FROM unnest(passed) g CROSS JOIN LATERAL (
+      FROM unnest(not_locked) g CROSS JOIN LATERAL (
           SELECT r.lane_seq FROM awa.ready_entries r
            WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) AND r.lane_seq < upper(g)
              AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-             AND coalesce((SELECT t.last_seq FROM awa.ready_tombstones t WHERE t.slot = r.slot
-                              AND t.lane_id = p_lane AND t.first_seq <= r.lane_seq
-                                   ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq OFFSET 0) k;
+             -- No tombstone covers the position.
+             AND coalesce((SELECT t.last_seq
+                             FROM awa.ready_tombstones t
+                            WHERE t.slot = r.slot AND t.lane_id = p_lane
+                              AND t.first_seq <= r.lane_seq
+                            ORDER BY t.first_seq DESC
+                            LIMIT 1), -1) < r.lane_seq OFFSET 0) k;
 END $$;
 
 -- Returns the positions that a claim searches if the lane has tombstones beyond its cursor, and
--- the tombstones among them. The end is null if they reach to the end of the lane.
+-- the tombstones among them (phase 5). o_end is null if the window reaches the end of the lane.
 -- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
 -- bound: 5,000 rows
 CREATE OR REPLACE FUNCTION awa.window_among_tombstones(
@@ -126,6 +152,7 @@ BEGIN
 END $$;
 
 -- Returns the positions of a window that are visible in the snapshot, not tombstoned and not taken.
+-- Other sessions have locked these jobs, so they become pending (phase 6).
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the window
 CREATE OR REPLACE FUNCTION awa.passed_over(
@@ -134,37 +161,43 @@ CREATE OR REPLACE FUNCTION awa.passed_over(
 RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    shown int8multirange;
-    shown_count bigint;
+    visible int8multirange;
+    visible_count bigint;
 BEGIN
-    SELECT count(*) INTO shown_count FROM awa.ready_entries r
+    SELECT count(*) INTO visible_count FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
        AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap));
-    IF shown_count = p_taken_count THEN RETURN '{}'; END IF;
-    SELECT coalesce(range_agg(int8range(r.lane_seq, r.lane_seq + 1)), '{}') INTO shown
+    IF visible_count = p_taken_count THEN
+        RETURN '{}';
+    END IF;
+    SELECT coalesce(range_agg(int8range(r.lane_seq, r.lane_seq + 1)), '{}') INTO visible
       FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
        AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-       AND coalesce((SELECT t.last_seq FROM awa.ready_tombstones t WHERE t.slot = r.slot
-                        AND t.lane_id = p_lane AND t.first_seq <= r.lane_seq
-                                   ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq;
-    RETURN shown - p_taken;
+       -- No tombstone covers the position.
+       AND coalesce((SELECT t.last_seq
+                       FROM awa.ready_tombstones t
+                      WHERE t.slot = r.slot AND t.lane_id = p_lane
+                        AND t.first_seq <= r.lane_seq
+                      ORDER BY t.first_seq DESC
+                      LIMIT 1), -1) < r.lane_seq;
+    RETURN visible - p_taken;
 END $$;
 
--- Returns the tombstone ranges that overlap any of these positions.
+-- Returns the tombstone ranges that overlap any of these positions (phase 7).
 -- index: ready_tombstones (lane_id, first_seq)
 -- bound: per range, those that begin in it and the one before
 CREATE OR REPLACE FUNCTION awa.tombstones_within(p_lane int, p_positions int8multirange)
     RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    dead int8multirange;
+    tombstoned int8multirange;
 BEGIN
     IF NOT EXISTS (SELECT FROM awa.ready_tombstones t WHERE t.lane_id = p_lane
                       AND t.first_seq < upper(p_positions)) THEN
         RETURN '{}';
     END IF;
-    SELECT coalesce(range_agg(int8range(t.first_seq, t.last_seq + 1)), '{}') INTO dead
+    SELECT coalesce(range_agg(int8range(t.first_seq, t.last_seq + 1)), '{}') INTO tombstoned
       FROM unnest(p_positions) g CROSS JOIN LATERAL (
           SELECT i.first_seq, i.last_seq FROM awa.ready_tombstones i
            WHERE i.lane_id = p_lane AND i.first_seq >= lower(g) AND i.first_seq < upper(g)
@@ -172,5 +205,5 @@ BEGIN
           (SELECT b.first_seq, b.last_seq FROM awa.ready_tombstones b
             WHERE b.lane_id = p_lane AND b.first_seq < lower(g) ORDER BY b.first_seq DESC
             LIMIT 1)) t;
-    RETURN dead;
+    RETURN tombstoned;
 END $$;
