@@ -115,7 +115,7 @@ async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(client,
     [
         (finisher, "_send_endings"),
         (finisher, "split_into_calls"),
-        (finisher.Finisher, "_sent"),
+        (finisher.Finisher, "_record_response"),
         (finisher.metrics, "ended"),
     ],
 )

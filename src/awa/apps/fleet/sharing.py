@@ -271,7 +271,8 @@ class MemberLoop(QueueLoop):
         self._queue, self._rate = queue, queue.rate
         self.slots = MemberSlots(queue, self._stopping)
         self.runners = MemberRunners(worker, queue, self._ended)
-        self.slots.goes_ahead = self._may_go_ahead = self._may_go_ahead and queue.total is None
+        self._may_claim_ahead = self._may_claim_ahead and queue.total is None
+        self.slots.goes_ahead = self._may_claim_ahead
 
     async def run(self) -> None:
         """Claim jobs until `stop`."""
@@ -279,12 +280,12 @@ class MemberLoop(QueueLoop):
         await asyncio.sleep(0)  # the first claim must count the loops that start with this one
         await super().run()
 
-    def _known(self, attempts: list[Attempt]) -> list[Attempt]:
+    def _keep_runnable(self, attempts: list[Attempt]) -> list[Attempt]:
         kept = len(attempts) - self.slots.excess
         for attempt in attempts[kept:]:
             self._ended(attempt, RETURNED, 0.0)
-        return super()._known(attempts[:kept])
+        return super()._keep_runnable(attempts[:kept])
 
-    def _return_what_waits(self) -> None:
+    def _hand_back_overdue(self) -> None:
         for loop in self._queue.loops:
-            QueueLoop._return_what_waits(loop)
+            QueueLoop._hand_back_overdue(loop)

@@ -55,7 +55,7 @@ async def submit_undo(request: Request, operation_id: str) -> Response:
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
         spec = undo_spec(await service.get(target, operation_id), also_ran=also_ran)
-    submit = partial(undo, given=operation_id, filter=wanted, also_ran=also_ran)
+    submit = partial(undo, id_or_prefix=operation_id, filter=wanted, also_ran=also_ran)
     outcome = await _submit(request, form, PlanSubject(UNDO, wanted, spec), submit)
     if isinstance(outcome, Response):
         return outcome

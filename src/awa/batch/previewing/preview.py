@@ -138,8 +138,8 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
     as `submit` does, and `TooSlow`.
     """
-    of_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
-    return await with_policy(target, await lists.previewed(target, filter, of_filter))
+    preview_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
+    return await with_policy(target, await lists.previewed(target, filter, preview_filter))
 
 
 async def preview_jobs(
@@ -163,48 +163,50 @@ async def preview_jobs(
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
         if not is_subset and any(part.seen["skipped"] for part in parts.results.values()):
             await missing_step.refuse(databases, operation)
-        seen = await whole_preview(
+        summary = await whole_preview(
             databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
         )
     warnings = []
     from_step = getattr(operation.spec, "from_step", None)  # no other command repeats a step
-    if advice := operation.spec.advice_for(seen["ineligible"] or {}):
+    if advice := operation.spec.advice_for(summary["ineligible"] or {}):
         warnings.append(advice)
-    elif seen["ineligible"] and not (seen["total_matched"] or limits.get("rule") or from_step):
-        warnings.append(other_states.warning(op_kind, operation.filter, seen["ineligible"]))
-    warnings += lists.warnings(operation.filter, seen.get("unmatched"))
-    return seen | {"warnings": warnings + seen["warnings"]}
+    elif summary["ineligible"] and not (
+        summary["total_matched"] or limits.get("rule") or from_step
+    ):
+        warnings.append(other_states.warning(op_kind, operation.filter, summary["ineligible"]))
+    warnings += lists.warnings(operation.filter, summary.get("unmatched"))
+    return summary | {"warnings": warnings + summary["warnings"]}
 
 
 async def whole_preview(
     target: Target,
     gathered: Gathered[Part],
-    typed: JobFilter | None,
+    search: JobFilter | None,
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
 ) -> Preview:
     """Add up the parts of an operation, an undo or a continuation, with the warnings that all get.
 
-    `typed` is the search of this request. A continuation has none.
+    `search` is the search of this request. A continuation has none.
     """
     databases, parts = as_databases(target), gathered.check().results
-    names = await remarks.check(databases, typed, without=databases.keys() - parts.keys())
-    if names.matches_nothing:  # so there was nothing to count
+    name_check = await remarks.check(databases, search, without=databases.keys() - parts.keys())
+    if name_check.matches_nothing:  # so there was nothing to count
         for name, part in parts.items():
             parts[name] = replace(part.having(ineligible={}), uncounted=frozenset())
     if max_jobs:
         parts.update(await _limited(databases, parts, max_jobs))
-    seen = added_up(gathered)
-    of_queues = remarks.by_database({name: part.of_queues for name, part in parts.items()})
-    warnings = of_queues + names.remarks
+    summary = added_up(gathered)
+    queue_warnings = remarks.by_database({name: part.of_queues for name, part in parts.items()})
+    warnings = queue_warnings + name_check.remarks
     if is_fleet(databases) and not is_subset:
-        warnings = await _unlisted_warnings(databases, seen) + warnings
+        warnings = await _unlisted_warnings(databases, summary) + warnings
     # An undo doesn't count the jobs that are too large for its search.
-    if typed and not seen["unchecked"] and not seen.get("undo_of"):
-        warnings = [text for text in warnings if text not in typed.warnings()[-1:]]
-    warnings += unchecked.warnings(seen["unchecked"])
-    return seen | {"warnings": warnings + seen["warnings"]}
+    if search and not summary["unchecked"] and not summary.get("undo_of"):
+        warnings = [text for text in warnings if text not in search.warnings()[-1:]]
+    warnings += unchecked.warnings(summary["unchecked"])
+    return summary | {"warnings": warnings + summary["warnings"]}
 
 
 async def _limited(
@@ -237,30 +239,32 @@ async def preview_part(
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     predicate = compile_filter(operation.filter)
     warnings: list[str] = []
-    of_cause = await causes.merged_errors(conn, operation.filter)
-    given, report = operation.filter, None
-    jobs = matching(operation.spec, given).only(among)
+    cause_warnings = await causes.merged_errors(conn, operation.filter)
+    job_filter, unmatched = operation.filter, None
+    jobs = matching(operation.spec, job_filter).only(among)
     if jobs.search:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
             jobs = await jobs.narrowed(conn, with_unchecked=True)
-    skipped = 0
+    unchecked_count = 0
     if operation.filter.compares_args:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
-            skipped = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
+            unchecked_count = await unchecked.count(conn, operation.filter, jobs.jobs, jobs.params)
     if operation.filter.has_list and among is None:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
-            given, report, unfinished = await lists.look_up(
+            job_filter, unmatched, unfinished = await lists.look_up(
                 conn, operation.filter, jobs.jobs, jobs.params
             )
         warnings += unfinished
-        if given.ids is not None:
-            jobs = matching(operation.spec, given)
+        if job_filter.ids is not None:
+            jobs = matching(operation.spec, job_filter)
     ineligible = left_out.LeftOut(conn, operation.spec, operation.filter, among)
     part = await preview_candidates(
         conn,
         operation.subject,
         Change(rule or operation.spec, operation.filter, is_rule=rule is not None),
-        candidates(operation.spec, given).only(among) if operation.spec.jobs.comparison else jobs,
+        candidates(operation.spec, job_filter).only(among)
+        if operation.spec.jobs.comparison
+        else jobs,
         lambda _: ineligible.running(),
         plan_limits=plan_limits,
         max_ms=max_ms,
@@ -273,21 +277,21 @@ async def preview_part(
         for name, condition in predicate.conditions.items()
     ]
     count = partial(rows_if_quick, conn, partial(jobs.read, conn, "previewing/relatives"))
-    family = await relatives.warnings(conn, operation.spec.relatives, count)
-    findings = of_cause + [text for text in part.findings if text not in of_cause]
+    family_warnings = await relatives.warnings(conn, operation.spec.relatives, count)
+    findings = cause_warnings + [text for text in part.findings if text not in cause_warnings]
     if among is None:  # the search of a continuation can't be widened
-        findings += [] if rule else await _between_states(conn, operation.spec, given)
-        findings += await not_waiting.warnings(conn, operation.spec, given, max_ms)
-        findings += await still_open.warnings(conn, operation.spec, given, max_ms)
+        findings += [] if rule else await _between_states(conn, operation.spec, job_filter)
+        findings += await not_waiting.warnings(conn, operation.spec, job_filter, max_ms)
+        findings += await still_open.warnings(conn, operation.spec, job_filter, max_ms)
     if is_member(database):  # a suggested command may be wrong for the jobs of the others
         findings = [for_database(text, database) for text in findings]
-    part = replace(part, findings=findings + family)
+    part = replace(part, findings=findings + family_warnings)
     if is_member(database) and operation.spec.fleet_warning:
         warnings.append(operation.spec.fleet_warning)
-    if report is not None:
-        part = part.having(unmatched=report)
+    if unmatched is not None:
+        part = part.having(unmatched=unmatched)
     return part.having(
-        unchecked=skipped,
+        unchecked=unchecked_count,
         cost=predicate.cost,
         costs=costs,
         requires_allow_all=operation.filter.is_empty(),
@@ -312,24 +316,24 @@ def added_up(gathered: Gathered[Part]) -> Preview:
     if not is_fleet(parts):
         (whole,) = previews.values()
         return whole
-    seen = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
-    for name, own in seen["databases"].items():
+    summary = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
+    for name, own in summary["databases"].items():
         own |= {field: previews[name][field] for field in ("consequences", "warnings")}
-    return _in_words(seen, parts)
+    return _in_words(summary, parts)
 
 
-def _in_words(seen: Preview, parts: Mapping[str, Part]) -> Preview:
+def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
     """Return a preview with the consequences and the findings of these parts."""
     findings = remarks.by_database({name: part.findings for name, part in parts.items()})
     counted = [case for part in parts.values() for case in part.counted]
     change = next(iter(parts.values())).change
-    if seen["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
-        findings.append(_record_size(seen["total_matched"]))
+    if summary["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
+        findings.append(_record_size(summary["total_matched"]))
     if uncounted := {state for part in parts.values() for state in part.uncounted}:
         findings.append(left_out.warning(uncounted))
     findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
-    warnings = moves.warnings(seen["moves"]) + seen["warnings"] + findings
-    return words.added_to(seen | {"warnings": warnings}, change, counted)
+    warnings = moves.warnings(summary["moves"]) + summary["warnings"] + findings
+    return words.added_to(summary | {"warnings": warnings}, change, counted)
 
 
 def _record_size(jobs: int) -> str:
@@ -345,7 +349,7 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
     rows = list(parts.values())
     tokens = {name: part.pop("plan_token") for name, part in parts.items()}
     samples = [[job | {"database": name} for job in part["sample"]] for name, part in parts.items()]
-    in_turns = [job for jobs in zip_longest(*samples) for job in jobs if job]
+    interleaved_samples = [job for jobs in zip_longest(*samples) for job in jobs if job]
     estimates = values(rows, "estimate")
     is_complete = len(values(rows, "ineligible")) == len(rows)
     totals = {
@@ -354,7 +358,7 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
         "skipped": total(rows, "skipped"),
         "unchecked": total(rows, "unchecked"),
         "descendants": total(rows, "descendants"),
-        "sample": sorted(in_turns[: sample.SAMPLE_ROWS], key=lambda job: job["id"]),
+        "sample": sorted(interleaved_samples[: sample.SAMPLE_ROWS], key=lambda job: job["id"]),
         "breakdown": {
             dimension: dict(Counter(counts).most_common(BREAKDOWN_MAX_VALUES))
             for dimension, counts in total(rows, "breakdown").items()
@@ -378,29 +382,33 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
     return cast("Preview", rows[0] | totals)
 
 
-async def with_policy(target: Target, seen: Preview) -> Preview:
+async def with_policy(target: Target, summary: Preview) -> Preview:
     """Return a preview with a warning if the operation would wait for an approval."""
-    away = seen.get("unreachable", ())
-    reachable = {name: borrow for name, borrow in as_databases(target).items() if name not in away}
-    descendants = seen["descendants"] or 0
-    if why := await approval.reason_for(reachable, seen, seen["total_matched"] + descendants):
+    unreachable = summary.get("unreachable", ())
+    reachable = {
+        name: borrow for name, borrow in as_databases(target).items() if name not in unreachable
+    }
+    descendants = summary["descendants"] or 0
+    if why := await approval.reason_for(reachable, summary, summary["total_matched"] + descendants):
         why += f", counting {quantity(descendants, 'descendant')}" if descendants else ""
-        others = [text for text in seen["warnings"] if not text.startswith(_APPROVAL)]
-        return seen | {"warnings": [*others, f"{_APPROVAL}{why}."]}
-    return seen
+        others = [text for text in summary["warnings"] if not text.startswith(_APPROVAL)]
+        return summary | {"warnings": [*others, f"{_APPROVAL}{why}."]}
+    return summary
 
 
-def with_limit(seen: Preview, max_jobs: int | None) -> Preview:
+def with_limit(summary: Preview, max_jobs: int | None) -> Preview:
     """Return a preview with a warning if `max_jobs` keeps some of its jobs from changing."""
-    if max_jobs is None or max_jobs >= seen["total_matched"]:
-        return seen
+    if max_jobs is None or max_jobs >= summary["total_matched"]:
+        return summary
     allowed = f"only {max_jobs:,}" if max_jobs > 0 else "none"
     warning = f"The operation's limit allows {allowed} of these jobs to change."
-    return seen | {"warnings": [warning, *seen["warnings"]]}
+    return summary | {"warnings": [warning, *summary["warnings"]]}
 
 
-async def _unlisted_warnings(databases: Databases, seen: Preview) -> list[str]:
-    gathered = await gather(only(databases, seen["databases"]), lambda _, conn: controls.read(conn))
+async def _unlisted_warnings(databases: Databases, summary: Preview) -> list[str]:
+    gathered = await gather(
+        only(databases, summary["databases"]), lambda _, conn: controls.read(conn)
+    )
     return [
         f"The database {name} belongs to the fleet but isn't listed, so its jobs are left out."
         for name in controls.dropped(gathered.results, databases)
@@ -430,7 +438,9 @@ async def preview_candidates(
         count = replace(count, skipped=cases.skipped(counted, count))
         bound = replace(grouped.bound, counted_at=counted_at)
         bound = Bound() if change.filter is None else bound  # an undo gains no jobs
-        token, until = await plan.make(conn, subject, count, bound, plan_limits or PlanLimits())
+        token, token_expires_at = await plan.make(
+            conn, subject, count, bound, plan_limits or PlanLimits()
+        )
         has_policy = await approval.policy(conn) is not None
         descendants = await relatives.descendants(conn, subject, jobs.read) if has_policy else None
         why = None
@@ -438,21 +448,29 @@ async def preview_candidates(
             why = await indirect_stops.reason(conn, subject, jobs, descendants)
         # So many jobs were sampled that looking up each would take too long.
         is_sampled = any(c.is_estimate and c.jobs and c.applied.case.skips for c in counted)
-        rest = jobs if is_sampled else await groups.without_skipped(conn, change, jobs, counted)
-        after = grouped if rest is jobs else await groups.read(conn, change, rest, hints=False)
-        moved = await moves.read(conn, change, after.changing)
-        shown = jobs if change.spec.changes_args else rest  # an edit marks those that it skips
-        first_jobs = await sample.read(conn, change, shown, has_skips=count.skipped > 0)
-        takes = await estimate(conn, subject.op_kind, count.changing)
+        unskipped = (
+            jobs if is_sampled else await groups.without_skipped(conn, change, jobs, counted)
+        )
+        unskipped_groups = (
+            grouped
+            if unskipped is jobs
+            else await groups.read(conn, change, unskipped, hints=False)
+        )
+        queue_moves = await moves.read(conn, change, unskipped_groups.changing)
+        to_sample = (
+            jobs if change.spec.changes_args else unskipped
+        )  # an edit marks those that it skips
+        first_jobs = await sample.read(conn, change, to_sample, has_skips=count.skipped > 0)
+        duration = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []
         warnings += await _several_ticks(conn, change, jobs)
         warnings += await older_leader.warnings(conn, change, jobs)
         reasons = await ineligible(grouped.ineligible)
-    new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in moved)]
-    of_queues = await about_queues(conn, new_queues)
+    new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
+    queue_warnings = await about_queues(conn, new_queues)
     if _misses_running(change, grouped, reasons):
         warnings.append(MISSES_RUNNING if jobs.among is None else _RUNNING_STAY)
-    seen: Preview = {
+    summary: Preview = {
         "op_kind": subject.op_kind,
         "filter": subject.filter.to_json(),
         "spec": masked_spec(subject.spec),
@@ -467,18 +485,18 @@ async def preview_candidates(
             dimension: dict(list(grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])
             for dimension in groups.DIMENSIONS
         },
-        "moves": moved,
-        "times": times.of_groups([] if is_sampled else after.changing),
+        "moves": queue_moves,
+        "times": times.of_groups([] if is_sampled else unskipped_groups.changing),
         "ineligible": reasons,
-        "estimate": takes,
+        "estimate": duration,
         "cost": "index",
         "costs": [],
         "requires_allow_all": False,
         "warnings": [],
         "plan_token": token,
-        "plan_expires_at": until,
+        "plan_expires_at": token_expires_at,
     }
-    return Part(seen, change, jobs, counted, warnings, why, of_queues=of_queues)
+    return Part(summary, change, jobs, counted, warnings, why, of_queues=queue_warnings)
 
 
 async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
@@ -489,35 +507,39 @@ async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[s
 
 def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
     """Return whether the option `running` would catch jobs that run now or are between attempts."""
-    given, spec = change.filter, change.spec
-    if given is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
+    job_filter, spec = change.filter, change.spec
+    if job_filter is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
         return False
-    if given.state or (given.states and JobState.RUNNING not in given.states):
+    if job_filter.state or (job_filter.states and JobState.RUNNING not in job_filter.states):
         return False
     return JobState.RUNNING in (ineligible or ()) or any(
         group["has_run"] and group["timing"] != "waiting" for group in grouped.changing
     )
 
 
-async def _between_states(conn: Connection, spec: Kind, given: JobFilter) -> list[str]:
+async def _between_states(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[str]:
     """Warn about the jobs that a search for a state misses, because retries pass through three."""
-    named = {given.state} if given.state else set(given.states or JobState)
-    others = {JobState.AVAILABLE, JobState.RUNNING, JobState.RETRYABLE} - named
-    means_retries = JobState.RETRYABLE in named and JobState.AVAILABLE in spec.states
-    if not (others and (means_retries or getattr(spec, "running", False))):
+    searched_states = {job_filter.state} if job_filter.state else set(job_filter.states or JobState)
+    missed_states = {JobState.AVAILABLE, JobState.RUNNING, JobState.RETRYABLE} - searched_states
+    means_retries = JobState.RETRYABLE in searched_states and JobState.AVAILABLE in spec.states
+    if not (missed_states and (means_retries or getattr(spec, "running", False))):
         return []
-    wider = {"state": None, "states": sorted(others), "attempt_gte": given.attempt_gte or 1}
-    jobs = matching(Cancel(running=True), given.model_copy(update=wider))
+    wider = {
+        "state": None,
+        "states": sorted(missed_states),
+        "attempt_gte": job_filter.attempt_gte or 1,
+    }
+    jobs = matching(Cancel(running=True), job_filter.model_copy(update=wider))
     rows = await rows_if_quick(conn, partial(jobs.read, conn, jobs.counts))
     count = None if rows is None else count_of(rows)[0].jobs
     # Without any state, the search would also select scheduled or ended jobs.
-    states = ",".join(sorted(named | (others & spec.states)))
-    terms = f"state:{states}" if given.attempt_gte else f"attempt:>=1 state:{states}"
+    states = ",".join(sorted(searched_states | (missed_states & spec.states)))
+    terms = f"state:{states}" if job_filter.attempt_gte else f"attempt:>=1 state:{states}"
     text = (
         f"The state in the search leaves out {quantity(count) if count else 'any jobs'} in an "
         "attempt or between attempts."
     )
-    if others & spec.states:
+    if missed_states & spec.states:
         text += f" To select such jobs too, replace it with {terms}."
     return [] if count == 0 else [text]
 
@@ -527,8 +549,8 @@ async def _several_ticks(conn: Connection, change: Change, jobs: Candidates) -> 
     effects = change.spec.effects
     if not effects & (Effect.RERUNS | Effect.RESTORES):
         return []
-    holes, reruns = {"after": values_after(change)}, Effect.RERUNS in effects
-    (ticks,) = await jobs.read(conn, "previewing/several_ticks", holes, reruns=reruns)
+    fragments, reruns = {"after": values_after(change)}, Effect.RERUNS in effects
+    (ticks,) = await jobs.read(conn, "previewing/several_ticks", fragments, reruns=reruns)
     if not ticks["schedules"]:
         return []
     text = (

@@ -66,7 +66,7 @@ class StepContext:
         error: str | None = None,
     ) -> BatchOperation:
         """Change the state of the locked operation."""
-        moved = await batch.set_state(
+        updated = await batch.set_state(
             conn,
             operation,
             after,
@@ -79,7 +79,7 @@ class StepContext:
         )
         if self.is_leader and after is not OperationState.RUNNING:
             await metrics.count_operations(conn)
-        return moved
+        return updated
 
     async def fail(self, conn: Connection, operation: BatchOperation, why: str) -> BatchOperation:
         """End an operation that can't continue."""
@@ -104,16 +104,16 @@ async def enter(
 ) -> Turn | None:
     """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
     params = shares.params() | {"only": only, "stepping": list(stepping), "now": context.now}
-    *_, chosen = await context.guard.enter(
+    *_, due_rows = await context.guard.enter(
         conn,
         (run.statement("running/by_index"), None),
         (run.statement("running/switch_shared"), None),
         (run.statement("running/end_waits"), None),
         (run.statement("running/next"), params),
     )
-    if not chosen:
+    if not due_rows:
         return None
-    return Turn(operation_from_row(chosen[0]), chosen[0]["has_passed"], chosen[0]["earlier"])
+    return Turn(operation_from_row(due_rows[0]), due_rows[0]["has_passed"], due_rows[0]["earlier"])
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:
@@ -130,8 +130,10 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         return
     if (parsed := await _parse_or_fail(conn, operation, context)) is None:
         return
-    is_free = operation.approval.get("state") == "not_needed" and operation.undo_of is None
-    if is_free and await _needs_approval_now(conn, operation, parsed):
+    needed_no_approval = (
+        operation.approval.get("state") == "not_needed" and operation.undo_of is None
+    )
+    if needed_no_approval and await _needs_approval_now(conn, operation, parsed):
         return
     await context.set_state(conn, operation, OperationState.SCANNING)
     params = {
@@ -149,19 +151,22 @@ async def _needs_approval_now(
     while it waited: they have more children, or are nearer to their expiry.
     """
     jobs, subject = candidates(parsed.spec, parsed.filter), parsed.subject
-    counted, known = operation.approval["jobs"], operation.approval.get("descendants", 0)
+    counted_jobs, counted_descendants = (
+        operation.approval["jobs"],
+        operation.approval.get("descendants", 0),
+    )
     await run.row(conn, "running/by_any_plan")
     await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
     jobs = await jobs.narrowed(conn)
-    if counted is None:
+    if counted_jobs is None:
         return await apply_policy(conn, operation.id, subject, jobs)
-    only = None if operation.confirmed is None else operation.id
-    descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    confirmed_by = None if operation.confirmed is None else operation.id
+    descendants = await relatives.descendants(conn, subject, jobs.read, confirmed_by)
     why = await indirect_stops.reason(conn, subject, jobs, descendants)
-    if descendants <= known and why is None:
+    if descendants <= counted_descendants and why is None:
         return False
-    stored = None if only is None else approval.counts_of(operation.approval)
-    return await apply_policy(conn, operation.id, subject, jobs, stored=stored, why=why)
+    stored_counts = None if confirmed_by is None else approval.counts_of(operation.approval)
+    return await apply_policy(conn, operation.id, subject, jobs, stored=stored_counts, why=why)
 
 
 async def scan(
@@ -173,12 +178,12 @@ async def scan(
     """
     if (parsed := await _parse_or_fail(conn, operation, context)) is None:
         return
-    walk = Scan(conn, operation, parsed)
+    scanner = Scan(conn, operation, parsed)
     cursor: dict[str, Any] | None = operation.cursor
     listed, began = 0, time.perf_counter()
     while cursor is not None:
         page_began, rows = time.perf_counter(), pace.next_rows()
-        page = await walk.page(cursor, rows)
+        page = await scanner.page(cursor, rows)
         if page.rows >= rows:  # other pages may have spent their time on empty lanes
             pace.took(page.rows, travel_s + time.perf_counter() - page_began)
         listed, cursor = listed + page.listed, page.cursor
@@ -186,20 +191,22 @@ async def scan(
             break
     if operation.confirmed is not None:
         # The other jobs that a continuation finds are mostly those that were changed before it.
-        later = 0 if operation.continues else operation.cursor.get("later", 0) + walk.later
+        arrived_later = (
+            0 if operation.continues else operation.cursor.get("later", 0) + scanner.later
+        )
         if cursor is None:
-            counts = {"id": operation.id, "later": later, "listed": listed}
+            counts = {"id": operation.id, "later": arrived_later, "listed": listed}
             await run.count(conn, "running/confirmed_scanned", counts)
         else:
-            cursor = cursor | {"later": later}
-    kept = {
+            cursor = cursor | {"later": arrived_later}
+    progress = {
         "id": operation.id,
         "listed": listed,
         "cursor": Jsonb(cursor or {}),
         "runner": context.guard.holder,
     }
-    then = [] if cursor is None else _commit()
-    await run.together(conn, [(run.statement("running/account_scan"), kept), *then])
+    commit = [] if cursor is None else _commit()
+    await run.together(conn, [(run.statement("running/account_scan"), progress), *commit])
     if cursor is None:
         pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than those of the scan
         await context.set_state(conn, operation, OperationState.RUNNING)
@@ -218,9 +225,9 @@ async def change(
         return None
     # An operation ends in the step of its last chunk, so that commit needs the result.
     may_end = operation.pending <= rows or _too_many_errors(operation, more=rows)
-    then = [] if may_end else _commit()
-    done = await run_chunk(conn, operation, parsed, rows=rows, guard=context.guard, then=then)
-    operation = done.operation
+    commit = [] if may_end else _commit()
+    chunk = await run_chunk(conn, operation, parsed, rows=rows, guard=context.guard, then=commit)
+    operation = chunk.operation
     if not operation.pending and remaining.is_counted(operation):
         # The chunk's jobs must not stay locked while the remaining ones are counted.
         await conn.commit()
@@ -229,7 +236,7 @@ async def change(
         may_end = operation.state is OperationState.RUNNING
     if may_end and not await _end_if_due(conn, operation, context, pages):
         await run.together(conn, _commit())
-    return done
+    return chunk
 
 
 async def fail_first_item(
@@ -268,8 +275,10 @@ def _too_many_errors(operation: BatchOperation, more: int = 0) -> bool:
 
 async def _without_conflicts(conn: Connection, operation: BatchOperation) -> BatchOperation:
     """Return the operation with its unique conflicts as skipped, because they never fail it."""
-    jobs = await run.value(conn, "running/conflicts", {"id": operation.id}) or 0
-    return replace(operation, errored=operation.errored - jobs, skipped=operation.skipped + jobs)
+    conflicts = await run.value(conn, "running/conflicts", {"id": operation.id}) or 0
+    return replace(
+        operation, errored=operation.errored - conflicts, skipped=operation.skipped + conflicts
+    )
 
 
 async def _end_if_due(

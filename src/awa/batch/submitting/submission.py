@@ -87,11 +87,15 @@ class Submission:
         These are the jobs that match now, unless `recorded` has confirmed ones.
         """
         stored, jobs = recorded and recorded.counts, self.candidates
-        only = recorded.id if recorded and stored and self.params["undo_of"] is None else None
+        confirmed_by = (
+            recorded.id if recorded and stored and self.params["undo_of"] is None else None
+        )
         async with self._reading(conn):
             jobs = await jobs.narrowed(conn)
             count, _ = count_of(stored or await jobs.read(conn, jobs.counts))
-            return count.jobs, await relatives.descendants(conn, self.subject, jobs.read, only)
+            return count.jobs, await relatives.descendants(
+                conn, self.subject, jobs.read, confirmed_by
+            )
 
     @property
     def for_policy(self) -> Row:
@@ -144,22 +148,22 @@ class Submission:
     ) -> "Recorded | None":
         """As `record`, without counting the jobs for an approval."""
         if plan_token is None:
-            if (submitted := await run.value(conn, "submitting/submit", self.params)) is None:
+            if (operation_id := await run.value(conn, "submitting/submit", self.params)) is None:
                 return None
             if self.candidates.among is None:
-                return Recorded(submitted)
+                return Recorded(operation_id)
             async with self._reading(conn):
                 jobs = await self.candidates.narrowed(conn)
-                counts = await _confirm_jobs(conn, submitted, self.subject, jobs)
-            return Recorded(submitted, counts)
+                counts = await _confirm_jobs(conn, operation_id, self.subject, jobs)
+            return Recorded(operation_id, counts)
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
-            if (submitted := await run.value(conn, "submitting/submit", self.params)) is None:
+            if (operation_id := await run.value(conn, "submitting/submit", self.params)) is None:
                 return None
             if not is_checked:
                 planned.check_fresh(now)
-            counts, count = await self._bind(conn, submitted, planned)
+            counts, count = await self._bind(conn, operation_id, planned)
             limits = self.options.get("plan_limits") or PlanLimits()
             tolerance = limits.tolerance(planned.count.jobs)
             # With also_ran, every job of the undone operation is meant.
@@ -167,16 +171,24 @@ class Submission:
             drift = None if is_checked else drift_between(planned.count, count, tolerance)
             if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
                 raise PlanDrifted.of(drift)
-        return Recorded(submitted, counts)
+        return Recorded(operation_id, counts)
 
-    async def _bind(self, conn: Connection, new: UUID, planned: Plan) -> tuple[list[Row], Count]:
+    async def _bind(
+        self, conn: Connection, operation_id: UUID, planned: Plan
+    ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
         subject, jobs = self.subject, await self.candidates.narrowed(conn)
-        preview = {"id": new, "jobs": planned.count.jobs, "at": planned.made_at}
+        preview = {"id": operation_id, "jobs": planned.count.jobs, "at": planned.made_at}
         await run.count(conn, "submitting/note_previewed", preview)
-        counts = await _confirm_jobs(conn, new, subject, jobs, planned.bound)
+        counts = await _confirm_jobs(conn, operation_id, subject, jobs, planned.bound)
         skipped = await skips.store(
-            conn, new, subject, jobs, planned=planned.count, counts=counts, max_ms=self._max_ms
+            conn,
+            operation_id,
+            subject,
+            jobs,
+            planned=planned.count,
+            counts=counts,
+            max_ms=self._max_ms,
         )
         return counts, replace(count_of(counts)[0], skipped=skipped)
 
@@ -200,21 +212,21 @@ async def _confirm_jobs(
     params = {"operation": operation_id, "needs_failure": _needs_failure(subject)}
     store = partial(Candidates.read, **params, **asdict(bound or Bound()))
     if subject.op_kind != UNDO:
-        holes = {"has_run": run.statement("submitting/has_run")}
-        return await store(jobs, conn, "submitting/confirm_jobs", holes)
+        fragments = {"has_run": run.statement("submitting/has_run")}
+        return await store(jobs, conn, "submitting/confirm_jobs", fragments)
     # No job can join the items of an ended operation, so only those of a search are stored. That
     # includes the jobs that can't be restored, which the undo reports as skipped.
     if jobs.among is not None:
-        every = replace(jobs, where=sql.SQL("true"))
-        await store(every, conn, "submitting/confirm_jobs", {"has_run": sql.SQL("false")})
+        all_jobs = replace(jobs, where=sql.SQL("true"))
+        await store(all_jobs, conn, "submitting/confirm_jobs", {"has_run": sql.SQL("false")})
     return await jobs.read(conn, jobs.counts)
 
 
 def _needs_failure(subject: PlanSubject) -> bool:
     """Return whether a job begins to match with its first failure, and so is a new arrival."""
-    given = subject.filter
-    by_error = given.error_contains or given.error_fingerprint or given.failed_at_gte
-    return bool(by_error or (given.attempt_gte and not subject.spec.get("running")))
+    job_filter = subject.filter
+    by_error = job_filter.error_contains or job_filter.error_fingerprint or job_filter.failed_at_gte
+    return bool(by_error or (job_filter.attempt_gte and not subject.spec.get("running")))
 
 
 def _not_run(counts: list[Row], count: Count) -> Count:
@@ -241,8 +253,8 @@ async def apply_policy(
     `stored` is the result of `_confirm_jobs`, if it was called. With `why`, it waits in any case.
     """
     counts = stored or await jobs.read(conn, jobs.counts)
-    only = operation_id if stored and subject.op_kind != UNDO else None
-    descendants = await relatives.descendants(conn, subject, jobs.read, only)
+    confirmed_by = operation_id if stored and subject.op_kind != UNDO else None
+    descendants = await relatives.descendants(conn, subject, jobs.read, confirmed_by)
     why = why or await indirect_stops.reason(conn, subject, jobs, descendants)
     if not await approval.is_needed(conn, operation_id, count_of(counts)[0].jobs, descendants, why):
         await approval.note_preview(conn, operation_id, counts, descendants)
@@ -258,7 +270,7 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
     if unknown := sorted(options.keys() - Options.__annotations__.keys()):
         known = SubmitOptions.__annotations__
         raise invalid_fields("options", [unknown_field(name, known) for name in unknown])
-    rate, jobs = options.get("max_rows_per_second"), options.get("max_jobs")
+    rate, max_jobs = options.get("max_rows_per_second"), options.get("max_jobs")
     key, not_before = options.get("idempotency_key"), options.get("not_before")
     if not isinstance(hold := options.get("hold_jobs"), bool | None):
         raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
@@ -279,14 +291,16 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
         "priority": check_priority(options.get("priority", PRIORITY_DEFAULT)),
         "max_rows_per_second": None if rate is None else check_rows_per_second(rate),
         "not_before": None if not_before is None else check_run_at(not_before, field="not_before"),
-        "max_jobs": None if jobs is None else check_whole_number(jobs, "max_jobs", 1, JOB_ID_MAX),
+        "max_jobs": None
+        if max_jobs is None
+        else check_whole_number(max_jobs, "max_jobs", 1, JOB_ID_MAX),
         "idempotency_key": None if key is None else check_idempotency_key(key),
     }
 
 
-def empty_filter(given: JobFilter) -> Exception:
+def empty_filter(job_filter: JobFilter) -> Exception:
     """Return the error for an operation that would change every job."""
-    problem = "has an empty list of ids" if given.matches_nothing() else "is empty"
+    problem = "has an empty list of ids" if job_filter.matches_nothing() else "is empty"
     return invalid_field(
         "filter",
         f"{problem}; an operation without a filter changes every job",

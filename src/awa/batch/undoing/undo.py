@@ -154,11 +154,11 @@ class UndoTarget:
 
     async def candidates(self, conn: Connection, max_ms: int = PREVIEW_MAX_MS) -> Candidates:
         """Return the matching jobs that are still as the operation left them."""
-        many = self.operation["processed"] > BY_ID_MAX_JOBS
+        is_large = self.operation["processed"] > BY_ID_MAX_JOBS
         kind = get(self.subject.spec["op_kind"])
         undos = [undo["id"] for undo in self.undos]
         jobs = Candidates(
-            jobs=kind.undo_source.by_walk if many else kind.undo_source.by_id,
+            jobs=kind.undo_source.by_walk if is_large else kind.undo_source.by_id,
             where=sql.SQL("j.why IS NULL"),
             why_not=sql.SQL("j.why"),
             ended_at=run.statement("undoing/ended_at"),
@@ -167,35 +167,35 @@ class UndoTarget:
             counts="undoing/undo_counts",
             sample="undoing/undo_sample_edited" if kind.changes_args else "undoing/undo_sample",
             renames=self.operation["spec"].get("rename"),
-            by_hash_join=many,
+            by_hash_join=is_large,
             if_slow="undo it without a plan; each job is checked before it is changed",
         )
         if not self.filter.given():
             return jobs
-        predicate = compile_filter(self.filter, whole_rows=True, reads_all=many)
-        among = run.statement("undoing/among_many" if many else "undoing/among_few")
+        predicate = compile_filter(self.filter, whole_rows=True, reads_all=is_large)
+        among = run.statement("undoing/among_many" if is_large else "undoing/among_few")
         stored = Candidates(
-            EVERYTHING.by_walk if many else EVERYTHING.by_id,
+            EVERYTHING.by_walk if is_large else EVERYTHING.by_id,
             predicate.sql,
             jobs.unchanged,
             {**jobs.params, **predicate.params},
         )
-        holes = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
+        fragments = {"is_changed": among.format(items=run.statement("kinds/undone_items"))}
         async with stored.reading(conn, max_ms, "nothing was changed"):
-            (found,) = await stored.read(conn, "undoing/matching", holes)
-        return jobs.only(found["ids"])
+            (matches,) = await stored.read(conn, "undoing/matching", fragments)
+        return jobs.only(matches["ids"])
 
 
 def search_of(filter: Any) -> JobFilter:
     """Check the filter of an undo. Raises `ValidationError`."""
-    given = JobFilter.parse(filter)
-    refuse_copied(filter=given.to_json())
-    return given
+    job_filter = JobFilter.parse(filter)
+    refuse_copied(filter=job_filter.to_json())
+    return job_filter
 
 
 async def undo(
     target: Target,
-    given: UUID | str,
+    id_or_prefix: UUID | str,
     filter: Any = None,
     *,
     also_ran: bool = False,
@@ -206,36 +206,38 @@ async def undo(
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
     filter, warnings = await lists.to_submit(target, filter, options)
-    which: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
-    async with located(target, given) as (operation_id, databases):
+    selection: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
+    async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, filter)
-        prepare = partial(undo_submission, operation_id=operation_id, options=options, **which)
-        warnings += await remarks.about(databases, which["filter"])
+        prepare = partial(undo_submission, operation_id=operation_id, options=options, **selection)
+        warnings += await remarks.about(databases, selection["filter"])
         row = await submit_to(target, databases, prepare, options)
-        steps = await story.of(target, row)
+        chain = await story.of(target, row)
     is_whole = options.get("max_jobs") is None
-    others = steps.other_undos(operation_id, UndoScope.of(row), is_whole=is_whole)
-    return remarks.added(row, [*warnings, *row.get("warnings", ()), *others])
+    chain_warnings = chain.other_undos(operation_id, UndoScope.of(row), is_whole=is_whole)
+    return remarks.added(row, [*warnings, *row.get("warnings", ()), *chain_warnings])
 
 
 @asynccontextmanager
-async def located(target: Target, given: UUID | str) -> AsyncIterator[tuple[UUID, Databases]]:
+async def located(
+    target: Target, id_or_prefix: UUID | str
+) -> AsyncIterator[tuple[UUID, Databases]]:
     """Yield the id of an operation, and the databases that have a part of it or may have one."""
     try:
-        operation_id, databases = await resolve(target, given), as_databases(target)
+        operation_id, databases = await resolve(target, id_or_prefix), as_databases(target)
         if is_fleet(databases):
             row = await parts.get(databases, operation_id)
             names = {*row["databases"], *row["unreachable"]}.difference(row["missing"])
             databases = only(databases, names)
         yield operation_id, databases
     except NotFound:
-        await _refuse_active_rule(target, given)
+        await _refuse_active_rule(target, id_or_prefix)
         raise
 
 
-async def _refuse_active_rule(target: Target, given: UUID | str) -> None:
+async def _refuse_active_rule(target: Target, id_or_prefix: UUID | str) -> None:
     """Raise `NotFound` for the id of a rule, whose changes become an operation when it ends."""
-    prefix = str(given).replace("-", "").lower()
+    prefix = str(id_or_prefix).replace("-", "").lower()
     if not re.fullmatch(r"[0-9a-f]{4,32}", prefix):
         return
     params = {"prefix": prefix}
@@ -247,39 +249,41 @@ async def _refuse_active_rule(target: Target, given: UUID | str) -> None:
             else "it only holds jobs, so there is nothing to undo; end it to release them"
         )
         raise NotFound(
-            f"{given} is an active rule, not a batch operation",
+            f"{id_or_prefix} is an active rule, not a batch operation",
             hint=f"{advice}: awa rule end {rule['id']}",
         )
 
 
 async def undo_submission(
-    conn: Connection, operation_id: UUID | str, options: Options, **which: Any
+    conn: Connection, operation_id: UUID | str, options: Options, **selection: Any
 ) -> Submission:
     """Check the request for an undo, and lock the operation until the transaction ends."""
     operation = await hold(conn, operation_id)
     key = options.get("idempotency_key")
     # A repeated request returns the existing undo instead of conflicting with it.
     repeated = key is not None and await read.submitted_with(conn, key)
-    target = await _target(conn, operation, check=not repeated, **which)
+    target = await _target(conn, operation, check=not repeated, **selection)
     params = submit_params(target.subject, options, undo_of=operation["id"])
     return Submission(target.subject, await target.candidates(conn), options, params)
 
 
 async def preview_undo(
-    target: Target, given: UUID | str, filter: Any = None, **limits: Any
+    target: Target, id_or_prefix: UUID | str, filter: Any = None, **limits: Any
 ) -> Preview:
     """Count and sample the jobs that an undo would restore now, as `preview` does.
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
-    filter, of_list = await lists.to_submit(target, filter, {})
-    seen = await with_policy(target, await preview_restored(target, given, filter, **limits))
-    return seen | {"warnings": of_list + seen["warnings"]}
+    filter, list_warnings = await lists.to_submit(target, filter, {})
+    preview = await with_policy(
+        target, await preview_restored(target, id_or_prefix, filter, **limits)
+    )
+    return preview | {"warnings": list_warnings + preview["warnings"]}
 
 
 async def preview_restored(
     target: Target,
-    given: UUID | str,
+    id_or_prefix: UUID | str,
     filter: Any = None,
     *,
     is_subset: bool = False,
@@ -288,20 +292,20 @@ async def preview_restored(
 ) -> Preview:
     """As `preview_undo`, without the approval policy."""
     search = search_of(filter)
-    async with located(target, given) as (wanted, databases):
+    async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, search)
-        others = await story.of(target, await parts.get(databases, wanted))
+        chain = await story.of(target, await parts.get(databases, operation_id))
         gathered = await gather(
-            databases, lambda name, conn: _preview_part(name, conn, wanted, search, **limits)
+            databases, lambda name, conn: _preview_part(name, conn, operation_id, search, **limits)
         )
-    seen = await whole_preview(
+    preview = await whole_preview(
         target, parts.undoable(gathered), search, is_subset=is_subset, max_jobs=max_jobs
     )
-    scope = UndoScope.of(seen)
+    scope = UndoScope.of(preview)
     is_whole = max_jobs is None
-    left = scope.not_moved_back(seen["spec"], seen["ineligible"], is_whole=is_whole)
-    of_others = others.before_undo(wanted, scope, is_whole=is_whole)
-    return seen | {"warnings": of_others + seen["warnings"] + left}
+    skip_warnings = scope.not_moved_back(preview["spec"], preview["ineligible"], is_whole=is_whole)
+    chain_warnings = chain.before_undo(operation_id, scope, is_whole=is_whole)
+    return preview | {"warnings": chain_warnings + preview["warnings"] + skip_warnings}
 
 
 async def _preview_part(
@@ -330,12 +334,12 @@ async def _preview_part(
     )
     read = partial(run.rows, conn, "previewing/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
-    family = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
+    family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
     warnings = spec.warnings() if part.seen["total_matched"] else []
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
-    findings = [*part.findings, *family, *await _of_same_effect(conn, spec, jobs, max_ms)]
+    findings = [*part.findings, *family_warnings, *await _of_same_effect(conn, spec, jobs, max_ms)]
     if is_member(database):
         findings = [for_database(text, database) for text in findings]
     return replace(part, findings=findings).having(undo_of=operation["id"], warnings=warnings)
@@ -382,9 +386,11 @@ async def undos_of(conn: Connection, operation_id: UUID) -> list[UndoSummary]:
     return cast("list[UndoSummary]", await run.rows(conn, "undoing/undos", {"id": operation_id}))
 
 
-async def _ineligible(conn: Connection, candidates: Candidates, why: Counts) -> Counts:
+async def _ineligible(conn: Connection, candidates: Candidates, counts: Counts) -> Counts:
     """Add what has become of the jobs that no longer wait, if that can be found out quickly."""
-    reasons = {"moved" if reason == "moved_away" else reason: n for reason, n in why.items()}
+    reasons = {
+        "moved" if reason == "moved_away" else reason: jobs for reason, jobs in counts.items()
+    }
     if not 0 < reasons.get(_NOT_WAITING, 0) <= GONE_MAX_JOBS:
         return reasons
     rows = await rows_if_quick(

@@ -78,17 +78,21 @@ class QueueLoop:
         self._worker = worker
         self._unknown_kinds = UnknownKinds(worker.tasks)
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
-        self._problem: AwaError = AwaError("none yet")
+        self._last_error: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
         self.claiming_since_s = math.inf
         self.claimed_jobs = 0
         self._warned_about_s = math.inf
         self._waits_for_rule = False
-        once = {
-            t.queue or QUEUE_DEFAULT for t in worker.tasks if t.defaults.get("max_attempts") == 1
+        single_attempt_queues = {
+            task.queue or QUEUE_DEFAULT
+            for task in worker.tasks
+            if task.defaults.get("max_attempts") == 1
         }
-        self._may_go_ahead = self._rate is None and shared is None and self.queue not in once
-        self.slots.goes_ahead = self._may_go_ahead
+        self._may_claim_ahead = (
+            self._rate is None and shared is None and self.queue not in single_attempt_queues
+        )
+        self.slots.goes_ahead = self._may_claim_ahead
 
     async def run(self) -> None:
         """Claim jobs until `stop`. A running claim is finished first, because its jobs must be
@@ -100,7 +104,7 @@ class QueueLoop:
             await self.slots.wait_for_room(backlog=backlog)
             await self._worker.finisher.wait_for_capacity()
             if (limit := self.slots.room) <= 0:
-                self._return_what_waits()
+                self._hand_back_overdue()
                 continue
             if self._stopping.is_set():
                 break
@@ -125,7 +129,7 @@ class QueueLoop:
                     lifetime.settle(limit, 0 if claimed is None else len(claimed.jobs))
             if claimed is None:
                 self.wake.step_away()
-                await self._retry.after(self._problem, self._stopping)
+                await self._retry.after(self._last_error, self._stopping)
                 continue
             backlog = len(claimed.jobs) >= limit
             self.slots.wants = backlog
@@ -212,9 +216,11 @@ class QueueLoop:
         """Return how many slots are busy and lost. May be called from any thread."""
         running = tuple(self.runners.running)
         lost = sum(attempt.is_lost(cancel_grace_s) for attempt in running)
-        fails = self._retry.keeps_failing or monotonic() - self.claiming_since_s > STUCK_CLAIM_S
+        is_failing = (
+            self._retry.keeps_failing or monotonic() - self.claiming_since_s > STUCK_CLAIM_S
+        )
         busy = len(running) + len(self.admission.waiting)
-        return QueueStatus(self.queue, self.options.max_workers, busy, lost, fails)
+        return QueueStatus(self.queue, self.options.max_workers, busy, lost, is_failing)
 
     def warn_if_stuck(self) -> None:
         """Log once that the current claim takes too long."""
@@ -224,18 +230,18 @@ class QueueLoop:
             metrics.claim_stuck(self.queue, monotonic() - since_s)
 
     async def _claim(self, limit: int) -> Claimed | None:
-        """Claim jobs. Returns None after an error, which is kept in `_problem`."""
+        """Claim jobs. Returns None after an error, which is kept in `_last_error`."""
         self.slots.ask(limit)
         try:
             async with self._worker.barrier:
-                return await self._call(limit)
+                return await self._claim_and_start(limit)
         finally:
             self.slots.ask(0)
             self.claiming_since_s = math.inf
 
-    async def _call(self, limit: int) -> Claimed | None:
+    async def _claim_and_start(self, limit: int) -> Claimed | None:
         ledger = self._worker.ledger
-        number = ledger.claim_begins()
+        claim_number = ledger.claim_begins()
         self.wake.begin()
         self.holding.begin_claim()
         began_s = self.claiming_since_s = monotonic()
@@ -247,10 +253,10 @@ class QueueLoop:
                     conn, self.queue, limit, ledger.runtime_id, self.options.deadline_seconds
                 )
         except AwaError as problem:
-            self._failed(problem, ledger, number, sent=sent)
+            self._record_failed_claim(problem, ledger, claim_number, sent=sent)
             return None
         except BaseException:
-            ledger.claim_unanswered(number)
+            ledger.claim_unanswered(claim_number)
             raise
         self._retry.succeeded()
         now_s = monotonic()
@@ -258,27 +264,27 @@ class QueueLoop:
         # Don't claim in advance while jobs are on their last attempt: a crash would fail them
         # before they have started.
         self.slots.goes_ahead = (
-            self._may_go_ahead
+            self._may_claim_ahead
             and claimed.held is None
             and not [job for job in claimed.jobs if job.attempt >= job.max_attempts]
         )
         if not claimed.jobs:
-            ledger.claim_ends(number, ())
+            ledger.claim_ends(claim_number, ())
             return claimed
         self.claimed_jobs += len(claimed.jobs)
         self.slots.claim_had(len(claimed.jobs), sum(map(len, map(_ARGS, claimed.jobs))))
         self.runners.expect(large_jobs=self.slots.has_large_jobs)
         attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
-        self._take(attempts, ledger, number)
+        self._take(attempts, ledger, claim_number)
         # Recorded after the first handler has started.
         asyncio.get_running_loop().call_soon(
             metrics.claimed, self.queue, len(claimed.jobs), now_s - began_s
         )
         return claimed
 
-    def _take(self, attempts: list[Attempt], ledger: HeldAttempts, number: int) -> None:
+    def _take(self, attempts: list[Attempt], ledger: HeldAttempts, claim_number: int) -> None:
         """Record the attempts and start them, unless the runtime was declared dead meanwhile."""
-        in_time = ledger.claim_ends(number, attempts)
+        in_time = ledger.claim_ends(claim_number, attempts)
         if ledger.dead:
             return
         self.slots.take(len(attempts))
@@ -288,7 +294,7 @@ class QueueLoop:
             return
         if self._rate is not None:
             self._rate.took(len(attempts))
-        known = self._known(attempts)
+        known = self._keep_runnable(attempts)
         if self._deadlines is not None:
             self._deadlines.add(known, self.options.deadline_seconds or 0.0)
         self.admission.add(known)
@@ -297,7 +303,7 @@ class QueueLoop:
         self.runners.add(attempts)
         self._worker.watch_closely()
 
-    def _known(self, attempts: list[Attempt]) -> list[Attempt]:
+    def _keep_runnable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts whose kind has a task here, and end the others."""
         kinds = {attempt.row.kind for attempt in attempts}
         unknown = {kind for kind in kinds if not self._may_know(kind)}
@@ -321,17 +327,19 @@ class QueueLoop:
         except Exception:  # Django's task can't be imported; the attempt reports why
             return True
 
-    def _failed(self, problem: AwaError, ledger: HeldAttempts, number: int, *, sent: bool) -> None:
+    def _record_failed_claim(
+        self, problem: AwaError, ledger: HeldAttempts, claim_number: int, *, sent: bool
+    ) -> None:
         if sent and may_have_committed(problem):
-            ledger.claim_unanswered(number)
+            ledger.claim_unanswered(claim_number)
             self._worker.beat_soon()
         else:
-            ledger.claim_ends(number, ())
+            ledger.claim_ends(claim_number, ())
         if isinstance(problem, RuntimeGone):
             self._worker.beat_soon()
-        self._problem = problem
+        self._last_error = problem
 
-    def _return_what_waits(self) -> None:
+    def _hand_back_overdue(self) -> None:
         if self.runners.buffered and self.hand_back(CLAIMED_AHEAD_MAX_S):
             self.slots.ahead = 0
 

@@ -96,7 +96,7 @@ class Finisher:
         self._batch: list[Attempt] = []  # being sent
         self._stopped: list[Attempt] = []  # whose handlers a workflow or a key may wait for
         self._waiting_bytes = 0
-        self._something = asyncio.Event()
+        self._has_work = asyncio.Event()
         self._stopping = asyncio.Event()
         self._has_room = asyncio.Event()
         self._failures = FailureLog(pool)
@@ -115,21 +115,23 @@ class Finisher:
         elif ending.value is not None:
             self._waiting_bytes += len(ending.value)
         if not self._waiting:
-            self._something.set()
+            self._has_work.set()
         self._waiting.append(attempt)
 
     def _note_stopped(self, attempt: Attempt) -> None:
         """Remember that a stopped handler has ended. A deadline first ends only the attempt."""
         if _is_awaited(attempt) and (attempt.ended or attempt.why is not StopReason.DEADLINE):
             self._stopped.append(attempt)
-            self._something.set()
+            self._has_work.set()
 
     async def _report_stopped(self) -> None:
         """Report the stopped handlers whose jobs have ended in the database."""
         stopped = self._stopped
-        self._stopped = [a for a in stopped if a.is_open() and not a.ledger.dead]
-        ended = [a for a in stopped if not a.is_open()]
-        if any(a.row.sequential for a in ended):
+        self._stopped = [
+            attempt for attempt in stopped if attempt.is_open() and not attempt.ledger.dead
+        ]
+        ended = [attempt for attempt in stopped if not attempt.is_open()]
+        if any(attempt.row.sequential for attempt in ended):
             self.has_stopped_sequential = True
             self._on_not_owned()  # the heartbeat releases their keys
         await release_workflows(self._pool, list(filter(is_in_workflow, ended)))
@@ -149,9 +151,9 @@ class Finisher:
                 await self._send_calls()
             while self._waiting or not self._stopping.is_set():
                 if not self._waiting:
-                    self._something.clear()
+                    self._has_work.clear()
                     await self._report_stopped()
-                    await self._something.wait()
+                    await self._has_work.wait()
                     continue
                 next_s = monotonic() + self.saturated_interval_s
                 await self._send_batch()
@@ -162,7 +164,7 @@ class Finisher:
         except asyncio.CancelledError:
             if self._stopping.is_set():
                 self._log_unrecorded(
-                    [e for e in (*self._batch, *self._waiting) if e.is_open()],
+                    [attempt for attempt in (*self._batch, *self._waiting) if attempt.is_open()],
                     "the database didn't respond before the worker stopped",
                 )
             raise
@@ -173,8 +175,8 @@ class Finisher:
     def _log_unrecorded(self, endings: list[Attempt], reason: str) -> None:
         """Log results that will never be stored, including the errors of handlers."""
         if endings:
-            self.returned -= sum(one.ending is RETURNED for one in endings)
-            ids = ", ".join(str(one.row.job_id) for one in endings[:LOGGED_MAX_IDS])
+            self.returned -= sum(attempt.ending is RETURNED for attempt in endings)
+            ids = ", ".join(str(attempt.row.job_id) for attempt in endings[:LOGGED_MAX_IDS])
             log.error(
                 "the results of %s weren't stored, because %s; the leader rescues them: %s",
                 quantity(len(endings), "job"),
@@ -185,13 +187,18 @@ class Finisher:
 
     async def _send_batch(self) -> None:
         """Report the next batch."""
-        some = min(len(self._waiting), BATCH_MAX_ENDINGS)
+        batch_size = min(len(self._waiting), BATCH_MAX_ENDINGS)
         if self._waiting_bytes:
-            sizes = [*accumulate(len(e.ending.value or b"") for e in islice(self._waiting, some))]
-            some = max(bisect(sizes, BATCH_MAX_BYTES), 1)
-            self._waiting_bytes -= sizes[some - 1]
+            sizes = [
+                *accumulate(
+                    len(attempt.ending.value or b"")
+                    for attempt in islice(self._waiting, batch_size)
+                )
+            ]
+            batch_size = max(bisect(sizes, BATCH_MAX_BYTES), 1)
+            self._waiting_bytes -= sizes[batch_size - 1]
         take = self._waiting.popleft
-        self._batch = [take() for _ in range(some)]
+        self._batch = [take() for _ in range(batch_size)]
         await self._send_calls()
 
     async def _send_calls(self) -> None:
@@ -212,7 +219,7 @@ class Finisher:
     def stop(self) -> None:
         """Stop after everything is sent."""
         self._stopping.set()
-        self._something.set()
+        self._has_work.set()
         self._has_room.set()
 
     async def _send(self, endings: list[Attempt], *, sent_before: bool = False) -> None:
@@ -231,7 +238,7 @@ class Finisher:
                     lost, states = await _send_with_results(conn, ledger, endings)
             except AwaError as problem:
                 if is_unstorable(problem):
-                    await self._halve(endings, problem, sent_before=sent_before)
+                    await self._send_in_halves(endings, problem, sent_before=sent_before)
                     return
                 sent_before = sent_before or (sent and may_have_committed(problem))
                 await retry.after(problem)
@@ -241,30 +248,30 @@ class Finisher:
                 if unexpected == 1:
                     log.exception("ending attempts failed unexpectedly and is repeated")
                 if len(endings) > 1 or unexpected == UNEXPECTED_MAX_TRIES:
-                    await self._halve(endings, problem, sent_before=sent_before)
+                    await self._send_in_halves(endings, problem, sent_before=sent_before)
                     return
                 await retry.after(problem)
                 continue
             retry.succeeded()
             metrics.FINISH_S.observe(monotonic() - began_s)
-            self._sent(ledger, endings, lost, sent_before=sent_before)
+            self._record_response(ledger, endings, lost, sent_before=sent_before)
             if not is_plain(endings[0]):
                 if lost and not sent_before:
-                    late = [e for e in endings if e.row.lane_seq in lost]
+                    late = [attempt for attempt in endings if attempt.row.lane_seq in lost]
                     self._failures.add_unrecorded(failures_of(late, (), {}))
                 await self._failures.add(
                     failures_of(endings, lost if not sent_before else (), states)
                 )
             if self._hooks is not None:
-                for one in endings:
-                    seq = one.row.lane_seq
+                for attempt in endings:
+                    seq = attempt.row.lane_seq
                     if seq not in lost:
                         state = states.get(seq, "completed")
-                        self._hooks.ended(one, one.ending, state, one.busy_s)
+                        self._hooks.ended(attempt, attempt.ending, state, attempt.busy_s)
             return
         self._log_unrecorded(endings, "this worker was declared dead")
 
-    def _sent(
+    def _record_response(
         self, ledger: HeldAttempts, endings: list[Attempt], lost: set[int], *, sent_before: bool
     ) -> None:
         """Process the response. `lost` are the positions that no longer belonged to this
@@ -272,27 +279,31 @@ class Finisher:
         """
         ledger.close(*endings)
         if lost:  # cancelled before this worker has heard of it
-            late = (a for a in endings if a.row.lane_seq in lost and a.why is None)
+            late = (
+                attempt
+                for attempt in endings
+                if attempt.row.lane_seq in lost and attempt.why is None
+            )
             self._stopped += filter(_is_awaited, late)
         counts: defaultdict[tuple[str, str], int] = defaultdict(int)
         busy_s: defaultdict[str, float] = defaultdict(float)
         not_owned = 0
         key = _QUEUE_AND_OUTCOME if is_plain(endings[0]) else queue_and_final_outcome
         for (queue, outcome), group in groupby(endings, key):
-            alike = list(group)
-            busy_s[queue] += sum([attempt.busy_s for attempt in alike])
-            gone = 0
+            attempts = list(group)
+            busy_s[queue] += sum([attempt.busy_s for attempt in attempts])
+            lost_count = 0
             if lost and not sent_before:  # an earlier call without a response may have ended them
-                gone = sum(attempt.row.lane_seq in lost for attempt in alike)
-            not_owned += gone
-            if gone < len(alike):
-                counts[queue, outcome] += len(alike) - gone
+                lost_count = sum(attempt.row.lane_seq in lost for attempt in attempts)
+            not_owned += lost_count
+            if lost_count < len(attempts):
+                counts[queue, outcome] += len(attempts) - lost_count
         metrics.ended(counts, busy_s, not_owned)
         self._on_ended(busy_s)
         if not_owned:
             self._on_not_owned()
 
-    async def _halve(
+    async def _send_in_halves(
         self, endings: list[Attempt], problem: Exception, *, sent_before: bool
     ) -> None:
         """Send the batch in two halves, to find the attempt that can't be stored."""
@@ -313,8 +324,8 @@ class Finisher:
         if attempt.followers is not None or attempt.if_failed is not None:
             ending, error = without_followers(attempt, ending, problem), None
         elif ending.writes or (ending.value is not None and attempt.changes is None):
-            sentence = f"the result could not be stored: {problem}"
-            ending = AttemptResult("failed", error={"error": sentence, "kind": UNSTORABLE})
+            explanation = f"the result could not be stored: {problem}"
+            ending = AttemptResult("failed", error={"error": explanation, "kind": UNSTORABLE})
         elif attempt.carried(ending.outcome) is None and (
             error is None or error["kind"] == UNSTORABLE
         ):
@@ -322,8 +333,10 @@ class Finisher:
         attempt.discard_reports()
         if error is not None:
             self._failures.add_unrecorded(failures_of(endings, (), {}))
-            sentence = f"the attempt's error, progress or metadata could not be stored: {problem}"
-            ending = ending._replace(error={"error": sentence, "kind": UNSTORABLE})
+            explanation = (
+                f"the attempt's error, progress or metadata could not be stored: {problem}"
+            )
+            ending = ending._replace(error={"error": explanation, "kind": UNSTORABLE})
         attempt.amend(ending)
         await self._send(endings)
 
@@ -337,15 +350,21 @@ async def _send_with_results(
     conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
 ) -> tuple[set[int], dict[int, str]]:
     """As `_send_endings`, and store the results of the attempts that were still ours."""
-    results = [(e.row, e.ending) for e in endings if e.ending.value or e.ending.writes]
+    results = [
+        (attempt.row, attempt.ending)
+        for attempt in endings
+        if attempt.ending.value or attempt.ending.writes
+    ]
     if not results:
         return await _send_endings(conn, ledger, endings)
     async with conn.transaction():
         lost, states = await _send_endings(conn, ledger, endings)
-        ours = {row.job_id: ending for row, ending in results if row.lane_seq not in lost}
-        await store_results(conn, {job: e.value for job, e in ours.items() if e.value})
+        owned_endings = {row.job_id: ending for row, ending in results if row.lane_seq not in lost}
+        await store_results(
+            conn, {job_id: ending.value for job_id, ending in owned_endings.items() if ending.value}
+        )
         by_class: dict[type[Writes], dict[int, Writes]] = {}
-        for job_id, ending in ours.items():
+        for job_id, ending in owned_endings.items():
             if ending.writes:
                 by_class.setdefault(type(ending.writes), {})[job_id] = ending.writes
         for writes in by_class.values():
@@ -387,19 +406,19 @@ async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
     has_results = any(attempt.ending.value for attempt in endings)
     async with nullcontext() if has_results else conn.transaction():
         owned = await finish(conn, ledger.runtime_id, results)
-        wanted: list[NewJob] = []
-        kept: dict[UUID, tuple[list[NewJob], list[NewJob]]] = {}
+        follow_ups: list[NewJob] = []
+        follow_ups_by_callback: dict[UUID, tuple[list[NewJob], list[NewJob]]] = {}
         for attempt in endings:
             ending = attempt.ending
             completed, failed = attempt.followers or [], attempt.if_failed or []
             match owned.get(attempt.row.lane_seq):
                 case "completed":
-                    wanted += completed
+                    follow_ups += completed
                 case "failed":
-                    wanted += failed
+                    follow_ups += failed
                 case "waiting_external" if ending.callback_id is not None:
-                    kept[ending.callback_id] = completed, failed
-        await insert_follow_ups(conn, wanted)
-        if kept:
-            await keep_follow_ups(conn, kept)
+                    follow_ups_by_callback[ending.callback_id] = completed, failed
+        await insert_follow_ups(conn, follow_ups)
+        if follow_ups_by_callback:
+            await keep_follow_ups(conn, follow_ups_by_callback)
     return owned

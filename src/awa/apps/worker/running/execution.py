@@ -81,7 +81,7 @@ async def run_attempt(
     began_s = monotonic()
     task: Task[Any] | None = None
     job: RunningJob[Any] | None = None
-    current: Token[Job[Any]] | None = None
+    context_token: Token[Job[Any]] | None = None
     try:
         attempt.start(tasks)
         if attempt.row.metadata is not None and EXPIRES_KEY in attempt.row.metadata:
@@ -90,19 +90,19 @@ async def run_attempt(
         job = RunningJob(attempt, read_known_args(attempt, task, tasks))
         if on_start is not None:
             on_start(attempt, job)
-        current = CURRENT_JOB.set(job)
+        context_token = CURRENT_JOB.set(job)
         result = await call_handler(attempt, task, job, on_loop, threads)
     except asyncio.CancelledError as cancelled:
         return _stopped(attempt, cancelled), monotonic() - began_s
     except BaseException as problem:
         if is_from_outside(problem):
             raise
-        result = problem if job is not None else _unreadable(problem)
+        result = problem if job is not None else _without_argument_values(problem)
     finally:
         attempt.run_in(None)
         # The garbage collector closes an abandoned attempt in another context.
-        if current is not None and CURRENT_JOB.get(None) is job:
-            CURRENT_JOB.reset(current)
+        if context_token is not None and CURRENT_JOB.get(None) is job:
+            CURRENT_JOB.reset(context_token)
     if (attempt.why is not None or attempt.is_unwanted) and (ending := _unwanted(attempt)):
         return ending, monotonic() - began_s
     if task is None or job is None:
@@ -139,7 +139,9 @@ def _ended(
             ending = ending._replace(error=_NO_ATTEMPT_LEFT)
         if task is None or job is None:
             return with_backoff(attempt, task, ending)
-        if ending.value is not None and (classes := _classes(attempt, task, result, ending.value)):
+        if ending.value is not None and (
+            classes := _result_classes(attempt, task, result, ending.value)
+        ):
             ending = ending._replace(writes=classes)
         raised = ending.exception if ending.delay_s is None else None  # RetryAfter always retries
         if raised is not None and not is_retried(raised, task.autoretry_for):
@@ -153,7 +155,9 @@ def _ended(
         return _failed(problem)
 
 
-def _classes(attempt: Attempt, task: Task[Any], result: object, text: bytes) -> Writes | None:
+def _result_classes(
+    attempt: Attempt, task: Task[Any], result: object, text: bytes
+) -> Writes | None:
     """Return what the workflow of a child needs to get its result as it was returned."""
     if task.signature is None or PARENT_KEY not in (attempt.row.metadata or ()):
         return None
@@ -170,7 +174,7 @@ def _continuation(snooze: Snooze) -> Writes | None:
     return snooze.writes if isinstance(snooze, workflow_parts.Continued) else None
 
 
-def _unreadable(problem: BaseException) -> BaseException:
+def _without_argument_values(problem: BaseException) -> BaseException:
     """Return the error of an attempt whose handler wasn't called. It doesn't contain the values of
     arguments, which may be secret.
     """
@@ -207,7 +211,7 @@ def decide(result: object) -> AttemptResult:
         case _ if inspect.isawaitable(result):
             if inspect.iscoroutine(result):
                 result.close()
-            return _misused(
+            return _usage_error(
                 "the handler or a middleware returned an awaitable; add the missing `await`, and "
                 "define the handler and the wrappers of its decorators with `async def`"
             )
@@ -240,16 +244,16 @@ def _with_follow_ups(
         attempt.set_followers(None)
     elif task.on_completed is not None:
         try:
-            more = follow_ups_from(task.on_completed, job, attempt.tasks)
-            attempt.set_followers([*(attempt.followers or ()), *more])
+            follow_ups = follow_ups_from(task.on_completed, job, attempt.tasks)
+            attempt.set_followers([*(attempt.followers or ()), *follow_ups])
         except Exception as problem:
             attempt.set_followers(None)
-            asked = (
+            summary = (
                 "on_completed failed when the job started to wait for its callback"
                 if waits
                 else "on_completed failed"
             )
-            ending = _failed(problem, message=f"{asked}: {text_of(problem)}")
+            ending = _failed(problem, message=f"{summary}: {text_of(problem)}")
     if task.on_failed is not None and (ending.outcome == "waiting" or is_final(attempt, ending)):
         try:
             if_failed = follow_ups_from(task.on_failed, job, attempt.tasks)
@@ -263,7 +267,7 @@ def _with_follow_ups(
 
 
 def is_final(attempt: Attempt, ending: AttemptResult) -> bool:
-    """Return whether the job has failed for good."""
+    """Return whether the job has failed permanently."""
     if ending.outcome != "retried":
         return ending.outcome == "failed"
     counts = ending.error is None or ending.error.get("counts") is not False
@@ -276,7 +280,7 @@ def _stopped(attempt: Attempt, cancelled: asyncio.CancelledError) -> AttemptResu
         case StopReason.SHUTDOWN:
             return RETURNED
         case StopReason.DEADLINE:
-            return _too_long(attempt)  # already ended by past_deadline
+            return _deadline_exceeded(attempt)  # already ended by past_deadline
         case StopReason.CANCELLED | StopReason.LOST:
             return AttemptResult("cancelled")  # already ended by the database, which ignores this
         case StopReason.UNAWAITED:
@@ -289,7 +293,7 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
     """Return how an attempt ends at its deadline, while its handler may still run."""
     attempt.start(tasks)
     attempt.set_followers(None)
-    ending = _too_long(attempt)
+    ending = _deadline_exceeded(attempt)
     try:
         with only_exceptions():
             task = tasks.get(attempt.row.kind) or tasks.need(attempt.row.kind)
@@ -301,11 +305,9 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
     return _with_follow_ups(attempt, task, job, ending)
 
 
-def _too_long(attempt: Attempt) -> AttemptResult:
-    text, line = (
-        f"still running at its deadline, {attempt.row.deadline_at}",
-        line_of_handler(attempt),
-    )
+def _deadline_exceeded(attempt: Attempt) -> AttemptResult:
+    text = f"still running at its deadline, {attempt.row.deadline_at}"
+    line = line_of_handler(attempt)
     error = {"error": f"{text}: {line}" if line else text, "kind": "DeadlineExceeded"}
     return AttemptResult("retried", error=error)
 
@@ -317,11 +319,13 @@ def _waiting(token: object) -> AttemptResult:
     try:
         return AttemptResult("waiting", callback_id=check_callback_id(token, field="token"))
     except ValidationError as problem:
-        return _misused(f"WaitForCallback needs what job.register_callback() returned: {problem}")
+        return _usage_error(
+            f"WaitForCallback needs what job.register_callback() returned: {problem}"
+        )
 
 
-def _misused(sentence: str) -> AttemptResult:
-    return AttemptResult("retried", error={"error": sentence, "kind": "TypeError"})
+def _usage_error(message: str) -> AttemptResult:
+    return AttemptResult("retried", error={"error": message, "kind": "TypeError"})
 
 
 def _failed(

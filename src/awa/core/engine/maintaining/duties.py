@@ -102,9 +102,9 @@ class Admission:
         if not await run.value(conn, "maintaining/anything_parked"):
             self._after = None
             return 0
-        found = await admit_waiting(conn, after=self._after, max_keys=ADMIT_MAX_KEYS)
-        self._after = found.last_key
-        return ADMIT_MAX_KEYS if found.jobs and found.more else 0
+        admitted = await admit_waiting(conn, after=self._after, max_keys=ADMIT_MAX_KEYS)
+        self._after = admitted.last_key
+        return ADMIT_MAX_KEYS if admitted.jobs and admitted.more else 0
 
 
 class Ageing:
@@ -183,9 +183,9 @@ def unknown_kinds_query() -> Query[list[Row]]:
 
 async def check_unknown_kinds(conn: Connection, now: datetime | None = None) -> int:
     """Update the gauge of returned jobs, and promote those whose kind is known now."""
-    found = await run_query(conn, unknown_kinds_query())
-    metrics.set_unknown_kinds({(row["queue"], row["kind"]): row["jobs"] for row in found})
-    return await promote_known(conn) if any(row["knowing"] for row in found) else 0
+    kinds = await run_query(conn, unknown_kinds_query())
+    metrics.set_unknown_kinds({(row["queue"], row["kind"]): row["jobs"] for row in kinds})
+    return await promote_known(conn) if any(row["knowing"] for row in kinds) else 0
 
 
 class Rescued(NamedTuple):
@@ -207,13 +207,13 @@ async def rescue(
 
     A runtime is dead if it has sent no heartbeat for `stale_after_s`.
     """
-    found = await run.row(
+    counts = await run.row(
         conn,
         "awa.rescue",
         {"stale_after_s": stale_after_s, "limit": max_attempts, "now": now},
     )
-    assert found is not None
-    return Rescued(**found)
+    assert counts is not None
+    return Rescued(**counts)
 
 
 async def rescue_and_log(
@@ -221,13 +221,13 @@ async def rescue_and_log(
 ) -> int:
     """Rescue attempts, with extra time for heartbeats after a jump of the clock."""
     now = now or await clock.read(conn)
-    done = await rescue(conn, stale_after_s=stale_s + clock.jumped_s(stale_s), now=now)
-    metrics.rescued(*done)
-    if done.attempts_rescued or done.deadlines_passed:
-        (found,) = await run.rows(conn, "maintaining/rescued_jobs")
-        metrics.rescued_jobs(found["named"] or (), found["counts"] or ())
+    rescued = await rescue(conn, stale_after_s=stale_s + clock.jumped_s(stale_s), now=now)
+    metrics.rescued(*rescued)
+    if rescued.attempts_rescued or rescued.deadlines_passed:
+        (details,) = await run.rows(conn, "maintaining/rescued_jobs")
+        metrics.rescued_jobs(details["named"] or (), details["counts"] or ())
     # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
-    return max(done.attempts_rescued, done.deadlines_passed)
+    return max(rescued.attempts_rescued, rescued.deadlines_passed)
 
 
 async def repair_after_restore(
@@ -257,10 +257,10 @@ async def take_pending_hooks(conn: Connection, kinds: Sequence[str], *, max_rows
     """Take the oldest pending `on_failed` hooks of these kinds, with the failed jobs. Deletes their
     records.
     """
-    taken = await run.rows(
+    hooks = await run.rows(
         conn, "maintaining/take_pending_hooks", {"kinds": list(kinds), "limit": max_rows}
     )
-    return sorted(taken, key=lambda row: int(row["owed_id"]))
+    return sorted(hooks, key=lambda row: int(row["owed_id"]))
 
 
 async def record_on_failed_kinds(conn: Connection, runtime_id: UUID, kinds: Sequence[str]) -> None:
@@ -362,9 +362,9 @@ async def prune_slot(
 
 async def ring_state(conn: Connection) -> Row:
     """Return current_slot, slots, opened_at and trusted_from."""
-    found = await run.row(conn, "maintaining/ring")
-    assert found is not None
-    return found
+    ring = await run.row(conn, "maintaining/ring")
+    assert ring is not None
+    return ring
 
 
 # The number of slots in a new schema. The table `awa.ring` contains the actual number.
@@ -391,17 +391,17 @@ async def prune(keep_s: float, conn: Connection, now: datetime | None = None) ->
 
     A run also ends at a slot that is in use, because its locks last until the transaction ends.
     """
-    state = await ring_state(conn)
-    steps = []
+    ring = await ring_state(conn)
+    outcomes = []
     # Start with the slot that is usually the oldest. The canonical storage has only one slot.
-    for step in range(1, max(state["slots"], 2)):
-        slot = (state["current_slot"] + step) % state["slots"]
-        steps.append(await prune_slot(conn, slot, keep_s=keep_s, now=now))
-        if steps[-1] in {"pruned", "more", "busy"}:
+    for offset in range(1, max(ring["slots"], 2)):
+        slot = (ring["current_slot"] + offset) % ring["slots"]
+        outcomes.append(await prune_slot(conn, slot, keep_s=keep_s, now=now))
+        if outcomes[-1] in {"pruned", "more", "busy"}:
             break
-    metrics.RING_PINNED.set_combined(int("pinned" in steps), max)
-    metrics.SLOTS_PRUNED.add(steps.count("pruned"))
-    return int(steps[-1] in {"pruned", "more"})
+    metrics.RING_PINNED.set_combined(int("pinned" in outcomes), max)
+    metrics.SLOTS_PRUNED.add(outcomes.count("pruned"))
+    return int(outcomes[-1] in {"pruned", "more"})
 
 
 def slot_age_s(keep_s: float, slots: int) -> float:
