@@ -91,10 +91,10 @@ class Settings:
         about="name of the deployed code, such as 1.5.0 or a commit; searches select jobs by it"
     )
     heartbeat_interval_s: float = _setting(
-        5.0, 0.05, 300, about="interval between the heartbeats of a runtime"
+        5.0, 0.05, 300, about="interval between the heartbeats of a process"
     )
     runtime_stale_s: float = _setting(
-        30.0, 0.2, 3600, about="time without heartbeats after which a runtime counts as dead"
+        30.0, 0.2, 3600, about="time without heartbeats after which a process counts as dead"
     )
     poll_min_ms: int = _setting(
         20, 1, 60_000, about="shortest polling interval of an idle queue without LISTEN"
