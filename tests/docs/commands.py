@@ -28,6 +28,12 @@ def check_command(words: Sequence[str]) -> None:
     root = typer.main.get_command(app)
     anywhere = {option for parameter in root.params for option in parameter.opts}
     plain = [word for word in words if word not in anywhere - {"--help"}]
+    if plain[:2] == ["awa", "help"]:
+        topic = " ".join(["awa", *plain[2:]])
+        assert any(f"{path} ".startswith(f"{topic} ") for path in known), (
+            f"no such command: {topic}"
+        )
+        return
     path = max((p for p in known if plain[: len(p.split())] == p.split()), key=len, default=None)
     assert path, f"no such command: {' '.join(words)}"
     options = {o for p in known[path].params for o in (*p.opts, *p.secondary_opts)}
