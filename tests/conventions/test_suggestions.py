@@ -14,7 +14,7 @@ SUGGESTION = re.compile(
     rf"awa bulk (?:{CHANGES}) \S*\{{|'bulk', (?:'(?:{CHANGES})'|\*)|\b(?:bulk|command)_words\("
 )
 # The demo prints what it does itself.
-NARRATIONS = {"apps/demo/demo.py"}
+NARRATIONS = {"apps/commands/demo.py", "apps/demo/demo.py"}
 
 
 def expressions(code: str) -> Iterator[str]:
