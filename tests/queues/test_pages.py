@@ -222,3 +222,17 @@ async def test_queue_shows_the_buttons_that_fit_and_the_rest_in_a_menu(console, 
     assert await buttons() == ["Pause this queue", "Move all…", "More"]
     await world.finish(await world.claim(queue="email"), "failed", error={"error": "no"})
     assert await buttons() == ["Pause this queue", "Retry all…", "More"]
+
+
+async def test_queue_is_paused_and_resumed_from_the_list(console: Visitor, world: World) -> None:
+    await world.enqueue(1, queue="email")
+    address = "/queues?search=mail&sort=-depth.available"
+    for action, badges in (("/queue/pause", 1), ("/queue/resume", 0)):
+        assert (await console.send(await console.get(address), action)).location == address
+        assert len(list((await console.get(address)).all(class_="paused"))) == badges
+
+
+async def test_read_only_list_disables_the_pause(visit: Visit, world: World) -> None:
+    await world.enqueue(1, queue="email")
+    row = (await visit(read_only=True).get("/queues")).row("email")
+    assert row.one("button").attributes["aria-disabled"] == "true"

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from fastapi import APIRouter, Request, Response
 
@@ -22,8 +23,8 @@ from awa.queues.api import drain as drain_queue
 from awa.queues.makeup import makeup
 from awa.queues.service import queue_limits
 from awa.toolkit.console import charts, failures
-from awa.toolkit.console.context import operation_url, queue_url
-from awa.toolkit.console.pages import PageRoute, go, go_to, is_confirmed, must_be_typed
+from awa.toolkit.console.context import database_url, operation_url, queue_url
+from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
@@ -169,9 +170,14 @@ def _waiting(queue: read.Queue) -> Count:
 
 
 def _return_to_page(request: Request, name: str, notice: str) -> Response:
-    if served(request).members:
-        return go(request, "/queues", notice=notice, search=request.query_params.get("search"))
-    return go_to(request, queue_url(request, name), notice=notice)
+    """Return to the list of queues if the form was there, and otherwise to the queue's page."""
+    query = request.query_params
+    if not (served(request).members or "back" in query):
+        return go_to(request, queue_url(request, name), notice=notice)
+    view = urlencode({key: query[key] for key in ("search", "sort", "cursor") if key in query})
+    database = None if query.get("back") == "fleet" else served(request).name
+    path = f"/queues?{view}" if view else "/queues"
+    return go_to(request, database_url(request, database, path), notice=notice)
 
 
 @router.get("/queue/limits")

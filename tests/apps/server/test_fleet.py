@@ -118,6 +118,8 @@ async def test_each_tab_acts_on_its_own_database(
     assert not list((await user.get("/jobs")).all("input", name="id")), "id 1 is ambiguous"
     assert (await user.get("/jobs")).says("switch to that database")
     assert "/ops/db/us/cron" in (await user.get("/cron")).links()
+    paused = await user.send(await user.get("/queues"), "/db/us/queue/pause")
+    assert (paused.location, two.counts("queue_meta WHERE paused")) == ("/ops/queues", [0, 1])
     await user.send(await user.get("/queues"), "/queue/pause")
     assert two.counts("queue_meta WHERE paused") == [1, 1]
 

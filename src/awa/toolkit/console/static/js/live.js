@@ -25,6 +25,12 @@ const isHeld = (part) =>
   (part.contains(document.activeElement) &&
     document.activeElement.matches("input, select, textarea"));
 
+// A button in a table must not become that of another row just before it is pressed.
+const movesButton = (part, fresh) =>
+  $$("tr form button:is(:hover, :focus)", part).some(
+    (button) => !atPath(pathOf(button.form, part), fresh)?.isEqualNode(button.form),
+  );
+
 // Keep open details, the focus and the scroll position.
 const replace = (part, fresh) => {
   const open = new Set($$("details[open][id]", part).map((element) => element.id));
@@ -170,7 +176,7 @@ class Live {
     if (fresh.title) document.title = fresh.title;
     for (const part of $$("[data-part]", this.place)) {
       const other = $(`[data-part="${CSS.escape(part.dataset.part)}"]`, fresh);
-      if (!other || isHeld(part) || same(part, other)) continue;
+      if (!other || isHeld(part) || movesButton(part, other) || same(part, other)) continue;
       part.className = other.className;
       replace(part, other);
       for (const listener of listeners) listener(part);
