@@ -1,18 +1,16 @@
 """Select jobs in the console. The next page gets the selection as a search."""
 
-import re
 from urllib.parse import parse_qs, urlsplit
 
-import pytest
 from playwright.async_api import Page, expect
 
+from tests.fixtures.browser import OpenPage
 from tests.fixtures.site import Site
 from tests.fixtures.steps import MATCHING, follow
 from tests.fixtures.watched import visit
 
 ALL = "[data-select-all]"
 CHANGE = "[data-change]"
-NO_NUMBER = re.compile(r"^\D+$")
 WORDS = "[data-selection-words]"
 
 
@@ -29,13 +27,12 @@ async def test_selected_rows_are_changed(site: Site, page: Page) -> None:
     await page.set_viewport_size({"width": 1280, "height": 800})
     await visit(page, "jobs?q=queue:email")
     await expect(page.locator(".jobs tbody tr").nth(14)).to_be_in_viewport(ratio=1)
-    await expect(page.locator(WORDS)).to_have_text(NO_NUMBER)
-    await expect(page.locator(CHANGE)).to_be_disabled()
+    await expect(page.locator(WORDS)).to_be_hidden()
+    await expect(page.locator(ALL)).to_be_hidden()
     await expect(page.get_by_role("button", name="Cancel all 60 matches")).to_be_visible()
     boxes = page.locator(".pick input[name=id]")
     await boxes.nth(0).check()
     await expect(page.locator(WORDS)).to_contain_text("1 job ")
-    await expect(page.locator(CHANGE)).to_be_enabled()
     await boxes.nth(2).click(modifiers=["Shift"])
     await expect(page.locator(WORDS)).to_contain_text("3 jobs")
     await expect(page.locator(CHANGE)).to_contain_text("3 selected jobs")
@@ -44,33 +41,25 @@ async def test_selected_rows_are_changed(site: Site, page: Page) -> None:
     assert await _chosen(page) == f"id:{','.join(str(one) for one in ids)}"
 
 
-@pytest.mark.long
 async def test_selection_extends_from_the_page_to_all_matches(site: Site, page: Page) -> None:
     await site.enqueue(60, queue="email")
     await visit(page, "jobs?q=queue:email state:available")
     await page.locator("[data-select-page]").check()
     await expect(page.locator(WORDS)).to_contain_text("50 jobs")
-    await page.locator(ALL, has_text="60 jobs").click()
-    await expect(page.locator(WORDS)).to_contain_text("60 jobs")
-    await expect(page.locator(CHANGE)).to_contain_text("all 60 matches")
+    await page.locator(ALL, has_text="all 60 matches").click()
+    await expect(page.locator(".pick input:checked")).to_have_count(0)
+    await expect(page.get_by_role("button", name="Change all 60 matches")).to_be_focused()
     assert await _chosen(page) == "queue:email state:available"
 
 
-@pytest.mark.long
-async def test_deselecting_a_row_ends_the_selection_of_all_matches(site: Site, page: Page) -> None:
-    await site.enqueue(60, queue="email")
-    await visit(page, "jobs?q=queue:email state:available")
-    await page.locator(ALL, has_text="60 jobs").click()
-    await page.locator(".pick input[name=id]").first.uncheck()
-    await expect(page.locator(WORDS)).to_contain_text("49 jobs")
-    await page.locator("[data-select-none]").click()
-    await expect(page.locator(WORDS)).to_have_text(NO_NUMBER)
-    await expect(page.locator(CHANGE)).to_be_disabled()
-
-
-async def test_single_page_does_not_offer_to_select_all_matches(site: Site, page: Page) -> None:
+async def test_buttons_apply_to_selected_rows_without_scripts(
+    site: Site, open_page: OpenPage
+) -> None:
     await site.enqueue(3, queue="email")
-    await visit(page, "jobs?q=queue:email state:available")
-    await page.locator("[data-select-page]").check()
-    await expect(page.locator(WORDS)).to_contain_text("3 jobs")
-    await expect(page.locator(ALL)).to_be_hidden()
+    page = (await open_page(site, scripts=False)).page
+    await visit(page, "jobs?q=queue:email")
+    box = page.locator(".pick input[name=id]").first
+    await box.check()
+    job_id = await box.get_attribute("value")
+    await follow(page, page.get_by_role("button", name="Cancel selected jobs"))
+    await expect(page.locator("#q")).to_have_value(f"id:{job_id}")

@@ -97,8 +97,20 @@ async def test_selection_is_described_in_words(console: Visitor, world: World) -
     await world.enqueue(60, queue="email")
     page = await console.get("/jobs", q="queue:email state:available")
     form = page.one("form", action="/jobs/change")
-    assert form.attributes["data-all"] == "all 60 jobs that match"
-    assert form.attributes["data-one-page"] == "no"
+    assert "all 60 matches" in form.one(role="status").text
+
+
+async def test_list_links_to_the_workflows(console: Visitor, world: World) -> None:
+    await world.enqueue(2)
+    page = await console.follow((await console.get("/jobs")).link("is%3Aworkflow"))
+    assert page.says("no jobs that are workflows")
+
+
+async def test_callback_state_has_one_name(console: Visitor) -> None:
+    for path in ("/jobs", "/operations/new"):
+        text = (await console.get(path, q="state:waiting_external")).text.lower()
+        assert "that are waiting for a callback" in text
+        assert "waiting external" not in text
 
 
 async def test_empty_page_of_an_unfinished_search_offers_to_continue(

@@ -19,3 +19,10 @@ class JobState(StrEnum):
 
 WAITING_STATES: Final = frozenset({JobState.AVAILABLE, JobState.SCHEDULED, JobState.RETRYABLE})
 TERMINAL_STATES: Final = frozenset({JobState.COMPLETED, JobState.FAILED, JobState.CANCELLED})
+
+
+def state_in_words(state: str) -> str:
+    """Return the name of a state as sentences and labels show it."""
+    if state == JobState.WAITING_EXTERNAL:
+        return "waiting for a callback"
+    return state.replace("_", " ")

@@ -8,6 +8,7 @@ from fastapi import Request
 
 from awa import batch
 from awa.core.query.searching import search, search_text, search_words
+from awa.core.states import state_in_words
 from awa.core.units import formatting
 from awa.core.units.formatting import STATES, Count, total
 from awa.toolkit.console import render as console
@@ -32,15 +33,6 @@ def summary(wanted: search.Search, matching: Count | None, error: str | None) ->
     if not phrases:
         many += " in total" if matching else ""
     return console.sentence(f"{many} {phrases}".strip())
-
-
-def all_words(matching: Count | None) -> str:
-    """Describe the selection of all matching jobs."""
-    if matching is None or matching == formatting.NONE_SAMPLED:
-        return "all jobs that match"
-    if matching.exact:
-        return f"all {formatting.counted(matching, 'job')} that match"
-    return f"all jobs that match ({matching.words()})"
 
 
 def matches(matching: Count | None) -> str:
@@ -79,7 +71,7 @@ def tabs(
     every = None if counts is None else total(counts.values())
     return [
         {
-            "label": (state or "all").replace("_", " ").capitalize(),
+            "label": state_in_words(state or "all").capitalize(),
             "href": jobs_url(
                 request, wanted.having("state", state and search_words.word("state", state.value))
             ),

@@ -183,7 +183,7 @@ async def change(request: Request, q: str = "", scope: str = "", op_kind: str = 
     ids = [
         text for text in request.query_params.getlist("id") if text.isascii() and text.isdecimal()
     ]
-    if scope == "all" or (op_kind and not ids):
+    if scope == "all" or ("op_kind" in request.query_params and not ids):
         return go_to(request, new_operation_url(request, q, op_kind=op_kind))
     if not ids:
         notice = "No jobs are selected. Select jobs, or select all that match."
@@ -262,7 +262,6 @@ def _page(
         matching=matching,
         too_few=wanted and too_few_to_estimate(results.by_state or {}, wanted.filter.state),
         summary=headings.summary(wanted, matching, results.error) if wanted else "",
-        all_words=headings.all_words(matching),
         matches=headings.matches(matching),
         tabs=headings.tabs(request, wanted, results.by_state) if wanted else (),
         chips=headings.chips(request, wanted) if wanted else (),

@@ -27,7 +27,7 @@ from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict
 from awa.core.query.operations import check_kept
-from awa.core.states import TERMINAL_STATES, JobState
+from awa.core.states import TERMINAL_STATES, JobState, state_in_words
 from awa.core.units.formatting import quantity
 
 COUNT_MAX_MS: Final = 5_000
@@ -146,9 +146,7 @@ def sentences(operation: Operation) -> list[str]:
     by_state, facts = operation.get("remaining"), []
     if by_state:
         jobs = sum(by_state.values())
-        states = ", ".join(
-            f"{n:,} {name.replace('_', ' ')}" for name, n in sorted(by_state.items())
-        )
+        states = ", ".join(f"{n:,} {state_in_words(name)}" for name, n in sorted(by_state.items()))
         facts.append(f"{quantity(jobs)} still matched when the operation ended: {states}.")
         if JobState.RUNNING in by_state and operation["op_kind"] != Cancel.name:
             facts.append("A running job can be changed only if it waits again.")

@@ -6,6 +6,7 @@ from typing import Any, ClassVar, Final, Self
 
 from awa.batch.selecting.plan import Count
 from awa.core.errors import Conflict
+from awa.core.states import state_in_words
 from awa.core.units.formatting import quantity
 
 PLACES_MAX: Final = 10
@@ -63,9 +64,7 @@ class Drift:
     def places(self) -> str:
         """Describe where the difference is."""
         queues = [f"{_more(share.by)} in {_queue(share.value)}" for share in self.queues]
-        states = [
-            f"{_more(share.by)} {(share.value or '').replace('_', ' ')}" for share in self.states
-        ]
+        states = [f"{_more(share.by)} {state_in_words(share.value or '')}" for share in self.states]
         text = [_listed(queues), _listed(states)]
         return "; ".join(part for part in text if part)
 

@@ -20,7 +20,8 @@ async def test_operation_can_be_created_without_scripts(site: Site, open_page: O
     page = (await open_page(site, scripts=False)).page
 
     await visit(page, "jobs?q=queue:email tag:acme")
-    await page.locator("input[name=id]").first.check()  # which this button must ignore
+    await page.locator("input[name=id]").first.check()
+    await page.get_by_role("button", name="Use all 1,200 matches").click()
     await page.locator(".selection summary").press("Enter")
     await follow(page, page.get_by_role("button", name="Other changes to all 1,200 matches"))
     await expect(page.locator(MATCHING)).to_contain_text("1,200 jobs")

@@ -12,6 +12,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.listed import doubt_about, key_of, length_of
 from awa.core.query.searching.search_words import NO_IDS, instant, quoted, word
 from awa.core.query.ties import TIES
+from awa.core.states import state_in_words
 from awa.core.units.formatting import plural
 
 SHOWN_MAX_VALUES: Final = 10
@@ -50,7 +51,8 @@ def _phrase(name: str, value: Any) -> str:
         case "tags_all":
             return f"with the tags {_list_text(value, 'and')}"
         case "state" | "states":
-            return f"that are {_list_text(value).replace('_', ' ')}"
+            states = [value] if isinstance(value, str) else value
+            return f"that are {_list_text([state_in_words(state) for state in states])}"
         case "attempt_gte" | "attempt_lt":
             bound = "at least" if name == "attempt_gte" else "fewer than"
             return f"with {bound} {value} {plural('attempt', value)} started"
