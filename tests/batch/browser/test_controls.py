@@ -47,6 +47,7 @@ async def test_operation_can_be_previewed_submitted_paused_resumed_and_cancelled
         operation = (await site.client.list_batch_operations())[0]["id"]
 
         # Reduce the rate before the start.
+        await page.locator("#pace > summary").click()
         await page.locator("[name=max_rows_per_second]").fill("20")
         await follow(page, button_to(page, "pace"))
         await expect(page.locator("[data-part=events]")).to_contain_text("→ 20/s")

@@ -73,7 +73,7 @@ async def test_undo_restores_all_moved_jobs(database_url: str, open_page: OpenPa
         assert page.url == moved
         await expect(page.locator("[data-part=undo]")).to_contain_text("1,700 jobs")
         await expect(page.locator("[data-part=undo] a[aria-disabled=true]")).to_be_visible()
-        await follow(page, page.locator("[data-part=undo] a[href]"))
+        await follow(page, page.locator("[data-part=undo] p a[href]"))
         assert page.url == undone
 
 

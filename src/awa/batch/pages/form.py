@@ -139,6 +139,8 @@ class OperationForm:
 
     def _is_folded(self, kind: type[Kind]) -> bool:
         """Return whether the kind needs no input, and nothing was typed into its fields."""
+        if "from_step" in kind.model_fields:  # which decides what runs again, so it stays in view
+            return False
         return Effect.RERUNS in kind.effect and not any(
             shown["problem"] or (shown["value"] and not shown["choices"])
             for shown in self._fields(kind)

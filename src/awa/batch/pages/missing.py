@@ -6,6 +6,7 @@ from awa.batch import kinds, service, wording
 from awa.batch.api.models import MissingRequest
 from awa.batch.api.operations import preview_missing, submit_missing
 from awa.batch.pages.check import PLAN_FIELD, Check
+from awa.batch.pages.next_steps import why_not_continue
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
 from awa.core.errors import Conflict
 from awa.core.units.formatting import quantity
@@ -54,6 +55,7 @@ async def _page(
         "batch/missing_parts.html",
         status=status,
         operation=operation,
+        cannot_continue=why_not_continue(request, operation),
         title=wording.headline(operation),
         check=Check(preview, button, spec, wording.effects(spec, jobs)),
         must_be_typed=must_be_typed(jobs),

@@ -21,6 +21,7 @@ from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Command, rest_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
+from awa.batch.pages.next_steps import next_step, why_not_continue
 from awa.batch.records import story
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
@@ -201,7 +202,8 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
         "missed": await misses.sentences(target, operation),
-        "remaining": whole.left(operation),
+        "remaining": [next_step(request, advice) for advice in whole.advice(operation)],
+        "cannot_continue": why_not_continue(request, operation),
         "follow_up": whole.offer(operation),
         "story": whole,
         "missed_title": misses.TITLE,

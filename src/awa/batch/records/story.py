@@ -7,7 +7,7 @@ from uuid import UUID
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.records import parts, remaining
 from awa.batch.records.short_ids import short
-from awa.batch.records.undo_advice import UndoScope
+from awa.batch.records.undo_advice import Advice, Offer, UndoScope
 from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Row
@@ -36,10 +36,15 @@ class Story:
         return remaining.offer(operation) if self._ends_with(operation) else None
 
     def left(self, operation: Operation) -> list[str]:
+        """Return the `advice` as sentences with commands."""
+        return [str(advice) for advice in self.advice(operation)]
+
+    def advice(self, operation: Operation) -> list[Advice]:
         """Describe what an operation has left, unless a continuation has taken that over."""
         if operation["undo_of"]:
             return self._left_by(operation)
-        return remaining.sentences(operation) if self._ends_with(operation) else []
+        facts = remaining.sentences(operation) if self._ends_with(operation) else []
+        return [Advice(fact) for fact in facts]
 
     def _ends_with(self, operation: Operation) -> bool:
         return bool(self.steps) and self.steps[-1]["id"] == operation["id"]
@@ -74,6 +79,10 @@ class Story:
         return warnings
 
     def other_undos(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
+        """Return the advice about the `other_steps` as sentences with commands."""
+        return [str(advice) for advice in self.other_steps(undone, scope, is_whole=is_whole)]
+
+    def other_steps(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[Advice]:
         """Name the steps that the undo of one of them leaves, with their commands.
 
         Unless that undo `is_whole`, the later steps must wait until it is, and get no command.
@@ -85,7 +94,7 @@ class Story:
             if step["id"] != undone
         ]
 
-    def _left_by(self, undo: Operation) -> list[str]:
+    def _left_by(self, undo: Operation) -> list[Advice]:
         """Describe what an ended undo hasn't restored: jobs of its step, and other steps."""
         undone, scope = undo["undo_of"], UndoScope.of(undo)
         if undone is None or undo["finalized_at"] is None:
@@ -94,17 +103,17 @@ class Story:
             part["total_matched"] != part["max_jobs"] for part in parts.parts_of(undo).values()
         )
         skipped = undo.get("totals", {}).get("skipped")
-        sentences = scope.not_moved_back(undo["spec"], skipped, is_whole=is_whole)
+        advice = scope.move_back_advice(undo["spec"], skipped, is_whole=is_whole)
         jobs = sum(s["processed"] - s["restored"] for s in self.steps if s["id"] == undone)
         jobs -= undo["skipped"] + undo["errored"]
         if jobs > 0:
             left = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
             text = f"The undo leaves {left} as changed."
             if not is_whole:  # the later steps have to wait for the rest of this one
-                again = f"{scope.command(undone)} --preview"
-                return [*sentences, f"{text} To see which can be restored: {again}"]
-            sentences.append(text)
-        return sentences + self.other_undos(undone, scope, is_whole=True)
+                again = Offer("see which can be restored", undone, scope, is_preview=True)
+                return [*advice, Advice(text, again)]
+            advice.append(Advice(text))
+        return advice + self.other_steps(undone, scope, is_whole=True)
 
 
 def _is_left(part: Row, scope: UndoScope) -> bool:
@@ -115,19 +124,21 @@ def _is_left(part: Row, scope: UndoScope) -> bool:
     return part["processed"] > part["restored"] and not is_covered
 
 
-def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> str:
+def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> Advice:
     same = f"Operation {short(step['id'])} belongs to the same change, and"
     if step["state"] in ACTIVE_OPERATION_STATES:
-        return f"{same} is {step['state']}. To undo it too, stop it: awa bulk stop {step['id']}"
+        return Advice(
+            f"{same} is {step['state']}.", Offer("undo it too, stop it", step["id"], None)
+        )
     jobs = quantity(step["processed"] - step["restored"], "more job")
     if scope.filter:
         jobs += ", some of which may match the search"
     if after:
-        return (
+        return Advice(
             f"{same} has changed {jobs}. Finish undoing {short(after)} first. Otherwise, newer "
             "jobs can run before the ones that the limit leaves."
         )
-    return f"{same} has changed {jobs}. To undo it too: {scope.command(step['id'])}"
+    return Advice(f"{same} has changed {jobs}.", Offer("undo it too", step["id"], scope))
 
 
 async def of(target: Target, operation: Operation) -> Story:

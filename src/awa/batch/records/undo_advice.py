@@ -34,6 +34,12 @@ class UndoScope:
     def not_moved_back(
         self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
     ) -> list[str]:
+        """Return the `move_back_advice` as sentences with commands."""
+        return [str(advice) for advice in self.move_back_advice(spec, skipped, is_whole=is_whole)]
+
+    def move_back_advice(
+        self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
+    ) -> list["Advice"]:
         """Describe the jobs that an undo leaves where a move has put them.
 
         If a limit or a stop has left other jobs too, no command selects only these.
@@ -49,7 +55,38 @@ class UndoScope:
                 f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a "
                 "change since the move."
             )
-        if is_whole:
-            command = replace(self, also_ran=True).command(spec["operation_id"])
-            text += f" To return those that wait again: {command}"
-        return [text]
+        if not is_whole:
+            return [Advice(text)]
+        scope = replace(self, also_ran=True)
+        return [Advice(text, Offer("return those that wait again", spec["operation_id"], scope))]
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A suggested undo, which is a command in a terminal and a button in the console."""
+
+    purpose: str
+    operation_id: UUID | str
+    scope: UndoScope | None
+    """None if the operation is active, and has to be stopped first."""
+    is_preview: bool = False
+
+    def command(self) -> str:
+        """Return the command that follows the suggestion."""
+        if self.scope is None:
+            return f"awa bulk stop {self.operation_id}"
+        command = self.scope.command(self.operation_id)
+        return f"{command} --preview" if self.is_preview else command
+
+
+@dataclass(frozen=True, slots=True)
+class Advice:
+    """A sentence about jobs that an operation leaves, and what to do about them."""
+
+    fact: str
+    offer: Offer | None = None
+
+    def __str__(self) -> str:
+        if self.offer is None:
+            return self.fact
+        return f"{self.fact} To {self.offer.purpose}: {self.offer.command()}"
