@@ -66,6 +66,10 @@ async def test_undo_has_a_button_for_the_jobs_that_it_left(console, conn, runner
         await add_jobs(conn, 1, tags=[tag])
     moved = await operate(conn, runner, "move_queue", {"queue": "slow"}, WORK)
     await world.finish(await world.claim(2, "slow"), "retried", delay_s=600.0)
+    preview = await console.get(f"/operations/{moved['id']}/undo", q="tag:wanted")
+    warnings = preview.one(id="warnings")
+    assert "bulk undo" not in warnings.text
+    assert (await console.follow(warnings.link("also_ran"))).says("2 jobs will be")
     undo = await undone(conn, runner, moved, filter={"tag": "wanted"})
     left = (await console.get(f"/operations/{undo['id']}")).one(class_="notice")
     assert "bulk undo" not in left.text

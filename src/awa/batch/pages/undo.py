@@ -15,10 +15,10 @@ from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked
+from awa.batch.pages.next_steps import after_undo
 from awa.batch.previewing.outline import with_fixed_search
 from awa.batch.records import story
 from awa.batch.records.parts import as_known
-from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
@@ -165,7 +165,9 @@ async def _page(
             refused = error.message
         except TooSlow:
             pass  # the page shows that
-    scope = UndoScope.of(check.preview) if check else UndoScope()
+    next_steps = {}
+    if check and step == "undo":
+        next_steps = after_undo(request, whole, operation["id"], check.preview)
     return render(
         request,
         "batch/undo_operation.html",
@@ -175,7 +177,6 @@ async def _page(
         title=wording.headline(as_known(operation)),
         refused=refused,
         is_move=undo_spec(operation)["op_kind"] == "move_queue",
-        others=[other for other in whole.to_undo(scope) if other["id"] != operation["id"]],
-        earlier=whole.to_undo_before(operation["id"], scope),
+        next_steps=next_steps,
         **form_context(request, form, refusal, check) | context,
     )
