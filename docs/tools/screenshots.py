@@ -90,7 +90,7 @@ async def workflow(client: awa.AsyncClient) -> str:
 # window of this width, down to this height.
 PICTURES: dict[Prepare, tuple[str, int, int]] = {
     workflow: ("body", 1100, 430),
-    preview: ("#check", 800, 598),
+    preview: ("#check", 800, 586),
     rule: ("body", 1100, 520),
     console: ("body", 1100, 844),
 }
