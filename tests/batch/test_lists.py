@@ -62,7 +62,7 @@ async def test_python_and_sql_compare_the_same_text(conn: Conn) -> None:
 
 
 @both_lengths
-async def test_values_without_a_job_are_told_from_those_with_other_jobs(
+async def test_report_separates_values_without_a_job_from_values_with_ineligible_jobs(
     conn: Conn, runner: Runner, more: list[str]
 ) -> None:
     await add_orders(conn, "1", "2", "3", "2", "4")
@@ -71,7 +71,7 @@ async def test_values_without_a_job_are_told_from_those_with_other_jobs(
     seen = await preview(conn, "set_priority", given, {"priority": 1})
     report = {"path": "order.id", "no_job": ["9", *more], "not_eligible": ["1"], "unchecked": []}
     assert seen["unmatched"] == report
-    assert sum("of the list" in warning for warning in seen["warnings"]) == 2
+    assert sum(" value" in warning for warning in seen["warnings"]) == 2
     operation = await submit(conn, "set_priority", given, {"priority": 1})
     with pytest.raises(Conflict):
         await lists.of_operation(conn, operation["id"])

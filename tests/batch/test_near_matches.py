@@ -148,13 +148,13 @@ async def test_exports_and_listings_name_their_misses(
     with pytest.raises(ValidationError, match="jobs have “ada”"):
         await client.export_jobs(io.BytesIO(), "in:n=ADA,bo")
     assert await client.export_jobs(io.BytesIO(), "in:n=ADA,bo,cy near:accept") == 2
-    assert "No job for 1 value of the list: “cy”." in caplog.text
+    assert "No job for 1 value: “cy”." in caplog.text
     assert len(await client.list_jobs("in:n=BO")) == 0
     assert "jobs have “bo”" in caplog.text
     assert len(await client.list_jobs("in:n=BO near:accept")) == 1
     api = new_api(tokens=TOKENS, token="viewer")
     exported = await api.get("/api/jobs/export.csv", params={"q": "id:1,999"})
-    assert json.loads(exported.headers["Awa-Warnings"]) == ["No job for 1 id of the list: “999”."]
+    assert json.loads(exported.headers["Awa-Warnings"]) == ["No job for 1 id: “999”."]
     error_of(await api.get("/api/jobs/export.csv", params={"q": "in:n=ADA"}), 422, "invalid")
     page = (await api.get("/api/jobs", params={"q": "in:n=ADA,bo"})).json()
     assert "jobs have “ada”" in page["warnings"][0]
@@ -172,7 +172,7 @@ def test_the_command_line_accepts_near_matches_with_an_option(awa: Awa) -> None:
         assert "--accept-near" in stopped.err
     exported = awa("job", "export", *options, "--accept-near", "--unmatched", "rest.csv")
     assert json.loads(exported.out)["args"] == {"n": 1001}
-    assert "No job for 1 value of the list: “9”." in exported.err
+    assert "No job for 1 value: “9”." in exported.err
     assert Path("rest.csv").read_text().split() == ["n", "9"]
     for option, values in ("--accept-near", ["1001", "9"]), ("--ignore-near", ["#1001", "9"]):
         submitted = awa("bulk", "cancel", *options, option, "--yes", "--json").document

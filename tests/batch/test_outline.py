@@ -76,7 +76,7 @@ async def test_ended_operation_names_the_listed_values_that_changed_nothing(cons
     listed = {"args_in": {"path": "order", "values": ["17", "404"]}}
     operation = await operate(conn, runner, "cancel", {}, listed)
     page = await console.get(f"/operations/{operation['id']}")
-    assert "No job for 1 value of the list: 404." in page.one(**{"data-part": "gates"}).text
+    assert "No job for 1 value: 404." in page.one(**{"data-part": "gates"}).text
     assert "Changed" in page.one(class_="op-accounts").text
     assert not re.search("processed", page.text, re.IGNORECASE)
 
@@ -94,7 +94,7 @@ async def test_terminal_names_the_listed_values_that_changed_nothing(awa, conn, 
     listed = {"args_in": {"path": "order", "values": ["17", "404"]}}
     operation = str((await operate(conn, runner, "cancel", {}, listed))["id"])
     for command in ("show", "watch"):
-        assert "No job for 1 value of the list: 404." in await output(command, operation)
+        assert "No job for 1 value: 404." in await output(command, operation)
     for words in (["list"], ["show", operation], ["items", operation, "--outcome", "changed"]):
         out = await output(*words)
         assert "changed" in out.lower()

@@ -160,7 +160,7 @@ def summary(given: JobFilter, report: Unmatched | None) -> list[str]:
         return []
     noun = "id" if report["path"] is None else "value"
     return [
-        f"{words} for {quantity(len(report[reason]), noun)} of the list: {_some(report[reason])}."
+        f"{words} for {quantity(len(report[reason]), noun)}: {_some(report[reason])}."
         for reason, words in REASONS.items()
         if report[reason]
     ]

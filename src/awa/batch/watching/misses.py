@@ -29,5 +29,5 @@ async def sentences(target: Target, operation: Operation) -> list[str]:
         return []
     if unchanged := (operation["total_matched"] or 0) - operation["processed"]:
         verb = "was" if unchanged == 1 else "were"
-        missed.append(f"{quantity(unchanged)} of the list {verb} found, but not changed.")
+        missed.append(f"{quantity(unchanged)} {verb} found, but not changed.")
     return missed

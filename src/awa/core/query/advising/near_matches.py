@@ -169,7 +169,7 @@ def remarks(given: JobFilter, similar: Similar, *, is_complete: bool) -> list[st
     """Return sentences about the jobs with similar values, which the filter leaves out."""
     if similar and not is_complete:
         text = (
-            f"The search for {quantity(len(similar), 'value')} of the list is unfinished. Jobs "
+            f"The search for {quantity(len(similar), 'value')} is unfinished. Jobs "
             f"with similar values are left out: {_pairs(given, similar)}."
         )
         return [text]
@@ -228,7 +228,7 @@ def _sentences(given: JobFilter, similar: Similar) -> list[str]:
     near = _near(similar)
     by_word = {value: keys for value, keys in similar.items() if value not in near}
     return [
-        f"{quantity(len(pairs), 'value')} of the list {'matches' if len(pairs) == 1 else 'match'} "
+        f"{quantity(len(pairs), 'value')} {'matches' if len(pairs) == 1 else 'match'} "
         f"no job, but {condition}: {_pairs(given, pairs)}"
         for pairs, condition in (
             (near, "would if only letters and digits counted, in any case"),
@@ -244,7 +244,7 @@ def _misses(given: JobFilter, compared: Comparison) -> list[str]:
     noun = "id" if given.args_in is None else "value"
     shown = _some([_shown(given, value) for value in missing[:SHOWN_MAX_VALUES]], len(missing))
     words = "No job" if compared.is_complete else "Not all jobs were searched, and none was found"
-    return [f"{words} for {quantity(len(missing), noun)} of the list: {shown}."]
+    return [f"{words} for {quantity(len(missing), noun)}: {shown}."]
 
 
 def _pairs(given: JobFilter, similar: Similar) -> str:
