@@ -162,15 +162,15 @@ class Signer:
         if not secret or not secret.strip():
             return None
         secrets = secret.split()
-        if any(len(one) < SECRET_MIN_CHARS for one in secrets):
-            why = (
+        if any(len(key) < SECRET_MIN_CHARS for key in secrets):
+            problem = (
                 f"must have at least {SECRET_MIN_CHARS} characters; create one with `openssl rand "
                 "-hex 32`"
             )
             raise ValidationError(
-                f"{SECRET_VARIABLE}: {why}", fields=(FieldProblem("callback_secret", why),)
+                f"{SECRET_VARIABLE}: {problem}", fields=(FieldProblem("callback_secret", problem),)
             )
-        return cls(tuple(one.encode() for one in secrets), _checked_url(base_url))
+        return cls(tuple(key.encode() for key in secrets), _checked_url(base_url))
 
     def url(self, callback_id: UUID, action: Action, until_s: int) -> str:
         """Return the signed URL of a response."""
@@ -187,12 +187,12 @@ class Signer:
         self, callback_id: UUID, action: Action, until_s: int, presented: str, now_s: float
     ) -> bool:
         """Return whether a signature is valid for this response and hasn't expired."""
-        given = presented.encode()
-        fits = False
+        received = presented.encode()
+        is_valid = False
         for secret in self.secrets:  # compare with all of them, to prevent timing attacks
-            known = _signed(secret, callback_id, action, until_s).encode()
-            fits = hmac.compare_digest(known, given) or fits
-        return fits and now_s < until_s
+            expected = _signed(secret, callback_id, action, until_s).encode()
+            is_valid = hmac.compare_digest(expected, received) or is_valid
+        return is_valid and now_s < until_s
 
 
 def path_of(callback_id: UUID, action: Action) -> str:
@@ -241,8 +241,10 @@ def _checked_url(base_url: str | None) -> str | None:
         return None
     parts = urlsplit(base_url)
     if parts.scheme not in {"http", "https"} or not parts.netloc or parts.query or parts.fragment:
-        why = "expected the public address of `awa serve`, such as https://jobs.example.org"
-        raise ValidationError(f"{URL_VARIABLE}: {why}", fields=(FieldProblem("callback_url", why),))
+        problem = "expected the public address of `awa serve`, such as https://jobs.example.org"
+        raise ValidationError(
+            f"{URL_VARIABLE}: {problem}", fields=(FieldProblem("callback_url", problem),)
+        )
     return base_url.rstrip("/")
 
 

@@ -132,6 +132,6 @@ def _refuse_surrogates(field: str, text: str) -> None:
         raise invalid_field(field, f"must be valid Unicode, got {text!r}")
 
 
-def _wrong_type(field: str, expected: str, seen: object) -> ValidationError:
-    got = "nothing" if seen is None else f"{type(seen).__name__} {seen!r}"
-    return invalid_field(field, f"expected {expected}, got {got}")
+def _wrong_type(field: str, expected: str, value: object) -> ValidationError:
+    received = "nothing" if value is None else f"{type(value).__name__} {value!r}"
+    return invalid_field(field, f"expected {expected}, got {received}")

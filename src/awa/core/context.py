@@ -55,8 +55,10 @@ def current() -> Mapping[str, Any]:
     for hook in hooks:
         values: object = hook()
         if not isinstance(values, Mapping | None):
-            name, got = getattr(hook, "__qualname__", "a hook"), type(values).__name__
-            raise invalid_field("context", f"{name} must return a dict or None, got {got}")
+            name, returned_type = getattr(hook, "__qualname__", "a hook"), type(values).__name__
+            raise invalid_field(
+                "context", f"{name} must return a dict or None, got {returned_type}"
+            )
         context.update(values or {})
     return context
 

@@ -87,9 +87,9 @@ def add_draft_fields(draft: type[Any]) -> None:
         if "options" in options:  # from dataclasses.replace
             options = options.pop("options") | options
         if values:
-            given = signature.bind(self, args, *values, **options).arguments
+            arguments = signature.bind(self, args, *values, **options).arguments
             warn("passing options to Draft by position", "pass them by name")
-            options |= {name: given[name] for name in _DRAFT_FIELDS if name in given}
+            options |= {name: arguments[name] for name in _DRAFT_FIELDS if name in arguments}
         initialise(self, args, **options)
 
     def field(name: str) -> property:

@@ -189,11 +189,11 @@ def shortened(text: str, max_chars: int) -> str:
     return text if len(text) <= max_chars else text[: max_chars - 1] + "…"
 
 
-def invalid_fields(what: str, problems: Iterable[FieldProblem]) -> ValidationError:
+def invalid_fields(subject: str, problems: Iterable[FieldProblem]) -> ValidationError:
     """Return a ValidationError about several fields of one object, such as "filter" or "spec"."""
     listed = tuple(problems)
     sentences = "; ".join(f"{p.field}: {p.message}" if p.field else p.message for p in listed)
-    return ValidationError(f"invalid {what}: {sentences}", fields=listed)
+    return ValidationError(f"invalid {subject}: {sentences}", fields=listed)
 
 
 def install_hint(extra: str) -> str:
@@ -211,15 +211,15 @@ def text_of(value: object) -> str:
         return f"<{type(value).__name__}, whose text failed with {type(problem).__name__}>"
 
 
-def nearest(given: object, known: Iterable[str]) -> str | None:
+def nearest(misspelt: object, candidates: Iterable[str]) -> str | None:
     """Return the known name that is most similar to the given one, or None if none is similar."""
-    names = {str(name).lower(): str(name) for name in known}
-    close = get_close_matches(str(given)[:200].lower(), names, n=1)
+    names = {str(name).lower(): str(name) for name in candidates}
+    close = get_close_matches(str(misspelt)[:200].lower(), names, n=1)
     return names[close[0]] if close else None
 
 
-def suggestion(given: object, known: Iterable[str]) -> str:
+def suggestion(misspelt: object, candidates: Iterable[str]) -> str:
     """Return "did you mean …?" with the nearest known name, or all names if none is similar."""
-    names = list(known)
-    close = nearest(given, names)
+    names = list(candidates)
+    close = nearest(misspelt, names)
     return f"did you mean {close!r}?" if close else f"expected one of {', '.join(names) or 'none'}"

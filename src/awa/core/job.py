@@ -286,9 +286,9 @@ class JobFailed(AwaError):
         """Return the error for an ended job."""
         error = job.errors[-1] if job.errors else None
         ended = "was cancelled" if job.state is JobState.CANCELLED else "failed"
-        why = [str(error[part]) for part in ("kind", "error") if error and error.get(part)]
+        error_parts = [str(error[part]) for part in ("kind", "error") if error and error.get(part)]
         failed = cls(
-            ": ".join([f"job {job.id} ({job.kind}) {ended}", *why]),
+            ": ".join([f"job {job.id} ({job.kind}) {ended}", *error_parts]),
             details={"job_id": job.id, "state": job.state.value, "error": error},
         )
         failed.job, failed.error = job, error
@@ -297,7 +297,7 @@ class JobFailed(AwaError):
 
 JobRow: TypeAlias = Job[Any]
 
-JOB_COLUMNS: Final[tuple[str, ...]] = tuple(one.name for one in fields(Job) if one.compare)
+JOB_COLUMNS: Final[tuple[str, ...]] = tuple(column.name for column in fields(Job) if column.compare)
 
 CURRENT_JOB: Final[ContextVar[Job[Any]]] = ContextVar("awa_current_job")
 
@@ -343,13 +343,13 @@ def parent_in(metadata: object) -> int | None:
 
 def job_from_row(row: Mapping[str, Any]) -> JobRow:
     """Return a `Job` from a row of `awa.jobs`. Additional columns are ignored."""
-    known = {name: row[name] for name in JOB_COLUMNS if name in row}
-    known["state"] = JobState(known["state"])
-    known["tags"] = tuple(known["tags"])
-    known["errors"] = tuple(known["errors"])
-    if metadata := known["metadata"]:
-        known |= {"metadata": own_metadata(metadata), "parent_id": parent_in(metadata)}
-    return Job(**known, result=row.get("result"))
+    columns = {name: row[name] for name in JOB_COLUMNS if name in row}
+    columns["state"] = JobState(columns["state"])
+    columns["tags"] = tuple(columns["tags"])
+    columns["errors"] = tuple(columns["errors"])
+    if metadata := columns["metadata"]:
+        columns |= {"metadata": own_metadata(metadata), "parent_id": parent_in(metadata)}
+    return Job(**columns, result=row.get("result"))
 
 
 # Jobs that were inserted together share their common values. Creating a complete `Job` for each of
@@ -380,7 +380,7 @@ class InsertedJob(Job[A]):
         )
 
 
-for _name in {one.name for one in fields(Job)} - vars(InsertedJob).keys():
+for _name in {column.name for column in fields(Job)} - vars(InsertedJob).keys():
     setattr(InsertedJob, _name, property(attrgetter(f"_like.{_name}")))
 
 _new: Callable[[type[Any]], Any] = object.__new__

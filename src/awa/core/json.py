@@ -85,7 +85,7 @@ def _default(value: Any) -> Any:
     if callable(own_form):
         return own_form()
     if is_dataclass(value):
-        return {one.name: getattr(value, one.name) for one in fields(value)}
+        return {field.name: getattr(value, field.name) for field in fields(value)}
     return plain_or_error(value)
 
 
@@ -109,7 +109,7 @@ def plain_value(value: Any) -> Any:
             return _CONVERSIONS[name](value)
         if name in _TIME_FIELDS and type(value).__module__ != "datetime":
             # Through the base class, because a subclass may have its own meaning of `seconds`.
-            fields = {one: getattr(base, one).__get__(value) for one in _TIME_FIELDS[name]}
+            fields = {field: getattr(base, field).__get__(value) for field in _TIME_FIELDS[name]}
             if fields.get("tzinfo") is None:
                 fields.pop("fold", None)  # without a zone, it is only a library's default
             return base(**fields)
@@ -128,11 +128,11 @@ def loads(text: bytes | str) -> Any:
     try:
         return from_json(text, allow_inf_nan=False, cache_strings="keys")
     except ValueError:
-        known = orjson.loads(text)  # raises the error, unless only the depth is the problem
+        inexact = orjson.loads(text)  # raises the error, unless only the depth is the problem
     try:
         return json.loads(text)
     except RecursionError:
-        return known
+        return inexact
 
 
 def loads_strictly(text: str) -> Any:
@@ -155,11 +155,11 @@ class Unfaithful(ValueError):
 
 
 def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) < len(pairs):
+    document = dict(pairs)
+    if len(document) < len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
         raise Unfaithful(f"duplicate key {key[:100]!r}; use each key only once")
-    return found
+    return document
 
 
 def _exact_float(text: str) -> float:

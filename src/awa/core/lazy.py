@@ -38,8 +38,8 @@ def load(path: str, attribute: str = "") -> Any:
     lock = _loading  # the import itself may fork
     has_turn = lock.acquire(timeout=TURN_MAX_S)
     try:
-        found = import_module(path)
-        return getattr(found, attribute) if attribute else found
+        imported = import_module(path)
+        return getattr(imported, attribute) if attribute else imported
     finally:
         if has_turn:
             lock.release()
@@ -99,9 +99,9 @@ def exports(
             source = (f"{path}.{original}",) if path == package else (path, original)
             sources[alias or original] = source
 
-    def get(wanted: str) -> Any:
-        if wanted not in sources:
-            raise AttributeError(f"module {package!r} has no attribute {wanted!r}")
-        return namespace.setdefault(wanted, load(*sources[wanted]))
+    def get(attribute: str) -> Any:
+        if attribute not in sources:
+            raise AttributeError(f"module {package!r} has no attribute {attribute!r}")
+        return namespace.setdefault(attribute, load(*sources[attribute]))
 
     return get, lambda: sorted({*namespace, *sources.keys() - set(unlisted)})

@@ -203,11 +203,11 @@ def check_options(options: JobOptions) -> Options:
     return checked
 
 
-def check_unique_opts(given: object, *, field: str = "unique_opts") -> Options:
+def check_unique_opts(options: object, *, field: str = "unique_opts") -> Options:
     """Check unique options and return them as the database expects. Raises ValidationError."""
-    if not isinstance(given, Mapping):
-        raise invalid_field(field, f"expected an object, got {type(given).__name__} {given!r}")
-    checked, problems = _checked(given, UNIQUE_OPTIONS)
+    if not isinstance(options, Mapping):
+        raise invalid_field(field, f"expected an object, got {type(options).__name__} {options!r}")
+    checked, problems = _checked(options, UNIQUE_OPTIONS)
     if "states" in checked:
         if "by_states" in checked:
             problems.append(
@@ -230,19 +230,19 @@ def check_unique_opts(given: object, *, field: str = "unique_opts") -> Options:
 
 
 def _checked(
-    given: Mapping[str, Any], known: Mapping[str, tuple[Any, Option]]
+    options: Mapping[str, Any], definitions: Mapping[str, tuple[Any, Option]]
 ) -> tuple[dict[str, Any], list[FieldProblem]]:
     problems = [
-        FieldProblem(name, f"is not an option; {suggestion(name, known)}")
-        for name in given
-        if name not in known
+        FieldProblem(name, f"is not an option; {suggestion(name, definitions)}")
+        for name in options
+        if name not in definitions
     ]
     checked: dict[str, Any] = {}
-    for name, (_, option) in known.items():
-        if given.get(name) is None:
+    for name, (_, option) in definitions.items():
+        if options.get(name) is None:
             continue
         try:
-            checked[name] = option.check(given[name])
+            checked[name] = option.check(options[name])
         except ValidationError as problem:
             nested = (p.field if "." in p.field else name for p in problem.fields)
             problems += map(FieldProblem, nested, (p.message for p in problem.fields))
@@ -306,11 +306,11 @@ def check_metadata(metadata: object) -> dict[str, Any]:
 
 def metadata_bytes(metadata: Mapping[str, Any]) -> int:
     """Return the size that counts towards the limit. A callback's response has its own limit."""
-    own = {key: value for key, value in metadata.items() if key != RESULT_KEY}
+    counted = {key: value for key, value in metadata.items() if key != RESULT_KEY}
     try:
-        return len(orjson.dumps(own))
+        return len(orjson.dumps(counted))
     except orjson.JSONEncodeError:  # SQL can store integers of more than 64 bits.
-        return len(json.dumps(own, ensure_ascii=False, separators=(",", ":")).encode())
+        return len(json.dumps(counted, ensure_ascii=False, separators=(",", ":")).encode())
 
 
 def merge_metadata(metadata: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -138,8 +138,8 @@ def checked_progress(percent: object, message: object) -> dict[str, Any]:
         percent = 100 if percent > 100 else 0  # 0 also for NaN
     if message is not None and not isinstance(message, str):
         raise invalid_field("message", f"expected a string, got {type(message).__name__}")
-    shown = None if message is None else bounded(message, PROGRESS_MESSAGE_MAX_CHARS)
-    return {"percent": percent, "message": shown}
+    storable = None if message is None else bounded(message, PROGRESS_MESSAGE_MAX_CHARS)
+    return {"percent": percent, "message": storable}
 
 
 def _checked_delay(delay: float | timedelta) -> float:

@@ -50,8 +50,8 @@ class Cursor(Generic[K]):
         self, rows: Sequence[R], limit: int, key: Callable[[R], K]
     ) -> tuple[list[R], str | None]:
         """Return the first `limit` rows, and the cursor of the next page if there are more rows."""
-        shown = list(rows[:limit])
-        return shown, self.encode(key(shown[-1])) if len(rows) > limit else None
+        page_rows = list(rows[:limit])
+        return page_rows, self.encode(key(page_rows[-1])) if len(rows) > limit else None
 
 
 BY_NAME: Final = Cursor[str](_Name)

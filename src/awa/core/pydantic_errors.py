@@ -9,7 +9,7 @@ from pydantic_core import PydanticCustomError
 
 from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
 
-SEEN_MAX_CHARS: Final = 60
+VALUE_MAX_CHARS: Final = 60
 
 # Suffixes of lower and upper bounds. Suggesting one bound for the other would reverse the
 # meaning.
@@ -51,38 +51,43 @@ def checked_by(check: Callable[[Any], object]) -> AfterValidator:
 
 
 def field_problems(
-    errors: Iterable[Mapping[str, Any]], known: Iterable[str] = (), *, show_values: bool = True
+    errors: Iterable[Mapping[str, Any]],
+    valid_names: Iterable[str] = (),
+    *,
+    show_values: bool = True,
 ) -> list[FieldProblem]:
-    """Return a `FieldProblem` for the first errors, in order. `known` are the valid names.
+    """Return a `FieldProblem` for the first errors, in order. `valid_names` are the valid names.
 
     Without `show_values`, messages omit the received values, which may be secrets.
     """
-    names = list(known)
+    names = list(valid_names)
     return [_problem_of(error, names, show_values) for error in islice(errors, PROBLEMS_MAX_COUNT)]
 
 
-def unknown_field(name: str, known: Iterable[str]) -> FieldProblem:
+def unknown_field(name: str, valid_names: Iterable[str]) -> FieldProblem:
     """Return the error for an unknown field, with the most similar known name."""
-    name, names = name[:200], list(known)
+    name, names = name[:200], list(valid_names)
     meant = _similar_name(name, names)
     hint = f"did you mean {meant}?" if meant else f"expected one of {', '.join(names)}"
     return FieldProblem(name, f"unknown field {name!r}" + (f"; {hint}" if names else ""))
 
 
-def _similar_name(name: str, known: list[str]) -> str | None:
+def _similar_name(name: str, valid_names: list[str]) -> str | None:
     """Return the most similar name, or both bounds if the name could mean either."""
     words = name.lower().split("_")
     for suffix, meaning in _SIDES:
-        bounds = {_stem(one): one for one in known if one.endswith(suffix)}
+        bounds = {_stem(field): field for field in valid_names if field.endswith(suffix)}
         if meaning.intersection(words) and bounds:
-            what = "_".join(word for word in words if word not in {*meaning, "at"})
-            near = nearest(what, bounds)
+            stem = "_".join(word for word in words if word not in {*meaning, "at"})
+            near = nearest(stem, bounds)
             return repr(bounds[near]) if near else None
-    close = nearest(name, known)
+    close = nearest(name, valid_names)
     if not close:
         return None
-    sides = [one for one in known if _stem(one) == _stem(close) and one.endswith(_SUFFIXES)]
-    return " or ".join(repr(one) for one in sides) if close in sides else repr(close)
+    sides = [
+        field for field in valid_names if _stem(field) == _stem(close) and field.endswith(_SUFFIXES)
+    ]
+    return " or ".join(repr(field) for field in sides) if close in sides else repr(close)
 
 
 def _stem(bound: str) -> str:
@@ -92,27 +97,27 @@ def _stem(bound: str) -> str:
     return bound
 
 
-def _problem_of(error: Mapping[str, Any], known: list[str], show_value: bool) -> FieldProblem:
+def _problem_of(error: Mapping[str, Any], valid_names: list[str], show_value: bool) -> FieldProblem:
     path, kind = _path(error["loc"]), error["type"]
     context = error.get("ctx") or {}
     if kind == "extra_forbidden":
-        return unknown_field(path, known)
+        return unknown_field(path, valid_names)
     if kind == "missing":
         return FieldProblem(path, "is required")
     if kind == "awa_bounds":
         return FieldProblem(str(context["field"]), error["msg"])
-    got = f", got {_seen(error['input'])}" if show_value else ""
+    received = f", got {_described(error['input'])}" if show_value else ""
     if kind in _EXPECTED:
-        return FieldProblem(path, f"expected {_EXPECTED[kind]}{got}")
-    return FieldProblem(path, _sentence(kind, context, error, got))
+        return FieldProblem(path, f"expected {_EXPECTED[kind]}{received}")
+    return FieldProblem(path, _sentence(kind, context, error, received))
 
 
-def _sentence(kind: str, context: dict[str, Any], error: Mapping[str, Any], got: str) -> str:
+def _sentence(kind: str, context: dict[str, Any], error: Mapping[str, Any], received: str) -> str:
     match kind:
         case "greater_than_equal":
-            return f"must be at least {context['ge']}{got}"
+            return f"must be at least {context['ge']}{received}"
         case "less_than_equal":
-            return f"must be at most {context['le']}{got}"
+            return f"must be at most {context['le']}{received}"
         case "string_too_long":
             return f"at most {context['max_length']} characters, got {len(str(error['input']))}"
         case "too_short":
@@ -120,7 +125,7 @@ def _sentence(kind: str, context: dict[str, Any], error: Mapping[str, Any], got:
         case "too_long":
             return f"at most {context['max_length']} entries"
         case "enum" | "literal_error":
-            return f"expected {context['expected']}{got}"
+            return f"expected {context['expected']}{received}"
         case _:
             return str(error["msg"]).removeprefix("Value error, ")
 
@@ -133,6 +138,6 @@ def _path(location: tuple[int | str, ...]) -> str:
     return path
 
 
-def _seen(value: object) -> str:
-    shown = shortened(repr(value), SEEN_MAX_CHARS)
+def _described(value: object) -> str:
+    shown = shortened(repr(value), VALUE_MAX_CHARS)
     return "null" if value is None else f"{type(value).__name__} {shown}"

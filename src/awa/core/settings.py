@@ -302,33 +302,33 @@ class Settings:
             ValidationError: If any values are invalid. Its `fields` lists them.
         """
         environ = os.environ if environ is None else environ
-        seen: dict[str, Any] = {}
+        parsed: dict[str, Any] = {}
         problems: list[FieldProblem] = []
         for spec in fields(cls):
             variable = next((name for name in variables_of(spec) if environ.get(name)), None)
             if variable is None or spec.name in overrides:
                 continue
             try:
-                seen[spec.name] = _parse(spec, environ[variable])
+                parsed[spec.name] = _parse(spec, environ[variable])
             except ValueError as problem:
                 problems.append(
                     FieldProblem(spec.name, f"{variable} is {environ[variable]!r}, {problem}")
                 )
         if problems:
             _refuse(problems)
-        return cls(**{**seen, **overrides})
+        return cls(**{**parsed, **overrides})
 
 
 def _parse(spec: Field[Any], text: str) -> str | int | float:
     """Parse the text of a variable. Raises ValueError that says what was expected."""
     if "least" not in spec.metadata:
         return text
-    whole = isinstance(spec.default, int)
+    is_integer = isinstance(spec.default, int)
     allowed = f"{spec.metadata['least']:g} to {spec.metadata['greatest']:g}"
     try:
-        return int(text) if whole else float(text)
+        return int(text) if is_integer else float(text)
     except ValueError:
-        kind = "whole number" if whole else "number"
+        kind = "whole number" if is_integer else "number"
         raise ValueError(f"not a {kind}; allowed: {allowed}") from None
 
 

@@ -25,15 +25,15 @@ class Address(NamedTuple):
 
 def addresses(text: str | None) -> list[Address]:
     """Read AWA_NOTIFY_URLS. Raises ValueError, whose message never contains a URL."""
-    found = []
+    receivers = []
     for number, entry in enumerate(filter(None, _SEPARATOR.split((text or "").strip(", "))), 1):
         if (start := re.match(_START, entry)) is None:
             raise ValueError(f"entry {number} isn't a URL such as slack://… or problem=slack://…")
         address = Address(start[2].lower(), entry[start.start(2) :], start[1] or RANKS[0])
         if address.scheme in ("http", "https") and not is_http_url(address.url):
             raise ValueError(f"entry {number} must be an http or https URL without a user name")
-        found.append(address)
-    return found
+        receivers.append(address)
+    return receivers
 
 
 def is_http_url(url: str) -> bool:

@@ -41,16 +41,16 @@ async def previewed(
     """Return the `preview` of a filter. Raises ValidationError if its list has near matches."""
     if not _needs_settling(filter):
         return await preview(filter)
-    given = JobFilter.parse(filter)
-    settled = await near_matches.settle(target, given)
-    seen = await preview(settled.filter)
-    if given.args_in is not None and given.near_matches is None:
-        report = seen["unmatched"]
+    job_filter = JobFilter.parse(filter)
+    settled = await near_matches.settle(target, job_filter)
+    result = await preview(settled.filter)
+    if job_filter.args_in is not None and job_filter.near_matches is None:
+        report = result["unmatched"]
         if _has_unchecked_similar(report):
             await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
         else:
-            near_matches.refuse(given, report.get("similar", {}))
-    return seen | {"warnings": settled.remarks + seen["warnings"]}
+            near_matches.refuse(job_filter, report.get("similar", {}))
+    return result | {"warnings": settled.remarks + result["warnings"]}
 
 
 def _has_unchecked_similar(report: Unmatched) -> bool:
@@ -83,41 +83,51 @@ def _needs_settling(filter: Any) -> bool:
 
 async def with_values(conn: Connection, stored: Row) -> Row:
     """Return an operation's filter with the values of its lists, for another database."""
-    whole = dict(stored)
-    if "list" in whole.get("args_in", ()):
-        values = await run.value(conn, "query/listed_values", {"name": whole["args_in"]["list"]})
-        whole["args_in"] = {"path": whole["args_in"]["path"], "values": values}
-    if "ids_in" in whole:
-        ids = await run.value(conn, "query/listed_values", {"name": whole.pop("ids_in")})
-        whole["ids"] = sorted(set(map(int, ids)).intersection(whole.get("ids") or map(int, ids)))
-    return whole
+    expanded = dict(stored)
+    if "list" in expanded.get("args_in", ()):
+        values = await run.value(conn, "query/listed_values", {"name": expanded["args_in"]["list"]})
+        expanded["args_in"] = {"path": expanded["args_in"]["path"], "values": values}
+    if "ids_in" in expanded:
+        ids = await run.value(conn, "query/listed_values", {"name": expanded.pop("ids_in")})
+        expanded["ids"] = sorted(
+            set(map(int, ids)).intersection(expanded.get("ids") or map(int, ids))
+        )
+    return expanded
 
 
 async def look_up(
-    conn: Connection, given: JobFilter, eligible: sql.Composable, params: Params
+    conn: Connection, job_filter: JobFilter, eligible: sql.Composable, params: Params
 ) -> tuple[JobFilter, Unmatched, list[str]]:
     """Compare a filter's list with the `eligible` jobs. Raises ValidationError for an unknown list.
 
     Returns an equivalent filter, which has the ids of the jobs if they are few, the report, and
     a warning if the search for near matches is unfinished.
     """
-    await listed_jobs.check_list(conn, given)
+    await listed_jobs.check_list(conn, job_filter)
     statement = run.statement("previewing/list_eligible").format(
-        key=listed_jobs.key_of(given), jobs=eligible, filter=compile_filter(given).sql
+        key=listed_jobs.key_of(job_filter), jobs=eligible, filter=compile_filter(job_filter).sql
     )
     rows = await run.rows_of(conn, statement, {**params, "ids_max": BY_ID_MAX_JOBS + 1})
     matched = {row["value"] for row in rows}
-    others = [value for value in await listed_jobs.values_of(conn, given) if value not in matched]
+    others = [
+        value for value in await listed_jobs.values_of(conn, job_filter) if value not in matched
+    ]
     ids = [job_id for row in rows for job_id in row["ids"]]
-    narrowed = given.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else given
-    in_any_state = listed_jobs.in_any_state(given)
+    narrowed = (
+        job_filter.model_copy(update={"ids": ids}) if len(ids) <= BY_ID_MAX_JOBS else job_filter
+    )
+    in_any_state = listed_jobs.in_any_state(job_filter)
     compared = await listed_jobs.compare(conn, in_any_state, others, PRESENT_MAX_MS)
-    return narrowed, _shown(_explained(given, others, compared)), near_matches.unfinished(compared)
+    return (
+        narrowed,
+        _shown(_explained(job_filter, others, compared)),
+        near_matches.unfinished(compared),
+    )
 
 
-def _explained(given: JobFilter, values: list[str], compared: listed_jobs.Comparison) -> Row:
+def _explained(job_filter: JobFilter, values: list[str], compared: listed_jobs.Comparison) -> Row:
     """Return the report about values that have no eligible job."""
-    path = None if given.args_in is None else given.args_in["path"]
+    path = None if job_filter.args_in is None else job_filter.args_in["path"]
     report: Row = {"path": path, **{reason: [] for reason in REASONS}}
     missing = set(compared.missing)
     report["no_job" if compared.is_complete else "unchecked"] = compared.missing
@@ -127,7 +137,9 @@ def _explained(given: JobFilter, values: list[str], compared: listed_jobs.Compar
 
 def merged(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
     """Return the report of a fleet: the values that select a job in none of its databases."""
-    reasons = [{value: why for why in REASONS for value in part[why]} for part in parts]
+    reasons = [
+        {value: category for category in REASONS for value in part[category]} for part in parts
+    ]
     report: Row = {"path": parts[0]["path"], **{reason: [] for reason in REASONS}}
     for value in reasons[0]:
         own_reasons = {part.get(value) for part in reasons}
@@ -138,25 +150,25 @@ def merged(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
         else:
             report["not_eligible" if "not_eligible" in own_reasons else "no_job"].append(value)
     missing = report["no_job"] + report["unchecked"]
-    alike = (listed_jobs.Comparison(missing, part.get("similar", {})) for part in parts)
-    if similar := listed_jobs.merged(alike).similar:
+    comparisons = (listed_jobs.Comparison(missing, part.get("similar", {})) for part in parts)
+    if similar := listed_jobs.merged(comparisons).similar:
         report["similar"] = similar
     erased = any("warnings" in part for part in parts)
     return remarks.added(cast("Unmatched", report), [ERASED] if erased else [])
 
 
-def warnings(given: JobFilter, report: Unmatched | None) -> list[str]:
+def warnings(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
     """Return the `summary` of a report, and the similar values that jobs have."""
     if report is None:
         return []
-    return summary(given, report) + near_matches.remarks(
-        given, report.get("similar", {}), is_complete=not _has_unchecked_similar(report)
+    return summary(job_filter, report) + near_matches.remarks(
+        job_filter, report.get("similar", {}), is_complete=not _has_unchecked_similar(report)
     )
 
 
-def summary(given: JobFilter, report: Unmatched | None) -> list[str]:
+def summary(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
     """Return a sentence for each reason. Unknown `ids` already have a remark."""
-    if report is None or (given.args_in is None and given.ids is not None):
+    if report is None or (job_filter.args_in is None and job_filter.ids is not None):
         return []
     noun = "id" if report["path"] is None else "value"
     return [

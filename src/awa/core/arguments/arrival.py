@@ -58,7 +58,7 @@ class Change(NamedTuple):
     """The change of a value at a place such as `order.lines[…]`, and how to avoid it."""
 
     place: str
-    what: str
+    description: str
     remedy: str
 
 
@@ -69,9 +69,9 @@ def per_class(function: Callable[[type[Any]], T]) -> Callable[[type[Any]], T]:
 
 def report(owner: str, changes: Iterable[Change]) -> None:
     """Warn the caller once about each of these changes."""
-    for place, what, remedy in dict.fromkeys(changes):
+    for place, description, remedy in dict.fromkeys(changes):
         subject = f"argument {place.lstrip('.')}" if place else "the arguments"
-        warn(ArgumentWarning(f"{subject} of {owner} will arrive {what}; {remedy}"))
+        warn(ArgumentWarning(f"{subject} of {owner} will arrive {description}; {remedy}"))
 
 
 def is_table(kind: object) -> bool:
@@ -80,11 +80,13 @@ def is_table(kind: object) -> bool:
     return isinstance(config, dict) and bool(config.get("table"))
 
 
-def report_tables(given: object, read: object) -> None:
+def report_tables(original: object, read: object) -> None:
     """Warn about the fields of table models that change in a result or payload."""
-    for place, what, remedy in dict.fromkeys(changes(given, read, type(given).__name__)):
+    for place, description, remedy in dict.fromkeys(
+        changes(original, read, type(original).__name__)
+    ):
         if remedy == _AVOID_TABLE:
-            warn(ArgumentWarning(f"{place} will arrive {what}; {remedy}"))
+            warn(ArgumentWarning(f"{place} will arrive {description}; {remedy}"))
 
 
 def is_plain(values: Iterable[object]) -> bool:
@@ -107,10 +109,10 @@ def has_text_keys(value: object) -> bool:
     return True
 
 
-def are_equal(given: object, read: object) -> bool:
+def are_equal(original: object, read: object) -> bool:
     """Compare two values, of which one may be an array without a truth value."""
     try:
-        return bool(given == read)
+        return bool(original == read)
     except (TypeError, ValueError, RuntimeError):
         return False
 
@@ -120,56 +122,56 @@ def follows_rules(moment: datetime | time) -> bool:
     return moment.tzinfo is not None and moment.tzinfo.utcoffset(None) is None
 
 
-def confusions(given: Any, read: Any) -> Iterator[tuple[str, str]]:
+def confusions(original: Any, read: Any) -> Iterator[tuple[str, str]]:
     """Yield the changes that are too grave for a warning, each with a hint."""
-    name = type(given).__name__
+    name = type(original).__name__
     pairs: list[tuple[object, object]] = []
     if isinstance(read, pydantic.BaseModel) or dataclasses.is_dataclass(read):
-        if not isinstance(given, type(read)):
+        if not isinstance(original, type(read)):
             yield f"{type(read).__name__} instead of {name}", "add a Literal field to each class"
         elif isinstance(read, pydantic.BaseModel):
             for key, field in type(read).model_fields.items():
-                pair = getattr(given, key, None), getattr(read, key)
+                pair = getattr(original, key, None), getattr(read, key)
                 if key in read.model_fields_set:
                     pairs.append(pair)
                 elif not (field.exclude or are_equal(*pair)):
                     yield f"the default of {name}.{key}", "use one alias for reading and writing"
         else:
-            keys = [one.name for one in dataclasses.fields(read) if one.init]
-            pairs = [(getattr(given, key), getattr(read, key)) for key in keys]
-    elif (type(plain_value(given)), type(read)) in _LOSSY_CONVERSIONS:
+            keys = [declared.name for declared in dataclasses.fields(read) if declared.init]
+            pairs = [(getattr(original, key), getattr(read, key)) for key in keys]
+    elif (type(plain_value(original)), type(read)) in _LOSSY_CONVERSIONS:
         yield f"{type(read).__name__} instead of {name}", "annotate it with only one of these types"
-    elif isinstance(given, dict) and isinstance(read, dict):
-        pairs = [(given[key], read[key]) for key in given if key in read]
-    elif isinstance(given, list | tuple) and isinstance(read, list | tuple):
-        pairs = list(zip(given, read, strict=False))
+    elif isinstance(original, dict) and isinstance(read, dict):
+        pairs = [(original[key], read[key]) for key in original if key in read]
+    elif isinstance(original, list | tuple) and isinstance(read, list | tuple):
+        pairs = list(zip(original, read, strict=False))
     for pair in pairs:
         yield from confusions(*pair)
 
 
-def changes(given: Any, read: Any, place: str = "") -> Iterator[Change]:
+def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
     """Yield the differences in type or value between an argument and what is read back."""
-    if type(given) is not type(read):
-        given, read = _as_base(given), plain_value(read)
-    kind: Any = type(given)
+    if type(original) is not type(read):
+        original, read = _as_base(original), plain_value(read)
+    kind: Any = type(original)
     if kind is not type(read):
-        is_listed = isinstance(given, Iterator) and type(read) is list
-        if not is_listed and not (kind is int and type(read) is float and given == read):
-            yield _other_type(given, read, place)
+        is_listed = isinstance(original, Iterator) and type(read) is list
+        if not is_listed and not (kind is int and type(read) is float and original == read):
+            yield _other_type(original, read, place)
     elif kind in _SCALARS:
-        if given != read:
+        if original != read:
             yield _other_value(place)
-    elif isinstance(given, datetime | time) and follows_rules(given):
+    elif isinstance(original, datetime | time) and follows_rules(original):
         remedy = "pass the time in UTC and the name of the zone separately"
         if not follows_rules(read):
             yield Change(place, ZONE_LOST, remedy)
-    elif isinstance(given, datetime) and given.fold and given.tzinfo is None:
+    elif isinstance(original, datetime) and original.fold and original.tzinfo is None:
         yield Change(place, "without its fold", "pass the time in UTC")
     elif (names := _compared_fields(kind)) is not None:
-        yield from _in_fields(given, read, names, place)
-    elif isinstance(given, Mapping | list | tuple | deque | set | frozenset):
-        yield from _in_collection(given, read, place)
-    elif _is_different(given, read):
+        yield from _in_fields(original, read, names, place)
+    elif isinstance(original, Mapping | list | tuple | deque | set | frozenset):
+        yield from _in_collection(original, read, place)
+    elif _is_different(original, read):
         yield _other_value(place)
 
 
@@ -185,120 +187,128 @@ def _as_base(value: Any) -> Any:
     return plain if are_equal(value, plain := plain_value(value)) else value
 
 
-def _in_fields(given: Any, read: Any, names: Iterable[str], place: str) -> Iterator[Change]:
+def _in_fields(original: Any, read: Any, names: Iterable[str], place: str) -> Iterator[Change]:
     for name in names:
-        one, other = getattr(given, name, None), getattr(read, name, None)
-        if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
-            for change in changes(one, other, f"{place}.{name}"):
-                yield change._replace(remedy=_AVOID_TABLE) if is_table(type(given)) else change
-    if isinstance(given, pydantic.BaseModel) and given.__pydantic_extra__:
-        yield from named_changes(given.__pydantic_extra__, read.__pydantic_extra__, place)
+        before, after = getattr(original, name, None), getattr(read, name, None)
+        if not (type(before) is type(after) and type(before) in _SCALARS and before == after):
+            for change in changes(before, after, f"{place}.{name}"):
+                yield change._replace(remedy=_AVOID_TABLE) if is_table(type(original)) else change
+    if isinstance(original, pydantic.BaseModel) and original.__pydantic_extra__:
+        yield from named_changes(original.__pydantic_extra__, read.__pydantic_extra__, place)
 
 
 def named_changes(
-    given: Mapping[str, Any], read: Mapping[str, Any], place: str = ""
+    original: Mapping[str, Any], read: Mapping[str, Any], place: str = ""
 ) -> Iterator[Change]:
     """Yield the changes of arguments that are given by name."""
-    for name, value in given.items():
+    for name, value in original.items():
         if name in read:
             yield from changes(value, read[name], f"{place}.{name}")
         else:
             yield _other_value(f"{place}.{name}")
 
 
-def _in_collection(given: Any, read: Any, place: str) -> Iterator[Change]:
-    if is_plain([given]) and given == read and is_plain([read]):
+def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
+    if is_plain([original]) and original == read and is_plain([read]):
         return
-    yield from _lost_setting(given, read, place)
-    if len(given) != len(read):
+    yield from _lost_setting(original, read, place)
+    if len(original) != len(read):
         yield Change(place, "without some of its items", _ANNOTATE)
         return
-    if isinstance(given, Mapping):
-        if given.keys() != read.keys() or _key_types(given) != _key_types(read):
+    if isinstance(original, Mapping):
+        if original.keys() != read.keys() or _key_types(original) != _key_types(read):
             remedy = "use text keys, or annotate their type, as in dict[int, str]"
             yield Change(place, "with its keys as text", remedy)
-        elif any(isinstance(key, datetime) for key in given):
-            yield from changes(list(given), list(read), place)
-        given, read = given.values(), read.values()
-    elif isinstance(given, set | frozenset):
+        elif any(isinstance(key, datetime) for key in original):
+            yield from changes(list(original), list(read), place)
+        original, read = original.values(), read.values()
+    elif isinstance(original, set | frozenset):
         same = {item: item for item in read}
-        read = [same.get(item, next(iter(same))) for item in given]
+        read = [same.get(item, next(iter(same))) for item in original]
     inside = f"{place}[…]"
-    for one, other in zip(given, read, strict=True):
-        if not (type(one) is type(other) and type(one) in _SCALARS and one == other):
-            yield from changes(one, other, inside)
+    for before, after in zip(original, read, strict=True):
+        if not (type(before) is type(after) and type(before) in _SCALARS and before == after):
+            yield from changes(before, after, inside)
 
 
 def _key_types(mapping: Mapping[Any, Any]) -> set[type]:
     return {type(plain_value(key)) for key in mapping}
 
 
-def _lost_setting(given: object, read: object, place: str) -> Iterator[Change]:
-    name = "maxlen" if isinstance(given, deque) else "default_factory"
-    if isinstance(given, deque | defaultdict) and getattr(given, name) != getattr(read, name, None):
+def _lost_setting(original: object, read: object, place: str) -> Iterator[Change]:
+    name = "maxlen" if isinstance(original, deque) else "default_factory"
+    if isinstance(original, deque | defaultdict) and getattr(original, name) != getattr(
+        read, name, None
+    ):
         yield Change(place, f"without its {name}", "pass the items, and build it in the task")
 
 
-def losses(given: Any, converted: Any, place: str = "") -> Iterator[Change]:
+def losses(original: Any, converted: Any, place: str = "") -> Iterator[Change]:
     """Yield what is lost when a value is converted to its annotated type.
 
     The conversion itself, such as that of "7" to 7, is what the annotation asks for.
     """
-    if given is converted:
+    if original is converted:
         return
-    yield from _lost_class(given, converted, place)
+    yield from _lost_class(original, converted, place)
     if isinstance(converted, Iterator):
-        if not isinstance(given, Iterator):
+        if not isinstance(original, Iterator):
             yield Change(place, "as an iterator that can be read once", "annotate it as a list")
-    elif isinstance(given, Mapping):
-        yield from _losses_of_mapping(given, converted, place)
-    elif isinstance(given, set | frozenset) and isinstance(converted, set | frozenset):
-        yield from _losses_of_members(given, converted, f"{place}[…]")
-    elif isinstance(given, list | tuple | deque) and hasattr(converted, "__len__"):
-        if len(converted) < len(given):
+    elif isinstance(original, Mapping):
+        yield from _losses_of_mapping(original, converted, place)
+    elif isinstance(original, set | frozenset) and isinstance(converted, set | frozenset):
+        yield from _losses_of_members(original, converted, f"{place}[…]")
+    elif isinstance(original, list | tuple | deque) and hasattr(converted, "__len__"):
+        if len(converted) < len(original):
             yield Change(place, "without its duplicates", "pass a set, or annotate it as a list")
         elif isinstance(converted, list | tuple | deque):
-            for one, other in zip(given, converted, strict=False):
-                yield from losses(one, other, f"{place}[…]")
-    elif _has_lost_detail(given, converted):
-        yield _other_type(given, converted, place)
+            for before, after in zip(original, converted, strict=False):
+                yield from losses(before, after, f"{place}[…]")
+    elif _has_lost_detail(original, converted):
+        yield _other_type(original, converted, place)
 
 
-def _lost_class(given: object, converted: object, place: str) -> Iterator[Change]:
+def _lost_class(original: object, converted: object, place: str) -> Iterator[Change]:
     """Such as a Counter for `dict`, or an enum for `str`. `True` for `int` is a conversion."""
-    if type(given) is type(converted) or type(_as_base(given)) is type(plain_value(converted)):
-        yield from _lost_setting(given, converted, place)
-    elif isinstance(given, type(converted)) and not isinstance(given, bool):
-        yield _other_type(given, converted, place)
+    if type(original) is type(converted) or type(_as_base(original)) is type(
+        plain_value(converted)
+    ):
+        yield from _lost_setting(original, converted, place)
+    elif isinstance(original, type(converted)) and not isinstance(original, bool):
+        yield _other_type(original, converted, place)
 
 
-def _losses_of_members(given: Iterable[Any], converted: Iterable[Any], at: str) -> Iterator[Change]:
-    if not PLAIN.issuperset(map(type, given)):
+def _losses_of_members(
+    original: Iterable[Any], converted: Iterable[Any], at: str
+) -> Iterator[Change]:
+    if not PLAIN.issuperset(map(type, original)):
         same = {item: item for item in converted}
-        for item in given:
+        for item in original:
             yield from losses(item, same.get(item, item), at)
 
 
-def _has_lost_detail(given: object, converted: object) -> bool:
-    return isinstance(given, int | Decimal) and type(converted) is float and given != converted
+def _has_lost_detail(original: object, converted: object) -> bool:
+    return (
+        isinstance(original, int | Decimal) and type(converted) is float and original != converted
+    )
 
 
-def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
+def _losses_of_mapping(original: Mapping[Any, Any], converted: Any, place: str) -> Iterator[Change]:
     if isinstance(converted, pydantic.BaseModel):
         count = len(converted.model_fields_set)
-        is_complete = len(given) <= count or decorators_of(type(converted)).has_model_validators
+        is_complete = len(original) <= count or decorators_of(type(converted)).has_model_validators
         converted = vars(converted)
     elif (names := _compared_fields(type(converted))) is not None:
-        is_complete = given.keys() <= converted.__dataclass_fields__.keys()
+        is_complete = original.keys() <= converted.__dataclass_fields__.keys()
         converted = {name: getattr(converted, name, None) for name in names}
     elif isinstance(converted, Mapping):
-        is_complete = len(given) <= len(converted)
-        yield from _losses_of_members(given, converted, f"{place}[key]")
+        is_complete = len(original) <= len(converted)
+        yield from _losses_of_members(original, converted, f"{place}[key]")
     else:
         return
     if not is_complete:
         yield Change(place, "without some of its keys", "add them to its type, or remove them")
-    for key, value in given.items():
+    for key, value in original.items():
         if key in converted:
             yield from losses(value, converted[key], f"{place}[…]")
 
@@ -307,26 +317,28 @@ def _losses_of_mapping(given: Mapping[Any, Any], converted: Any, place: str) -> 
 def _compared_fields(kind: type[Any]) -> tuple[str, ...] | None:
     """Return the fields of a model or dataclass, without those that it declares unimportant."""
     if issubclass(kind, pydantic.BaseModel):
-        return tuple(name for name, one in kind.model_fields.items() if not one.exclude)
+        return tuple(name for name, field in kind.model_fields.items() if not field.exclude)
     if dataclasses.is_dataclass(kind):
-        return tuple(one.name for one in dataclasses.fields(kind) if one.init or one.compare)
+        return tuple(
+            field.name for field in dataclasses.fields(kind) if field.init or field.compare
+        )
     return None
 
 
-def _is_different(given: Any, read: Any) -> bool:
+def _is_different(original: Any, read: Any) -> bool:
     """Return whether two objects of one class differ, as far as the class can tell."""
-    kind: Any = type(given)
-    if kind.__eq__ is object.__eq__ and not isinstance(given, Enum):
+    kind: Any = type(original)
+    if kind.__eq__ is object.__eq__ and not isinstance(original, Enum):
         return False
     try:
-        return bool(given != read)
+        return bool(original != read)
     except (TypeError, ValueError, RuntimeError):  # arrays have no truth value
         return False
 
 
-def _other_type(given: object, read: object, place: str) -> Change:
-    name, other = type(given).__name__, type(read).__name__
-    is_general = type(read) in PLAIN or isinstance(given, type(read))
+def _other_type(original: object, read: object, place: str) -> Change:
+    name, other = type(original).__name__, type(read).__name__
+    is_general = type(read) in PLAIN or isinstance(original, type(read))
     remedy = _ANNOTATE if is_general else f"pass it as {other}, or annotate it as {name} only"
     return Change(place, f"as {other} instead of {name}", remedy)
 

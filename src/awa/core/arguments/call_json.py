@@ -47,8 +47,8 @@ Trip: TypeAlias = tuple[dict[str, Any], bytes, list[arrival.Change], dict[str, A
 
 def write(adapter: pydantic.TypeAdapter[Any], values: Mapping[str, Any]) -> bytes:
     """Return the JSON of arguments, without the generators, which it would use up."""
-    kept = {name: value for name, value in values.items() if not isinstance(value, Generator)}
-    return adapter.serializer.to_json(kept, by_alias=True, round_trip=True, warnings=False)
+    storable = {name: value for name, value in values.items() if not isinstance(value, Generator)}
+    return adapter.serializer.to_json(storable, by_alias=True, round_trip=True, warnings=False)
 
 
 class Codec:
@@ -69,10 +69,10 @@ class Codec:
         unset: UnsetFields | None = None,
     ) -> Trip:
         """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
-        given = {**defaults, **passed} if defaults else {**passed}
+        arguments = {**defaults, **passed} if defaults else {**passed}
         text, decode = b"", None
         try:
-            values = reader.validator.validate_python(given)
+            values = reader.validator.validate_python(arguments)
             text = adapter.serializer.to_json(
                 values, by_alias=True, round_trip=True, warnings=False
             )
@@ -88,7 +88,7 @@ class Codec:
             raise invalid_fields(f"arguments of {self.name}", problems) from None
         except (TypeError, ValueError) as problem:
             reason = (
-                explained(problem, given)
+                explained(problem, arguments)
                 if decode is None
                 else f"{problem}{at_place(place_of_crash(problem, text, decode))}"
             )
@@ -99,8 +99,8 @@ class Codec:
                 f"{self.name} would receive asterisks instead of a pydantic secret",
                 hint="pass the name of the secret, and look it up in the task",
             )
-        if are_equal(given, read) and (
-            is_plain(given.values()) or all(checks[k]([v]) for k, v in given.items())
+        if are_equal(arguments, read) and (
+            is_plain(arguments.values()) or all(checks[k]([v]) for k, v in arguments.items())
         ):
             return read, text, [], values, omitted
         if not are_equal(values, read):
@@ -147,7 +147,8 @@ class Codec:
         validate_json = self.adapter(types, keeps_unknown=True).validator.validate_json
         plain = {name: _without_check(hint) for name, hint in types.items()}
         inner = (
-            get_args(one)[0] if get_origin(one) is NotRequired else one for one in plain.values()
+            get_args(annotation)[0] if get_origin(annotation) is NotRequired else annotation
+            for annotation in plain.values()
         )
         if not all(map(is_json, inner)):
             return validate_json

@@ -38,15 +38,17 @@ def decorators_of(kind: type[Any]) -> Decorators:
     if not hasattr(kind, "__pydantic_validator__"):
         return _NONE
     try:
-        known = kind.__pydantic_decorators__
-        if not any(getattr(known, name) for name in _KINDS):
+        declared = kind.__pydantic_decorators__
+        if not any(getattr(declared, name) for name in _KINDS):
             return _NONE
-        of_fields = [*known.field_validators.values(), *known.validators.values()]
+        of_fields = [*declared.field_validators.values(), *declared.validators.values()]
         return Decorators(
             has_any=True,
-            has_model_validators=bool(known.model_validators),
-            has_root_validators=bool(known.root_validators),
-            reshapes=any(entry.info.mode != "after" for entry in known.model_validators.values()),
+            has_model_validators=bool(declared.model_validators),
+            has_root_validators=bool(declared.root_validators),
+            reshapes=any(
+                entry.info.mode != "after" for entry in declared.model_validators.values()
+            ),
             validated_fields=frozenset(name for entry in of_fields for name in entry.info.fields),
         )
     except AttributeError:

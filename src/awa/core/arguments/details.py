@@ -70,25 +70,31 @@ def parts_of(value: Any) -> dict[Any, Any]:
     return dict(value) if isinstance(value, Mapping) else fields_of(value) or {}
 
 
-def details_of(given: Any, read: Any, rebuild: Rebuild | None = None) -> Details:
+def details_of(original: Any, read: Any, rebuild: Rebuild | None = None) -> Details:
     """Return what `restore` needs to make a value that was read more like the given one."""
-    if type(given) in _SCALARS:
+    if type(original) in _SCALARS:
         return {}
-    if type(given) is type(read) and _is_flat_model(given):  # a shortcut for the usual argument
-        unset = _model_fields(type(given)).keys() - given.model_fields_set
+    if type(original) is type(read) and _is_flat_model(
+        original
+    ):  # a shortcut for the usual argument
+        unset = _model_fields(type(original)).keys() - original.model_fields_set
         return {"unset": sorted(unset)} if unset else {}
     details: Details = {}
-    if rebuild is not None and type(read) in _JSON and not are_equal(given, read):
-        if type(given) not in _JSON:
+    if rebuild is not None and type(read) in _JSON and not are_equal(original, read):
+        if type(original) not in _JSON:
             with suppress(ValueError):
-                read, details = rebuild(given, read)
-        if isinstance(given, Mapping) and {*map(type, given)} == {int} and type(read) is dict:
+                read, details = rebuild(original, read)
+        if isinstance(original, Mapping) and {*map(type, original)} == {int} and type(read) is dict:
             details |= {"keys": "int"} if {*map(type, read)} == {str} else {}
-    if isinstance(given, datetime) and isinstance(read, datetime) and (zone := zone_of(given)):
+    if (
+        isinstance(original, datetime)
+        and isinstance(read, datetime)
+        and (zone := zone_of(original))
+    ):
         details["zone"] = zone
-    elif unset := _unset_fields(given, read):
+    elif unset := _unset_fields(original, read):
         details["unset"] = sorted(unset)
-    parts = {key: part for key, part in parts_of(given).items() if type(part) not in _SCALARS}
+    parts = {key: part for key, part in parts_of(original).items() if type(part) not in _SCALARS}
     others = {str(key): part for key, part in parts_of(read).items()} if parts else {}
     for key, part in parts.items():
         if str(key) in others and (inner := details_of(part, others[str(key)], rebuild)):
@@ -101,16 +107,16 @@ def _is_flat_model(value: Any) -> bool:
     return is_closed and _SCALARS.issuperset(map(type, vars(value).values()))
 
 
-def _unset_fields(given: Any, read: Any) -> set[str]:
-    if is_model(given):
-        return set(_model_fields(type(given))).difference(given.model_fields_set)
-    if not (is_model(read) and isinstance(given, Mapping)):
+def _unset_fields(original: Any, read: Any) -> set[str]:
+    if is_model(original):
+        return set(_model_fields(type(original))).difference(original.model_fields_set)
+    if not (is_model(read) and isinstance(original, Mapping)):
         return set()
     aliases = {name: field.validation_alias for name, field in _model_fields(type(read)).items()}
     return {
         name
         for name, alias in aliases.items()
-        if isinstance(alias, str | None) and name not in given and alias not in given
+        if isinstance(alias, str | None) and name not in original and alias not in original
     }
 
 
@@ -129,13 +135,13 @@ def have_same_details(many: Sequence[Any]) -> bool:
     return all(details_of(other, other) == details for other in many)
 
 
-def shape_of_details(owner: str, given: Any, read: Any) -> dict[str, Details]:
+def shape_of_details(owner: str, original: Any, read: Any) -> dict[str, Details]:
     """Return the details of a call's arguments, for its shape. Warns if they are too many."""
-    if not (details := details_of(given, read)):
+    if not (details := details_of(original, read)):
         return {}
     if len(text := orjson.dumps(details)) > SHAPE_MAX_BYTES or b"\\u0000" in text:
-        what = "with all fields of models set, and with fixed offsets for time zones"
-        report(owner, [Change("", what, "pass fewer of them in one call")])
+        description = "with all fields of models set, and with fixed offsets for time zones"
+        report(owner, [Change("", description, "pass fewer of them in one call")])
         return {}
     return {"details": details}
 

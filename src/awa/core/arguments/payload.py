@@ -132,7 +132,7 @@ def warn_of_changes(
     elif handler_type in (None, args_type) and check_of_class(args_type)(many):
         return
     pairs = zip(many, texts, strict=True)
-    report(kind, (one for args, text in pairs for one in _changes(args, text, handler_type)))
+    report(kind, (change for args, text in pairs for change in _changes(args, text, handler_type)))
 
 
 def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator[Change]:
@@ -153,10 +153,10 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
         read = restore(read, details_of(args, args))
     if is_mapping:
         # JSON values are the stored form, which the handler's type converts on purpose.
-        given = {k: v for k, v in args.items() if not (is_plain([v]) and has_text_keys(v))}
+        non_json = {k: v for k, v in args.items() if not (is_plain([v]) and has_text_keys(v))}
         if not isinstance(read, Mapping):
-            read = {name: getattr(read, name, value) for name, value in given.items()}
-        yield from named_changes(given, read)
+            read = {name: getattr(read, name, value) for name, value in non_json.items()}
+        yield from named_changes(non_json, read)
     elif handler_type is None or handler_type in type(args).__mro__:
         yield from changes(args, read)
     else:  # the handler has a type of its own for these fields
@@ -166,7 +166,7 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
 def _fields_of(args: Any) -> dict[str, Any]:
     if isinstance(args, pydantic.BaseModel):
         return args.model_dump(by_alias=True)
-    return {one.name: getattr(args, one.name) for one in dataclasses.fields(args)}
+    return {field.name: getattr(args, field.name) for field in dataclasses.fields(args)}
 
 
 def _unreadable(problem: Exception) -> Change:

@@ -105,9 +105,9 @@ def _rewrite(node: Any, *, is_choice: bool = False) -> Any:
     kind = node.get("type")  # without a text here, the keys are the names of fields
     if kind == "is-instance" and isinstance(cls := node["cls"], type):
         return {"type": name} if (name := _time_classes().get(cls)) else node
-    kept = _VALUES if isinstance(kind, str) else ()
+    value_keys = _VALUES if isinstance(kind, str) else ()
     copy: Any = {
-        key: part if key in kept else _rewrite(part, is_choice=kind == "union")
+        key: part if key in value_keys else _rewrite(part, is_choice=kind == "union")
         for key, part in node.items()
     }
     if kind != "generator":

@@ -96,7 +96,7 @@ class Signature:
         self.name: str = getattr(function, "__name__", type(function).__name__)
         self._wrapping = wrapping(function)
         self._all = self._wrapping.signature
-        self._by_name = all(one.kind in _NAMED for one in self._all.parameters.values())
+        self._by_name = all(parameter.kind in _NAMED for parameter in self._all.parameters.values())
         declared = self._all.parameters.get("args")
         self._has_named_args = declared is not None and declared.kind not in VARIADIC
         self._globals = getattr(layers(function)[-1], "__globals__", {})
@@ -120,11 +120,11 @@ class Signature:
             case [only] if "Job[" in str(only.annotation):
                 hint = self._hint_of(only)
                 if get_origin(hint) is Job and (inner := get_args(hint)[0]) is not Any:
-                    found: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
-                    return found
-        for name, one in self._all.parameters.items():
+                    args_class: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
+                    return args_class
+        for name, parameter in self._all.parameters.items():
             if "pydantic.fields" in sys.modules and isinstance(
-                one.default, pydantic.fields.FieldInfo
+                parameter.default, pydantic.fields.FieldInfo
             ):
                 raise invalid_field(
                     name,
@@ -157,7 +157,7 @@ class Signature:
             raise invalid_field("args", f"invalid call of {self.name}: {problem}") from None
 
     def shape(
-        self, given: Mapping[str, Any], call: tuple[Sized, Mapping[str, Any]] | None = None
+        self, arguments: Mapping[str, Any], call: tuple[Sized, Mapping[str, Any]] | None = None
     ) -> Shape | None:
         """Return what a worker needs besides the arguments to repeat a call, or None."""
         shape = None
@@ -166,9 +166,9 @@ class Signature:
             keywords = sorted(kwargs.keys() & self._defaults.keys())
             shape = {"positional": min(len(args), len(self._positional)), "keywords": keywords}
             shape = None if shape == self._usual_shape else shape
-        if self._has_named_args and isinstance(given.get("args", ()), list | tuple | set):
+        if self._has_named_args and isinstance(arguments.get("args", ()), list | tuple | set):
             shape = {**(shape or {}), "named": True}
-        if self._altered and (left_out := sorted(self._altered.keys() - given.keys())):
+        if self._altered and (left_out := sorted(self._altered.keys() - arguments.keys())):
             return {**(shape or {}), "defaults": left_out}
         return shape
 
@@ -177,17 +177,17 @@ class Signature:
         added = shape_of_details(self.name, values, read) if self._has_classes else None
         return {**(shape or {}), **added} if added else shape
 
-    def keyed_form(self, given: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
+    def keyed_form(self, arguments: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
         """Return how a unique call is stored, and an addition to its shape. None if as `text`.
 
         In unique keys, text for `bytes` inside a collection counts as Base64 if it is valid.
         """
         if not self._with_bytes:
             return None
-        named = {**self._defaults, **given}
-        for name in self._with_bytes & given.keys():
-            if isinstance(given[name], str) and self._hints[name] in (bytes, bytes | None):
-                named[name] = given[name].encode()
+        named = {**self._defaults, **arguments}
+        for name in self._with_bytes & arguments.keys():
+            if isinstance(arguments[name], str) and self._hints[name] in (bytes, bytes | None):
+                named[name] = arguments[name].encode()
         try:
             keyed = self._codec.round_trip(
                 self._adapter, self._adapter, self._checks, named, unset=self._unset
@@ -204,7 +204,7 @@ class Signature:
         return keyed, {"exact": addition.decode()}
 
     def encode(
-        self, given: Mapping[str, Any], shape: Shape | None = None, *, is_call: bool = False
+        self, arguments: Mapping[str, Any], shape: Shape | None = None, *, is_call: bool = False
     ) -> tuple[dict[str, Any], bytes, Shape | None]:
         """Return the arguments as a worker will read them, their JSON, and the shape with what the
         JSON leaves out. Warns if they will arrive changed.
@@ -212,12 +212,14 @@ class Signature:
         Text for `bytes` is UTF-8 in a call, and otherwise Base64, as it is stored. Raises
         ValidationError.
         """
-        if not given.keys() <= (known := self._stored.parameters).keys():
-            unknown = [unknown_field(name, known) for name in given if name not in known]
+        if not arguments.keys() <= (parameters := self._stored.parameters).keys():
+            unknown = [
+                unknown_field(name, parameters) for name in arguments if name not in parameters
+            ]
             raise invalid_fields(f"arguments of {self.name}", unknown)
         reader = self._call_adapter if is_call else self._adapter
         read, text, changes, values, omitted = self._codec.round_trip(
-            reader, self._adapter, self._checks, given, self._defaults, unset=self._unset
+            reader, self._adapter, self._checks, arguments, self._defaults, unset=self._unset
         )
         if changes or self._unset:
             shape = self._with_details(shape, values, read)
@@ -225,8 +227,10 @@ class Signature:
             shape = {**(shape or {}), "omitted": omitted}
         if changes and shape and "details" in shape:
             again = read_stored(self.decode, self.write, text, {SHAPE_KEY: shape})
-            lost = set(named_changes(given, restore(again, shape["details"])))
-            changes = [change for change in changes if change.what != ZONE_LOST or change in lost]
+            lost = set(named_changes(arguments, restore(again, shape["details"])))
+            changes = [
+                change for change in changes if change.description != ZONE_LOST or change in lost
+            ]
         if changes:
             report(self.name, changes)
         return read, text, shape
@@ -268,14 +272,14 @@ class Signature:
 
     def _originals(self, named: Mapping[str, Any], shape: Shape) -> dict[str, Any]:
         """Return the arguments whose stored form lacks details, or is meant for unique keys."""
-        found = restore(dict(named), shape["details"]) if "details" in shape else {}
+        originals = restore(dict(named), shape["details"]) if "details" in shape else {}
         if isinstance(exact := shape.get("exact"), str):
-            found |= self._exact_adapter.validator.validate_json(exact)
+            originals |= self._exact_adapter.validator.validate_json(exact)
         if isinstance(left_out := shape.get("defaults"), list):
             for name, read in self._altered.items():
                 if name in left_out and are_equal(named[name], read):  # else the default is new
-                    found[name] = self._stored.parameters[name].default
-        return found
+                    originals[name] = self._stored.parameters[name].default
+        return originals
 
     def _call_as_enqueued(self, named: Mapping[str, Any], shape: object) -> Any:
         """Pass arguments as the caller has, except those that a wrapper looks for elsewhere."""
@@ -293,9 +297,13 @@ class Signature:
             or not (name in self._defaults and are_equal(value, self._defaults[name]))
         }
         parameters = list(self._all.parameters.values())
-        rest = {one.kind: passed.pop(one.name, ()) for one in parameters if one.kind in VARIADIC}
+        rest = {
+            parameter.kind: passed.pop(parameter.name, ())
+            for parameter in parameters
+            if parameter.kind in VARIADIC
+        }
         surplus = rest.get(Parameter.VAR_POSITIONAL, ())
-        leading = [one for one in parameters if one.kind in POSITIONAL]
+        leading = [parameter for parameter in parameters if parameter.kind in POSITIONAL]
         by_position = {*self._may_be_positional[:count], *self._wrapping.positional}
         while leading and not surplus:
             last = leading[-1]
@@ -303,9 +311,10 @@ class Signature:
                 break
             leading.pop()
         args = [
-            passed.pop(one.name, one.default)
-            for one in leading
-            if one.name in passed or one.default is not one.empty  # otherwise a wrapper adds it
+            passed.pop(parameter.name, parameter.default)
+            for parameter in leading
+            if parameter.name in passed
+            or parameter.default is not parameter.empty  # otherwise a wrapper adds it
         ]
         return self.function(*args, *surplus, **passed, **dict(rest.get(Parameter.VAR_KEYWORD, ())))
 
@@ -325,12 +334,12 @@ class Signature:
     def _hints(self) -> dict[str, Any]:
         """The types of the parameters, without those that only a wrapper can fill in."""
         hints = {}
-        for name, one in self._all.parameters.items():
-            if name not in self._wrapping.supplied or one.kind in VARIADIC:
-                hints[name] = self._hint_of(one)
+        for name, parameter in self._all.parameters.items():
+            if name not in self._wrapping.supplied or parameter.kind in VARIADIC:
+                hints[name] = self._hint_of(parameter)
                 continue
             with suppress(ValidationError):
-                if not is_job(hint := self._hint_of(one)):
+                if not is_job(hint := self._hint_of(parameter)):
                     self._codec.adapter({name: hint})
                 hints[name] = hint
         return hints
@@ -365,13 +374,17 @@ class Signature:
 
     @cached_property
     def _positional(self) -> list[str]:
-        return [name for name, one in self._stored.parameters.items() if one.kind in POSITIONAL]
+        return [
+            name
+            for name, parameter in self._stored.parameters.items()
+            if parameter.kind in POSITIONAL
+        ]
 
     @cached_property
     def _may_be_positional(self) -> list[str]:
         """The parameters before the first one that a wrapper looks for among the keywords."""
-        wanted = self._wrapping.by_keyword - self._wrapping.positional if self._by_name else ()
-        return list(takewhile(lambda name: name not in wanted, self._positional))
+        keywords = self._wrapping.by_keyword - self._wrapping.positional if self._by_name else ()
+        return list(takewhile(lambda name: name not in keywords, self._positional))
 
     @cached_property
     def _expected(self) -> set[str]:
@@ -389,8 +402,10 @@ class Signature:
     @cached_property
     def _fields(self) -> dict[str, Any]:
         return {
-            name: call_json.field_type(one, self._hints[name], name in self._wrapping.supplied)
-            for name, one in self._stored.parameters.items()
+            name: call_json.field_type(
+                parameter, self._hints[name], name in self._wrapping.supplied
+            )
+            for name, parameter in self._stored.parameters.items()
         }
 
     @cached_property
@@ -427,17 +442,19 @@ class Signature:
         if "'bytes'" not in repr(self._adapter.core_schema):
             return set()
         adapters = {name: self._codec.adapter({name: hint}) for name, hint in self._fields.items()}
-        return {name for name, one in adapters.items() if "'bytes'" in repr(one.core_schema)}
+        return {
+            name for name, adapter in adapters.items() if "'bytes'" in repr(adapter.core_schema)
+        }
 
     @cached_property
     def _defaults(self) -> dict[str, Any]:
         """The defaults that can be stored. Python fills in the others, such as sentinels."""
         defaults = {}
-        for name, one in signature_of(self.function).parameters.items():  # not a wrapper's own
-            if one.default is not one.empty and name in self._fields:
+        for name, param in signature_of(self.function).parameters.items():  # not a wrapper's own
+            if param.default is not param.empty and name in self._fields:
                 with suppress(ValidationError):
-                    self._read_back(name, one.default)
-                    defaults[name] = one.default
+                    self._read_back(name, param.default)
+                    defaults[name] = param.default
         return defaults
 
     @cached_property

@@ -49,8 +49,8 @@ def check_of(hint: Any, outer: tuple[Any, ...] = ()) -> Check:
             return _of_types(hint)
         return _is_finite_json if any(issubclass(kind, BaseModel) for kind in outer) else _is_json
     if origin in (Union, UnionType) and len(inner) == 2 and NoneType in inner:
-        present = check_of(inner[inner[0] is NoneType], outer)
-        return lambda values: present([one for one in values if one is not None])
+        present = check_of(inner[1] if inner[0] is NoneType else inner[0], outer)
+        return lambda values: present([value for value in values if value is not None])
     if origin is not None or not isinstance(hint, type) or hint in outer:
         return _uncertain
     return _check_of_objects(hint, outer)
@@ -60,7 +60,7 @@ def _check_of_objects(kind: type[Any], outer: tuple[Any, ...]) -> Check:
     is_exact = _of_types(kind)
     if kind is datetime:
         return lambda values: is_exact(values) and all(map(_has_fixed_offset, values))
-    if kind in _EXACT or (issubclass(kind, Enum) and is_plain(one.value for one in kind)):
+    if kind in _EXACT or (issubclass(kind, Enum) and is_plain(member.value for member in kind)):
         return is_exact
     if (hints := _hints_of(kind)) is None:
         return _uncertain
@@ -129,25 +129,29 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
             or not all(map(_is_stored_as_it_is, kind.model_fields.values()))
         ):
             return None
-        return {name: one.annotation for name, one in kind.model_fields.items()}
+        return {name: field.annotation for name, field in kind.model_fields.items()}
     if not dataclasses.is_dataclass(kind) or any(
         hasattr(kind, name)
         for name in ("__post_init__", "__pydantic_validator__", "__pydantic_config__")
     ):
         return None
     declared = dataclasses.fields(kind)
-    if any(not one.init or one.name.startswith("_") for one in declared):  # orjson omits the latter
+    if any(
+        not field.init or field.name.startswith("_") for field in declared
+    ):  # orjson omits the latter
         return None
     try:
         hints = get_type_hints(kind, include_extras=True)
     except (NameError, AttributeError, TypeError):  # only a worker has to resolve them
         return None
-    return {one.name: hints[one.name] for one in declared}
+    return {field.name: hints[field.name] for field in declared}
 
 
 def _is_stored_as_it_is(field: FieldInfo) -> bool:
     """Constraints such as `Field(gt=0)` only reject values."""
-    only_constraints = all(type(one).__module__ == "annotated_types" for one in field.metadata)
+    only_constraints = all(
+        type(annotation).__module__ == "annotated_types" for annotation in field.metadata
+    )
     return only_constraints and not (field.validation_alias or field.serialization_alias)
 
 

@@ -73,8 +73,8 @@ class UnsetFields:
                 if are_equal(read(text), value):  # otherwise a union has chosen another class
                     return None
         document = from_json(text)
-        found = _unset_defaults(value, document, ())
-        defaults = {path: computed for path, computed in found if path[-1] not in self._tags}
+        unset = _unset_defaults(value, document, ())
+        defaults = {path: computed for path, computed in unset if path[-1] not in self._tags}
         if not defaults:
             return None
         keys = _keys_except((), defaults)
@@ -130,13 +130,13 @@ def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_P
         for key in _forbidden_keys(type(value)):
             if key in document:
                 yield (*path, key), False
-        fields, given = _written_fields(type(value)), value.model_fields_set
+        fields, set_fields = _written_fields(type(value)), value.model_fields_set
         keys = {field.key for field in fields.values()}
         if not (keys <= document.keys() or keys >= document.keys()):
             yield from _reshaped_defaults(value, document, path)
             return
         for name, field in fields.items():
-            if name not in given and field.key in document:
+            if name not in set_fields and field.key in document:
                 yield (*path, field.key), field.is_computed
     for key, part, inner in nested_parts(value, document):
         yield from _unset_defaults(part, inner, (*path, key))
@@ -144,15 +144,15 @@ def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_P
 
 def _reshaped_defaults(model: Any, document: Any, path: _Path) -> Iterator[tuple[_Path, bool]]:
     """Ask a serializer that moves or renames a model's fields where the unset fields are."""
-    given = model.model_dump(mode="json", by_alias=True, exclude_unset=True, warnings=False)
+    without_unset = model.model_dump(mode="json", by_alias=True, exclude_unset=True, warnings=False)
     computed = dict(_written_fields(type(model)).values())
-    for inner in _missing(document, given, path):
+    for inner in _missing(document, without_unset, path):
         yield inner, computed.get(inner[-1], False)
 
 
-def _missing(complete: Any, given: Any, path: _Path) -> Iterator[_Path]:
-    if type(complete) is type(given):
-        parts = _parts(given)
+def _missing(complete: Any, reduced: Any, path: _Path) -> Iterator[_Path]:
+    if type(complete) is type(reduced):
+        parts = _parts(reduced)
         for key, part in _parts(complete).items():
             yield from _missing(part, parts[key], (*path, key)) if key in parts else [(*path, key)]
 
@@ -273,12 +273,12 @@ def _unchanged(keys: object, stored: Any, again: Any, forbidden: Container[str])
     old, new = _parts(stored), _parts(again)
     for key, inner in _parts(keys).items():
         if key in old and key in new:
-            found = (
+            unchanged = (
                 old[key] == new[key]
                 if inner is True
                 else _unchanged(inner, old[key], new[key], forbidden)
             )
-            same |= {key: found} if found else {}
+            same |= {key: unchanged} if unchanged else {}
         elif inner is True and key in forbidden:
             same[key] = True
     return same

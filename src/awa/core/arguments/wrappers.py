@@ -42,10 +42,10 @@ def signature_of(function: Callable[..., Any], **options: Any) -> Signature:
 
 def layers(function: Any) -> list[Any]:
     """Return a callable and those that it wraps, the outermost first."""
-    found = [function]
-    while len(found) < LAYERS_MAX and (inner := _wrapped_by(found[-1])) is not None:
-        found.append(inner)
-    return found
+    chain = [function]
+    while len(chain) < LAYERS_MAX and (inner := _wrapped_by(chain[-1])) is not None:
+        chain.append(inner)
+    return chain
 
 
 def _wrapped_by(layer: Any) -> Any:
@@ -82,20 +82,22 @@ class Wrapping:
 def wrapping(function: Callable[..., Any]) -> Wrapping:
     """Return what the wrappers of a function do. Without any, it has only its signature."""
     *outer, innermost = layers(function)
-    found = Wrapping(signature_of(innermost))
+    wrappers = Wrapping(signature_of(innermost))
     for layer in reversed(outer):
         if isinstance(layer, MethodType):
-            found.signature = signature_of(MethodType(_stand_in(found.signature), layer.__self__))
+            wrappers.signature = signature_of(
+                MethodType(_stand_in(wrappers.signature), layer.__self__)
+            )
         elif isinstance(layer, partial):
-            applied = partial(_stand_in(found.signature), *layer.args, **layer.keywords)
-            found.signature = signature_of(applied)
-            found.supplied |= layer.keywords.keys()
+            applied = partial(_stand_in(wrappers.signature), *layer.args, **layer.keywords)
+            wrappers.signature = signature_of(applied)
+            wrappers.supplied |= layer.keywords.keys()
         else:
             if hasattr(layer, "__wrapped__"):
-                _add_wrapper(found, layer)
+                _add_wrapper(wrappers, layer)
             if isinstance(declared := getattr(layer, "__signature__", None), Signature):
-                found.signature = declared
-    return found
+                wrappers.signature = declared
+    return wrappers
 
 
 def _stand_in(signature: Signature) -> Callable[..., None]:
@@ -105,76 +107,88 @@ def _stand_in(signature: Signature) -> Callable[..., None]:
     return function
 
 
-def _add_wrapper(found: Wrapping, layer: Any) -> None:
+def _add_wrapper(wrappers: Wrapping, layer: Any) -> None:
     wrapper = layer if type(layer) is FunctionType else _call_method(layer)
     if wrapper is None:  # written in C, like that of `functools.cache`
-        found.sees_shape = True
+        wrappers.sees_shape = True
         return
-    own, inner = signature_of(wrapper, follow_wrapped=False), found.signature
-    kinds = [one.kind for one in own.parameters.values()]
+    outer, inner = signature_of(wrapper, follow_wrapped=False), wrappers.signature
+    kinds = [parameter.kind for parameter in outer.parameters.values()]
     if set(kinds).isdisjoint(VARIADIC):
-        if all(one.kind not in VARIADIC for one in inner.parameters.values()):
-            found.signature = _annotated_like(own, inner)
+        if all(parameter.kind not in VARIADIC for parameter in inner.parameters.values()):
+            wrappers.signature = _annotated_like(outer, inner)
         return
     use = _use_of_arguments(wrapper.__code__)
-    found.sees_shape |= tuple(kinds) != VARIADIC or not use.only_passes_on
-    found.supplied |= inner.parameters.keys() if use.adds_unnamed else use.keywords
-    _add_keywords(found, own, use)
-    named = _positional(own)
+    wrappers.sees_shape |= tuple(kinds) != VARIADIC or not use.only_passes_on
+    wrappers.supplied |= inner.parameters.keys() if use.adds_unnamed else use.keywords
+    _add_keywords(wrappers, outer, use)
+    named = _positional(outer)
     leading = [count for callee, count in use.leading if _is_wrapped(layer, callee)]
     with suppress(ValueError):  # a default would precede a required parameter
-        found.signature = _seen_outside(inner, own, min(leading, default=len(named)))
-    outside = _positional(found.signature)
+        wrappers.signature = _seen_outside(inner, outer, min(leading, default=len(named)))
+    outside = _positional(wrappers.signature)
     if Parameter.VAR_KEYWORD not in kinds:
-        found.positional.update(outside)
+        wrappers.positional.update(outside)
     elif use.indexed or named != outside[: len(named)]:
-        found.positional.update(outside[: len(named) + use.indexed])
+        wrappers.positional.update(outside[: len(named) + use.indexed])
 
 
-def _add_keywords(found: Wrapping, own: Signature, use: _Use) -> None:
-    names = found.signature.parameters.keys()
-    read = use.read | {name for name, one in own.parameters.items() if one.kind is one.KEYWORD_ONLY}
-    found.by_keyword |= names if use.reads_unnamed else names & (read | use.keywords)
-    found.withheld |= use.keywords - (use.required - use.tested)
+def _add_keywords(wrappers: Wrapping, outer: Signature, use: _Use) -> None:
+    names = wrappers.signature.parameters.keys()
+    read = use.read | {
+        name
+        for name, parameter in outer.parameters.items()
+        if parameter.kind is parameter.KEYWORD_ONLY
+    }
+    wrappers.by_keyword |= names if use.reads_unnamed else names & (read | use.keywords)
+    wrappers.withheld |= use.keywords - (use.required - use.tested)
     if use.adds_unnamed:
-        found.withheld |= names - (read - use.tested)
+        wrappers.withheld |= names - (read - use.tested)
 
 
 def _positional(signature: Signature) -> list[str]:
-    return [name for name, one in signature.parameters.items() if one.kind in POSITIONAL]
+    return [
+        name for name, parameter in signature.parameters.items() if parameter.kind in POSITIONAL
+    ]
 
 
-def _annotated_like(own: Signature, inner: Signature) -> Signature:
+def _annotated_like(outer: Signature, inner: Signature) -> Signature:
     """Return the parameters of a wrapper that names them all, with the types of the function."""
-    known = dict(inner.parameters)
-    if len(own.parameters) == len(known):
-        known = dict(zip(own.parameters, known.values(), strict=True)) | known
-    parameters = [
-        one.replace(
-            annotation=like.annotation,
-            default=like.default if one.default is one.empty else one.default,
+    inner_by_name = dict(inner.parameters)
+    if len(outer.parameters) == len(inner_by_name):
+        inner_by_name = (
+            dict(zip(outer.parameters, inner_by_name.values(), strict=True)) | inner_by_name
         )
-        for name, one in own.parameters.items()
-        for like in [known.get(name, one)]
+    parameters = [
+        parameter.replace(
+            annotation=counterpart.annotation,
+            default=counterpart.default
+            if parameter.default is parameter.empty
+            else parameter.default,
+        )
+        for name, parameter in outer.parameters.items()
+        for counterpart in [inner_by_name.get(name, parameter)]
     ]
     try:
-        return own.replace(parameters=parameters)
+        return outer.replace(parameters=parameters)
     except ValueError:  # a default would precede a required parameter
         return inner
 
 
-def _seen_outside(inner: Signature, own: Signature, leading: int) -> Signature:
+def _seen_outside(inner: Signature, outer: Signature, leading: int) -> Signature:
     """Return the parameters of a wrapper that passes `leading` arguments before its `*args`."""
-    named = _positional(own)
+    named = _positional(outer)
     surplus = leading - len(named)
     filled = [name for name in _positional(inner) if name not in named][: max(surplus, 0)]
-    extra = [one for name, one in own.parameters.items() if name not in inner.parameters]
-    parameters = [
-        *[one for one in extra if one.kind in POSITIONAL][: max(-surplus, 0)],
-        *[one for name, one in inner.parameters.items() if name not in filled],
+    extra = [
+        parameter for name, parameter in outer.parameters.items() if name not in inner.parameters
     ]
-    if all(one.kind is not one.VAR_KEYWORD for one in parameters):
-        parameters += [one for one in extra if one.kind is one.KEYWORD_ONLY]
+    parameters = [
+        *[parameter for parameter in extra if parameter.kind in POSITIONAL][: max(-surplus, 0)],
+        *[parameter for name, parameter in inner.parameters.items() if name not in filled],
+    ]
+    if all(parameter.kind is not parameter.VAR_KEYWORD for parameter in parameters):
+        parameters += [parameter for parameter in extra if parameter.kind is parameter.KEYWORD_ONLY]
     return inner.replace(parameters=parameters)
 
 
@@ -209,11 +223,13 @@ class _Use:
             self.adds_unnamed = True
 
     def add_call(self, call: ast.Call, args: str | None, kwargs: str | None) -> None:
-        written = [ast.unparse(one) for one in (*call.args, *call.keywords)]
+        written = [ast.unparse(argument) for argument in (*call.args, *call.keywords)]
         if f"*{args}" not in written and f"**{kwargs}" not in written:
             return
-        self.keywords.update(one.arg for one in call.keywords if one.arg)
-        self.adds_unnamed |= any(one[:2] == "**" and one[2:] != kwargs for one in written)
+        self.keywords.update(argument.arg for argument in call.keywords if argument.arg)
+        self.adds_unnamed |= any(
+            argument[:2] == "**" and argument[2:] != kwargs for argument in written
+        )
         if f"*{args}" in written:
             count = written.index(f"*{args}")
             self.leading.append((ast.unparse(call.func), count))
@@ -251,7 +267,9 @@ def _use_of_arguments(code: CodeType) -> _Use:
         tree = None
     if not isinstance(tree, ast.FunctionDef | ast.AsyncFunctionDef):
         return _Use(adds_unnamed=True, keywords={c for c in code.co_consts if isinstance(c, str)})
-    args, kwargs = (one.arg if one else None for one in (tree.args.vararg, tree.args.kwarg))
+    args, kwargs = (
+        argument.arg if argument else None for argument in (tree.args.vararg, tree.args.kwarg)
+    )
     use, mentions, callees = _Use(), 0, []
     unexplained: Counter[str | None] = Counter()  # mentions that neither pass on nor look up
     spreads = False
@@ -265,18 +283,22 @@ def _use_of_arguments(code: CodeType) -> _Use:
             case ast.Subscript(ast.Name(name), ast.Constant(int(index))) if name == args:
                 use.indexed = max(use.indexed, index + 1)
             case ast.Assign([ast.Tuple(targets)], ast.Name(name)) if name == args:
-                use.indexed = max(use.indexed, sum(isinstance(one, ast.Name) for one in targets))
+                use.indexed = max(
+                    use.indexed, sum(isinstance(target, ast.Name) for target in targets)
+                )
             case ast.Subscript(ast.Name(name), key, ast.Store()) if name == kwargs:
                 use.add_keyword(key)
             case ast.Call(ast.Attribute(ast.Name(name), "setdefault" | "update")) if name == kwargs:
-                use.keywords.update(one.arg for one in node.keywords if one.arg)
+                use.keywords.update(keyword.arg for keyword in node.keywords if keyword.arg)
                 use.add_keyword(node.args[0] if node.args else ast.Constant(None))
             case ast.Call(callee):
                 use.add_call(node, args, kwargs)
-                written = [ast.unparse(one) for one in (*node.args, *node.keywords)]
-                spreads |= any(one.startswith("*") for one in written)
+                written = [ast.unparse(argument) for argument in (*node.args, *node.keywords)]
+                spreads |= any(argument.startswith("*") for argument in written)
                 if f"*{args}" in written or args is None:
-                    unexplained.subtract(one.lstrip("*") for one in written if one[0] == "*")
+                    unexplained.subtract(
+                        argument.lstrip("*") for argument in written if argument[0] == "*"
+                    )
                 if ast.unparse(node) == f"{ast.unparse(callee)}(*{args}, **{kwargs})":
                     callees.append(ast.unparse(callee))
     # It hands `kwargs` as a whole to other code, which has no `args` to look at instead.

@@ -16,7 +16,7 @@ _COPIES: Final = {name: f"fleet/copy_{name}" for name in ("rule", "schedule", "h
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class Status:
     """The controls of one database by kind and key, and what it knows about its fleet."""
 
     controls: Mapping[tuple[str, str], Row]
@@ -29,52 +29,51 @@ class Standing:
         return key in self.controls and self.controls[key]["value"] is not False
 
 
-Standings = Mapping[str, Standing]
+Statuses = Mapping[str, Status]
 
 
-async def read(conn: Connection) -> Standing:
+async def read(conn: Connection) -> Status:
     """Return the controls and the membership of a database."""
     (membership,) = await run.rows(conn, "fleet/membership")
     rows = await run.rows(conn, "fleet/controls")
-    return Standing({(row["kind"], row["key"]): row for row in rows}, **membership)
+    return Status({(row["kind"], row["key"]): row for row in rows}, **membership)
 
 
-def members_among(standings: Standings) -> Standings:
+def members_among(statuses: Statuses) -> Statuses:
     """Return the members. Before any database has joined, those that are in use count."""
-    return {n: standing for n, standing in standings.items() if standing.is_member} or {
-        n: standing for n, standing in standings.items() if standing.is_used or standing.controls
+    return {name: status for name, status in statuses.items() if status.is_member} or {
+        name: status for name, status in statuses.items() if status.is_used or status.controls
     }
 
 
-def lacking(standings: Standings, name: str) -> list[Row]:
+def lacking(statuses: Statuses, name: str) -> list[Row]:
     """Return the controls that a database needs before it joins.
 
     These are whatever all members agree on, and holds and limits that were made for all of them.
     """
-    members = members_among(standings)
+    members = members_among(statuses)
     if name in members:
         return []
-    wanted = {
+    missing = {
         key: control
-        for standing in members.values()
-        for key, control in standing.controls.items()
-        if standing.has(key) and not standings[name].has(key)
+        for status in members.values()
+        for key, control in status.controls.items()
+        if status.has(key) and not statuses[name].has(key)
         if control["is_for_all"] or _all_have(members, key, control["value"])
     }
-    return sorted(wanted.values(), key=lambda control: control["kind"] == "policy")
+    return sorted(missing.values(), key=lambda control: control["kind"] == "policy")
 
 
-def _all_have(standings: Standings, key: tuple[str, str], value: object) -> bool:
+def _all_have(statuses: Statuses, key: tuple[str, str], value: object) -> bool:
     return all(
-        standing.has(key) and standing.controls[key]["value"] == value
-        for standing in standings.values()
+        status.has(key) and status.controls[key]["value"] == value for status in statuses.values()
     )
 
 
 async def hand_over(databases: Databases) -> dict[str, list[str]]:
     """Copy the fleet's controls to each database that is about to join. Returns their labels."""
-    standings = (await gather(databases, lambda _, conn: read(conn))).check_all().results
-    needed = {name: lacking(standings, name) for name in databases}
+    statuses = (await gather(databases, lambda _, conn: read(conn))).check_all().results
+    needed = {name: lacking(statuses, name) for name in databases}
     for name in filter(needed.get, needed):
         with named_errors(name):
             async with responsive(databases[name]) as conn, conn.transaction():
@@ -94,19 +93,17 @@ async def _copy(conn: Connection, control: Row, names: list[str]) -> None:
         ) from error
 
 
-def differences(standings: Standings) -> Iterator[str]:
+def differences(statuses: Statuses) -> Iterator[str]:
     """Describe each control on which the databases differ, without a full stop."""
-    for key in dict.fromkeys(key for standing in standings.values() for key in standing.controls):
+    for key in dict.fromkeys(key for status in statuses.values() for key in status.controls):
         having = {
-            name: standing.controls[key]
-            for name, standing in standings.items()
-            if standing.has(key)
+            name: status.controls[key] for name, status in statuses.items() if status.has(key)
         }
         # A schedule may be declared for only one database.
         without = [
             name
-            for name, standing in standings.items()
-            if name not in having and (key[0] != "schedule" or key in standing.controls)
+            for name, status in statuses.items()
+            if name not in having and (key[0] != "schedule" or key in status.controls)
         ]
         if not having:
             continue
@@ -118,7 +115,7 @@ def differences(standings: Standings) -> Iterator[str]:
             yield f"{label} differs between {', '.join(having)}"
 
 
-def dropped(standings: Standings, listed: Container[str]) -> list[str]:
+def dropped(statuses: Statuses, listed: Container[str]) -> list[str]:
     """Return the members that are no longer listed, although nobody has removed them."""
-    recorded = dict.fromkeys(name for standing in standings.values() for name in standing.members)
+    recorded = dict.fromkeys(name for status in statuses.values() for name in status.members)
     return [name for name in recorded if name not in listed]

@@ -38,8 +38,8 @@ async def routed(
 
     `names` are those of the fleet's databases. Raises Conflict if the setup doesn't match `table`.
     """
-    (found,) = await run.rows(conn, "fleet/citus_route")
-    if found["groupid"] != 0 or not found["key_type"]:
+    (route,) = await run.rows(conn, "fleet/citus_route")
+    if route["groupid"] != 0 or not route["key_type"]:
         return None
     (colocation,) = await run.rows(conn, "fleet/citus_colocation", {"table": table})
     if table and colocation["of_table"] not in {None, colocation["of_jobs"]}:
@@ -48,20 +48,20 @@ async def routed(
             hint=f"correct citus_table, or run: {SETUP_COMMAND.replace('TABLE', table)}",
         )
     checks = {"databases": list(names), "colocation": colocation["of_jobs"]}
-    return _Delegation(conn, check_key(key), found["key_type"], checks)
+    return _Delegation(conn, check_key(key), route["key_type"], checks)
 
 
 async def refuse(conn: Connection, *, has_rule: bool) -> None:
     """If this database outside the fleet is a coordinator, raise the reason why it has no route."""
     if not await is_coordinator(conn):
         return
-    (found,) = await run.rows(conn, "fleet/citus_route")
+    (route,) = await run.rows(conn, "fleet/citus_route")
     if has_rule:
         raise Conflict(
             "the coordinator of Citus can't follow the fleet's placement function",
             hint="remove placement, or use fleet.transaction(key=…)",
         )
-    if not found["key_type"]:
+    if not route["key_type"]:
         raise Conflict(
             "the connection leads to a coordinator of Citus that isn't set up to pass on jobs",
             hint=f"with schema-based sharding, use fleet.transaction(key=…); otherwise run: "
@@ -132,36 +132,36 @@ async def set_up(conn: Connection, table: str, databases: Databases) -> Row:
     """
     if not await is_coordinator(conn):
         raise invalid_field("--coordinator", "isn't the coordinator of a Citus cluster with nodes")
-    found = await _distribution(conn, table)
+    distribution = await _distribution(conn, table)
     groups = (await gather(databases, _ready_group)).check_all().results.values()
     for node in await run.rows(conn, "fleet/citus_nodes"):
         if node["groupid"] not in groups:
             raise Conflict(f"the Citus node {node['address']} isn't in the fleet", hint=_ADD_NODE)
     script = run.statement("fleet/citus_set_up").format(
-        key_type=sql.SQL(found["key_type"]), table=found["table"]
+        key_type=sql.SQL(distribution["key_type"]), table=distribution["table"]
     )
     with mapped_errors():
         async with conn.transaction():
             await run.script(conn, "fleet/citus_begin_set_up")
             (present,) = await run.rows(conn, "fleet/citus_route")
-            if present["key_type"] not in {None, found["key_type"]}:
+            if present["key_type"] not in {None, distribution["key_type"]}:
                 await run.script(conn, "fleet/citus_drop_route")
             await conn.execute(script)
-    return {name: found[name] for name in ("table", "column", "key_type")}
+    return {name: distribution[name] for name in ("table", "column", "key_type")}
 
 
 async def _distribution(conn: Connection, table: str) -> Row:
-    found = await run.row(conn, "fleet/citus_distribution", {"table": table})
-    if found is None:
+    distribution = await run.row(conn, "fleet/citus_distribution", {"table": table})
+    if distribution is None:
         raise invalid_field(
             "table",
             f"there is no table {table} that is distributed by a column",
             hint="check its name; with schema-based sharding, use fleet.transaction(key=…) instead",
         )
-    if not found["is_constant"]:
-        message = f"Citus can't pass on a call by a key of the type {found['key_type']}"
+    if not distribution["is_constant"]:
+        message = f"Citus can't pass on a call by a key of the type {distribution['key_type']}"
         raise invalid_field("table", message, hint="enqueue in fleet.transaction(key=…) instead")
-    return found
+    return distribution
 
 
 async def _ready_group(_: str, conn: Connection) -> int | None:

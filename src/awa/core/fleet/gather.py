@@ -80,7 +80,9 @@ class Gathered(Generic[T]):
 
     def ignoring(self, ignore: Errors) -> Gathered[T]:
         """Leave out these errors, unless no database had another outcome."""
-        errors = {name: why for name, why in self.errors.items() if not isinstance(why, ignore)}
+        errors = {
+            name: error for name, error in self.errors.items() if not isinstance(error, ignore)
+        }
         return Gathered(self.results, errors) if self.results or errors else self
 
     def check(self, ignore: Errors = (), hint: str | None = None) -> Gathered[T]:
@@ -94,7 +96,9 @@ class Gathered(Generic[T]):
         A caller that can't report a missing database, as in a sum, uses `check_all` as well.
         """
         checked = self.ignoring(ignore)
-        if checked.errors and all(isinstance(why, ignore) for why in checked.errors.values()):
+        if checked.errors and all(
+            isinstance(failure, ignore) for failure in checked.errors.values()
+        ):
             name, message = max(self.reasons.items(), key=lambda pair: len(pair[1]))
             raise _reworded(self.errors[name], message)  # the longest may suggest a name
         for error in checked.errors.values():
@@ -146,8 +150,8 @@ def only(databases: Databases, names: Collection[str]) -> Databases:
 async def borrowed(target: Target) -> AsyncIterator[Databases]:
     """Yield the databases for several steps. A single database lends one connection for all."""
     databases = as_databases(target)
-    async with nullcontext(databases) if is_fleet(databases) else sole(databases) as held:
-        yield as_databases(held)
+    async with nullcontext(databases) if is_fleet(databases) else sole(databases) as connected:
+        yield as_databases(connected)
 
 
 async def gather(

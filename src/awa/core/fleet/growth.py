@@ -8,12 +8,12 @@ from typing import Final, NamedTuple, TypedDict
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.fleet import controls
-from awa.core.fleet.controls import Standing
+from awa.core.fleet.controls import Status
 from awa.core.fleet.gather import Databases, gather, only
 from awa.core.units.formatting import quantity, rate_words
 
 SHOWN_MAX_NAMES: Final = 5
-_UNUSED: Final = Standing({}, is_member=False, is_used=False, members=[])
+_UNUSED: Final = Status({}, is_member=False, is_used=False, members=[])
 _IF_MOVED: Final = {
     "unique": ("a unique key", "can be enqueued a second time"),
     "concurrency": ("a concurrency key", "doesn't count towards the limit of new jobs"),
@@ -40,8 +40,8 @@ class Growth(NamedTuple):
 
 async def preview(databases: Databases) -> Growth:
     """Return what migrating these databases would add to the fleet. Changes nothing."""
-    standings = (await gather(databases, lambda _, conn: _standing(conn))).check_all().results
-    members = controls.members_among(standings)
+    statuses = (await gather(databases, lambda _, conn: _status(conn))).check_all().results
+    members = controls.members_among(statuses)
     adding = [name for name in databases if name not in members]
     if not members or not adding:
         return Growth(adding, [])
@@ -61,8 +61,8 @@ async def preview(databases: Databases) -> Growth:
 
 async def rows_in(databases: Databases, statement: str) -> list[Row]:
     """Return the rows of a statement in all of these databases."""
-    found = await gather(databases, lambda _, conn: run.rows(conn, statement))
-    return [row for own in found.check_all().results.values() for row in own]
+    gathered = await gather(databases, lambda _, conn: run.rows(conn, statement))
+    return [row for rows in gathered.check_all().results.values() for row in rows]
 
 
 def some(names: Sequence[str]) -> str:
@@ -76,7 +76,7 @@ def by_count(counts: Mapping[str, int]) -> str:
     return some([f"{name}: {count:,}" for name, count in Counter(counts).most_common()])
 
 
-async def _standing(conn: Connection) -> Standing:
+async def _status(conn: Connection) -> Status:
     return await controls.read(conn) if await run.value(conn, "fleet/has_schema") else _UNUSED
 
 
@@ -114,18 +114,18 @@ def created_effects(rows: Sequence[Row]) -> Iterator[Effect]:
         )
 
 
-def _shared(members: controls.Standings, kind: str) -> list[Row]:
+def _shared(members: controls.Statuses, kind: str) -> list[Row]:
     """Return the controls of a kind that all members have. A new database gets only those."""
-    first, *others = (standing.controls for standing in members.values())
+    first, *others = (status.controls for status in members.values())
     return [
         control
         for key, control in first.items()
-        if key[0] == kind and all(key in own for own in others)
-        if kind == "schedule" or all(own[key]["value"] == control["value"] for own in others)
+        if key[0] == kind and all(key in other for other in others)
+        if kind == "schedule" or all(other[key]["value"] == control["value"] for other in others)
     ]
 
 
-def _schedules(members: controls.Standings, after: int) -> Iterator[Effect]:
+def _schedules(members: controls.Statuses, after: int) -> Iterator[Effect]:
     if names := [control["key"] for control in _shared(members, "schedule")]:
         yield Effect(
             code="schedules",
@@ -138,7 +138,7 @@ def _schedules(members: controls.Standings, after: int) -> Iterator[Effect]:
         )
 
 
-def _queue_limits(members: controls.Standings, after: int) -> Iterator[str]:
+def _queue_limits(members: controls.Statuses, after: int) -> Iterator[str]:
     for control in _shared(members, "max_running"):
         now, then = (control["value"] * size for size in (len(members), after))
         yield f"queue {control['key']}: from {now:,} to {then:,} running jobs"

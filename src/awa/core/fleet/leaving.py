@@ -34,10 +34,12 @@ async def drain(
         raise Conflict(f"the database {name} has left the fleet", hint="run awa migrate to add it")
     if is_draining and all(entry.name == name or entry.is_draining for entry in entries):
         raise Conflict(f"only the database {name} takes new jobs", hint="add another one first")
-    giving = only(databases, [one for one in databases if (one == name) == is_draining])
+    losing_keys = only(
+        databases, [member for member in databases if (member == name) == is_draining]
+    )
     effects = [
-        *key_effects(await rows_in(giving, "fleet/keyed_jobs")),
-        *created_effects(await rows_in(giving, "fleet/created_schedules")),
+        *key_effects(await rows_in(losing_keys, "fleet/keyed_jobs")),
+        *created_effects(await rows_in(losing_keys, "fleet/created_schedules")),
     ]
     if not preview:
         await _mark(databases, "fleet/mark_draining", {"name": name, "is_draining": is_draining})
@@ -56,8 +58,11 @@ async def remove(databases: Databases, name: str, *, preview: bool = False) -> R
             await _refuse_open_jobs(conn, name)  # before producers are held up
             if not preview:
                 await _close(conn, name)
-            (left,) = await run.rows(conn, "fleet/left_behind")
-        removal["dead_letters"], removal["schedules"] = left["dead_letters"], left["schedules"]
+            (remaining,) = await run.rows(conn, "fleet/left_behind")
+        removal["dead_letters"], removal["schedules"] = (
+            remaining["dead_letters"],
+            remaining["schedules"],
+        )
     if not preview:
         await _mark(databases, "fleet/mark_removed", {"name": name})
     return removal
@@ -72,15 +77,18 @@ async def _close(conn: Connection, name: str) -> None:
 
 async def _pinned(databases: Databases, name: str) -> list[str]:
     """Return the schedules that workers declare only in this database."""
-    found = await gather(databases, lambda _, conn: run.rows(conn, "fleet/declared_schedules"))
-    names = {one: {row["name"] for row in rows} for one, rows in found.check_all().results.items()}
+    gathered = await gather(databases, lambda _, conn: run.rows(conn, "fleet/declared_schedules"))
+    names = {
+        database: {row["name"] for row in rows}
+        for database, rows in gathered.check_all().results.items()
+    }
     return sorted(names.pop(name).difference(*names.values()))
 
 
 async def jobs_after_removal(conn: Connection) -> int | None:
     """Return the number of open jobs in a removed database, and None for any other."""
-    own = (await roster.read(conn)).own
-    return int(await run.value(conn, "fleet/open_jobs")) if own and own.is_removed else None
+    entry = (await roster.read(conn)).own
+    return int(await run.value(conn, "fleet/open_jobs")) if entry and entry.is_removed else None
 
 
 def left_behind(removal: Removal) -> list[str]:
@@ -107,8 +115,10 @@ def left_behind(removal: Removal) -> list[str]:
 async def _entries(databases: Databases, name: str) -> list[roster.Entry]:
     (await gather(databases, lambda _, conn: check_schema(conn))).check_all()
     rosters = await nodes.rosters_of(databases)
-    for listed, own in rosters.items():
-        if error := nodes.swapped(listed, own.own.name if own.own else None, databases):
+    for listed, stored_roster in rosters.items():
+        if error := nodes.swapped(
+            listed, stored_roster.own.name if stored_roster.own else None, databases
+        ):
             raise error
     entries = list(nodes.agreed(rosters).values())
     if all(entry.name != name for entry in entries):

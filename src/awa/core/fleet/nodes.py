@@ -122,17 +122,17 @@ async def pending_in_all(databases: Databases, storage: Storage | None) -> Gathe
 
 async def rosters_of(databases: Databases) -> dict[str, Roster]:
     """Return the roster of each database. Raises an error unless all respond."""
-    found = await gather(databases, lambda _, conn: run.rows(conn, "awa.fleet_roster"))
-    results = found.check_all().results
+    gathered = await gather(databases, lambda _, conn: run.rows(conn, "awa.fleet_roster"))
+    results = gathered.check_all().results
     return {name: Roster([Entry(**row) for row in rows]) for name, rows in results.items()}
 
 
 def agreed(rosters: Mapping[str, Roster]) -> dict[int, Entry]:
     """Return the latest entry of each node. Rosters differ after an interrupted change."""
     ranked = [
-        ((e.generation or 0, own.is_current or e.is_self, e.is_removed, e.is_draining), e)
-        for own in rosters.values()
-        for e in own.entries
+        ((e.generation or 0, stored.is_current or e.is_self, e.is_removed, e.is_draining), e)
+        for stored in rosters.values()
+        for e in stored.entries
     ]
     return {entry.node: entry for _, entry in sorted(ranked, key=lambda pair: pair[0])}
 
@@ -162,8 +162,8 @@ async def _join(databases: Databases, numbers: dict[str, int | None], *, is_upgr
     generation = 1 + max((entry.generation or 0 for entry in used.values()), default=0)
     entries = dict(used)
     for node, name in present.items():
-        own = rosters[name].own
-        if (error := misnamed(name, own.name if own else None, databases)) is not None:
+        own_entry = rosters[name].own
+        if (error := misnamed(name, own_entry.name if own_entry else None, databases)) is not None:
             raise error
         if node in used and not used[node].is_removed:
             entries[node] = used[node]._replace(name=name)
@@ -180,17 +180,19 @@ async def _record(
 ) -> None:
     """Store the roster where needed. Roles that don't own the schema may migrate a ready fleet."""
 
-    def states(own: Iterable[Entry]) -> set[object]:
-        return {(e.node, e.name, e.generation or 0, e.is_draining, e.is_removed) for e in own}
+    def states(roster_entries: Iterable[Entry]) -> set[object]:
+        return {
+            (e.node, e.name, e.generation or 0, e.is_draining, e.is_removed) for e in roster_entries
+        }
 
     async def store(name: str, conn: Connection) -> None:
         async with conn.transaction():
-            if (own := rosters[name].own) and own.is_removed:
+            if (own_entry := rosters[name].own) and own_entry.is_removed:
                 await run.value(conn, "awa.guard_removal", {"is_removed": False})
             await run.count(conn, "fleet/record_roster", {"entries": document})
 
     document = json.dumps([entry._asdict() for entry in entries]).decode()
-    if is_upgrade or any(states(own.entries) != states(entries) for own in rosters.values()):
+    if is_upgrade or any(states(stored.entries) != states(entries) for stored in rosters.values()):
         (await gather(databases, store)).check_all()
 
 
@@ -256,15 +258,15 @@ async def locate(
     """
     job_id = job.id if isinstance(job, Job) else check_job_id(job)
 
-    async def has_it(_: str, conn: Connection) -> bool:
+    async def has_job(_: str, conn: Connection) -> bool:
         try:
             stored = await get_job(conn, job_id)
         except NotFound:
             return False
         return not isinstance(job, Job) or stored.created_at == job.created_at
 
-    answers = (await gather(databases, has_it)).check()
-    names = [name for name, has in answers.results.items() if has]
+    gathered = (await gather(databases, has_job)).check()
+    names = [name for name, is_there in gathered.results.items() if is_there]
     if len(names) > 1:
         raise Conflict(
             f"the databases {', '.join(names)} each have a job {job_id}",
@@ -272,7 +274,7 @@ async def locate(
             details={"databases": names},
         )
     if not names or (node_of(job_id) is None and not isinstance(job, Job)):
-        answers.check_all(f"job {job_id} may be there; try again later, or {hint}")
+        gathered.check_all(f"job {job_id} may be there; try again later, or {hint}")
     if not names:
         raise NotFound(f"there is no job {job_id} in any database")
     return names[0]

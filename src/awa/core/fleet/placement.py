@@ -110,7 +110,7 @@ async def citus_nodes_outside(databases: Databases) -> list[str]:
     if groups.errors or not nodes:
         return []
     listed = await gather(nodes, lambda _, conn: run.rows(conn, "fleet/citus_nodes"))
-    rows = [row for own in listed.results.values() for row in own]
+    rows = [row for node_rows in listed.results.values() for row in node_rows]
     return sorted({row["address"] for row in rows if row["groupid"] not in groups.results.values()})
 
 
@@ -268,10 +268,10 @@ class Placement:
         group = shards[0]["node"]
         await self._probe(until=lambda: group in self._groups.values())
         self._refuse_ambiguous()
-        for name, own in self._groups.items():
-            if own == group:
+        for name, node_group in self._groups.items():
+            if node_group == group:
                 return Place(name, shards[0]["shard"])
-        source = next(name for name, own in self._groups.items() if own is not None)
+        source = next(name for name, node_group in self._groups.items() if node_group is not None)
         self._groups[source] = self._groups.pop(source)  # its catalog may be outdated
         raise Conflict(
             f"the rows of key {key!r} are on a Citus node that isn't in the fleet "
@@ -287,16 +287,16 @@ class Placement:
         names = [name for name in known_first if self._groups.get(name, 0) is not None]
         has_none = []
         for name in names:
-            answers = await gather(
+            gathered = await gather(
                 {name: self._databases[name]},
                 lambda _, conn: run.rows(conn, "fleet/citus_shards", params),
             )
-            if answers.results.get(name):
-                return answers.results[name]
-            if (error := answers.errors.get(name)) and is_unstorable(error):
+            if gathered.results.get(name):
+                return gathered.results[name]
+            if (error := gathered.errors.get(name)) and is_unstorable(error):
                 raise invalid_field("key", error.message, hint=None if self._table else _NAME_TABLE)
-            errors |= answers.errors
-            has_none += list(answers.results)
+            errors |= gathered.errors
+            has_none += list(gathered.results)
             if name in self._groups:
                 self._groups[name] = self._groups.pop(name)  # ask it last from now on
         if errors:

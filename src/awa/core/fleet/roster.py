@@ -161,20 +161,22 @@ class Lease:
 
     async def _read(self) -> None:
         asked_s = monotonic()
-        found = await self._first_answers()
-        is_undecided = found and not any(roster.is_current for roster in found.values())
-        if is_undecided and len(found) < len(self._databases):
+        rosters = await self._first_responses()
+        is_undecided = rosters and not any(roster.is_current for roster in rosters.values())
+        if is_undecided and len(rosters) < len(self._databases):
             asking = gather(self._databases, lambda _, c: read(c), others_wait_s=ANSWER_WAIT_S)
-            found |= (await asking).results
-        if found:
-            self._source = max(found, key=lambda n: (found[n].is_current, len(found[n].entries)))
-            roster = found[self._source]
+            rosters |= (await asking).results
+        if rosters:
+            self._source = max(
+                rosters, key=lambda n: (rosters[n].is_current, len(rosters[n].entries))
+            )
+            roster = rosters[self._source]
             if roster.is_current:
                 self._keep(roster, asked_s)
             else:  # the members may just be down
                 self._keep(roster if roster.entries else self.roster, monotonic())
 
-    async def _first_answers(self) -> dict[str, Roster]:
+    async def _first_responses(self) -> dict[str, Roster]:
         """Ask the database that responded last time, and the others if it fails or is slow."""
         source, has_failed = self._source, asyncio.Event()
 
@@ -229,10 +231,10 @@ async def database_for(databases: Databases, key: Key) -> str:
     name = (lease.place(key) if place.shard is None else place).database
     lease.roster.check(name)
     async with responsive(databases[name]) as conn:
-        own = (await read(conn)).own
-    if own is not None and own.name != name and own.name in databases:
+        own_entry = (await read(conn)).own
+    if own_entry is not None and own_entry.name != name and own_entry.name in databases:
         raise Conflict(
-            f"the database {name} joined the fleet as {own.name}",
+            f"the database {name} joined the fleet as {own_entry.name}",
             hint="check whether the URLs are swapped",
         )
     return name

@@ -145,9 +145,9 @@ class File:
 
     def _decoded(self, data: IO[bytes]) -> Iterator[str]:
         head = data.read(_HEAD_BYTES)
-        for start, what in _OTHER_FORMATS.items():
+        for start, description in _OTHER_FORMATS.items():
             if head.startswith(start):
-                raise self.error(f"it is {what}", hint="save it as plain text, or use gzip")
+                raise self.error(f"it is {description}", hint="save it as plain text, or use gzip")
         encoding = _encoding(head)
         errors = self._errors if encoding == "utf-8" else "strict"
         decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), True)
@@ -198,21 +198,21 @@ def decode(data: bytes) -> str:
     return data.decode(_encoding(data[:_HEAD_BYTES])).removeprefix(MARK)
 
 
-def with_known_names(given: Mapping[str, Any], known: Collection[str]) -> dict[str, Any]:
-    """Spell the keys as in `known`: `max_attempts` for `MAX_ATTEMPTS` or `maxAttempts`.
+def with_known_names(fields: Mapping[str, Any], valid_names: Collection[str]) -> dict[str, Any]:
+    """Spell the keys as in `valid_names`: `max_attempts` for `MAX_ATTEMPTS` or `maxAttempts`.
 
     Other keys stay as they are. Raises ValidationError if two keys mean the same.
     """
-    if all(map(known.__contains__, given)):
-        return dict(given)
-    names = {letters(name): name for name in known}
+    if all(map(valid_names.__contains__, fields)):
+        return dict(fields)
+    names = {letters(name): name for name in valid_names}
     typed: dict[str, str] = {}
-    for key in given:
+    for key in fields:
         name = names.get(letters(key), key)
         if typed.setdefault(name, key) != key:
             message = f"duplicate key {name!r}, written as {typed[name]!r} and as {key!r}"
             raise ValidationError(message, fields=(FieldProblem(name, message),))
-    return {name: given[key] for name, key in typed.items()}
+    return {name: fields[key] for name, key in typed.items()}
 
 
 def letters(name: str) -> str:
@@ -239,8 +239,8 @@ def _encoding(head: bytes) -> str:
 
 def _unpacked(raw: IO[bytes]) -> IO[bytes]:
     head = raw.read(len(_GZIP))
-    whole = cast("IO[bytes]", _Rewound(head, raw))
-    return cast("IO[bytes]", gzip.GzipFile(fileobj=whole, mode="rb")) if head == _GZIP else whole
+    stream = cast("IO[bytes]", _Rewound(head, raw))
+    return cast("IO[bytes]", gzip.GzipFile(fileobj=stream, mode="rb")) if head == _GZIP else stream
 
 
 class _Rewound:

@@ -71,15 +71,16 @@ class _Reader:
         return pattern.match(self._text, self._at) is not None
 
     def take(self, pattern: re.Pattern[str]) -> str:
-        found = pattern.match(self._text, self._at)
-        if found is None:
+        match = pattern.match(self._text, self._at)
+        if match is None:
             return ""
-        self._advance(found.end())
-        return found[0]
+        self._advance(match.end())
+        return match[0]
 
     def skip(self, char: str) -> bool:
         is_next = self.next_char() == char
-        self._at += is_next
+        if is_next:
+            self._at += 1
         return is_next
 
     def items(self) -> Iterator[tuple[int, dict[str, Any]]]:
@@ -96,13 +97,13 @@ class _Reader:
         """Yield the next objects quickly, and leave anything unusual to `next_object`."""
         text = self._text
         while self._unread_chars() <= 2 * BLOCK_BYTES and (
-            found := separator.match(text, self._at)
+            match := separator.match(text, self._at)
         ):
             try:
-                value, end = STRICT.raw_decode(text, found.end())
+                value, end = STRICT.raw_decode(text, match.end())
             except (ValueError, RecursionError):
                 return
-            line = self.line + found[0].count("\n")
+            line = self.line + match[0].count("\n")
             self._advance(end)
             yield line, value
 
@@ -110,10 +111,10 @@ class _Reader:
         if self.next_char() != "{":
             raise self.error("not a JSON object")
         try:
-            found = self._decode(STRICT) if self._unread_chars() <= 2 * BLOCK_BYTES else None
-            if found is None:
+            decoded = self._decode(STRICT) if self._unread_chars() <= 2 * BLOCK_BYTES else None
+            if decoded is None:
                 self._read_whole_value()
-                found = STRICT.raw_decode(self._text, self._at)
+                decoded = STRICT.raw_decode(self._text, self._at)
         except json.JSONDecodeError as error:
             raise self._syntax_error(error) from None
         except Unfaithful as error:
@@ -124,8 +125,8 @@ class _Reader:
             raise self.error("this object is nested too deeply") from None
         except MemoryError:
             raise self.error("this object is too large for the available memory") from None
-        value: dict[str, Any] = found[0]
-        self._advance(found[1])
+        value: dict[str, Any] = decoded[0]
+        self._advance(decoded[1])
         return value
 
     def _syntax_error(self, error: json.JSONDecodeError) -> ValidationError:
@@ -138,9 +139,11 @@ class _Reader:
         return self.error(f"not JSON: {error.msg.removesuffix(' at')} at {where}")
 
     def _read_whole_value(self) -> None:
-        while (found := self._decode(_SKIMMER)) is None and self._unread_chars() <= self._max_chars:
+        while (
+            decoded := self._decode(_SKIMMER)
+        ) is None and self._unread_chars() <= self._max_chars:
             self._read(min(self._unread_chars() * _GROWTH, self._max_chars + 1))
-        if found is None or found[1] - self._at > self._max_chars:
+        if decoded is None or decoded[1] - self._at > self._max_chars:
             limit = f"the limit of {self._max_chars:,} characters"
             raise self.error(f"this object is longer than {limit}")
 

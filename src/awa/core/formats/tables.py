@@ -49,7 +49,7 @@ def _integer(digits: str) -> int | orjson.Fragment:
 
 def _csv_rows(rows: Rows, names: Sequence[str]) -> bytes:
     cells = (map(row.__getitem__, names) for row in rows)
-    return _csv([one if type(one) in _PLAIN else _cell(one) for one in row] for row in cells)
+    return _csv([cell if type(cell) in _PLAIN else _cell(cell) for cell in row] for row in cells)
 
 
 def _ndjson_rows(rows: Rows, names: Sequence[str]) -> bytes:

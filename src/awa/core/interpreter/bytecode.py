@@ -26,11 +26,15 @@ def discards_result(frames: Iterable[FrameType]) -> bool:
 
 @lru_cache
 def _after_await(code: CodeType, offset: int) -> str:
-    later = (one.opname for one in dis.get_instructions(code) if one.offset > offset)
+    later = (
+        instruction.opname
+        for instruction in dis.get_instructions(code)
+        if instruction.offset > offset
+    )
     return next((name for name in later if name not in _AWAITING), "")
 
 
 @lru_cache
 def has_import(code: CodeType) -> bool:
     """Return whether a function has an `import` statement."""
-    return any("IMPORT" in one.opname for one in dis.get_instructions(code))
+    return any("IMPORT" in instruction.opname for instruction in dis.get_instructions(code))

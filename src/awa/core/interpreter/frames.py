@@ -45,18 +45,18 @@ def _is_resumable(value: object) -> bool:
 
 def timeouts_in(coroutine: Any) -> list[asyncio.Timeout]:
     """Return the `asyncio.timeout` blocks around the point of suspension, outermost first."""
-    held = [
+    referents = [
         value
         for suspended, frame in _awaiting(coroutine)
         if frame.f_globals.get("__package__") != _WORKFLOWS
         for value in gc.get_referents(suspended)
     ]
-    return list(dict.fromkeys(_timeouts_among(held)))
+    return list(dict.fromkeys(_timeouts_among(referents)))
 
 
-def _timeouts_among(held: list[Any]) -> Iterator[asyncio.Timeout]:
+def _timeouts_among(referents: list[Any]) -> Iterator[asyncio.Timeout]:
     """Look into the open `async with` blocks. A frame keeps the `__aexit__` of each."""
-    for value, following in pairwise([*held, None]):
+    for value, following in pairwise([*referents, None]):
         if type(value) is MethodType and getattr(value, "__name__", "") == "__aexit__":
             manager = value.__self__
         elif type(value) is FunctionType and value.__name__ == "__aexit__":  # since Python 3.14
@@ -91,8 +91,10 @@ def primitive_of(coroutine: Any, future: object) -> Hashable | None:
         return id(frames[-1].f_locals.get("self")), frames[-1].f_code
     if frames[-1].f_code is asyncio.wait_for.__code__ and _is_primitive(frames[-1].f_locals["fut"]):
         return IN_OTHER_TASK
-    own = next((name for name in modules if not name.startswith(f"{_WORKFLOWS}.")), None)
-    return future if modules[-1] == own and not getattr(future, "_callbacks", None) else None
+    application = next((name for name in modules if not name.startswith(f"{_WORKFLOWS}.")), None)
+    return (
+        future if modules[-1] == application and not getattr(future, "_callbacks", None) else None
+    )
 
 
 def take_over(future: Any) -> None:

@@ -56,8 +56,8 @@ def reachable_from(function: Any) -> dict[int, object] | None:
     if not _reports_caches():
         return None
     home = package_of(function)
-    found = _search(function, lambda value: _parts(value, home))
-    return {key: value for key, value in found.items() if type(value) is not str}
+    reached = _search(function, lambda value: _parts(value, home))
+    return {key: value for key, value in reached.items() if type(value) is not str}
 
 
 def names_behind(function: Any, arguments: object) -> Names:
@@ -81,30 +81,30 @@ def names_behind(function: Any, arguments: object) -> Names:
             return [getattr(value, "__wrapped__", None)]
         return _parts(value, home)
 
-    found = _search([function, arguments], parts).values()
-    codes = [value for value in found if type(value) is CodeType]
+    reached = _search([function, arguments], parts).values()
+    codes = [value for value in reached if type(value) is CodeType]
     identifiers = {name for code in codes for name in code.co_names}
-    is_partial = len(found) > SEARCHED_MAX_OBJECTS or not _LOOKUPS.isdisjoint(identifiers)
+    is_partial = len(reached) > SEARCHED_MAX_OBJECTS or not _LOOKUPS.isdisjoint(identifiers)
     return Names(
         definitions,
         identifiers,
-        {value for value in found if type(value) is str},
+        {value for value in reached if type(value) is str},
         is_partial or any(map(has_import, codes)) or not _reports_caches(),
     )
 
 
 def _search(root: object, parts: Callable[[Any], Iterable[object]]) -> dict[int, object]:
-    found, pending = {id(root): root}, deque([root])
+    reached, pending = {id(root): root}, deque([root])
     for _ in range(SEARCHED_MAX_OBJECTS):
         if not pending:
             break
         for part in parts(pending.popleft()):
             if type(part) is str:
-                found[id(part)] = part
-            elif type(part) not in _SCALARS and id(part) not in found:
-                found[id(part)] = part
+                reached[id(part)] = part
+            elif type(part) not in _SCALARS and id(part) not in reached:
+                reached[id(part)] = part
                 pending.append(part)
-    return found
+    return reached
 
 
 def package_of(definition: object) -> str:
@@ -123,8 +123,15 @@ def is_application(package: str, home: str) -> bool:
 def _parts(value: Any, home: str) -> Iterable[object]:
     kind = type(value)  # `isinstance` would evaluate a lazy proxy
     if kind is FunctionType:
-        own = [*(value.__closure__ or ()), value.__defaults__, value.__kwdefaults__, vars(value)]
-        return [*own, *_named_by(value)] if is_application(package_of(value), home) else own
+        attached = [
+            *(value.__closure__ or ()),
+            value.__defaults__,
+            value.__kwdefaults__,
+            vars(value),
+        ]
+        return (
+            [*attached, *_named_by(value)] if is_application(package_of(value), home) else attached
+        )
     if issubclass(kind, type):
         is_own = is_application(package_of(value), home)
         return [*vars(value).values(), *value.__bases__] if is_own else ()

@@ -70,7 +70,7 @@ class ListReader:
         text = printouts.with_index_named(text)
         separators = [NO_SEPARATOR, *filter(text.__contains__, printouts.SEPARATORS)]
         separators += (rare for rare in printouts.RARE_SEPARATORS if self._divides(text, rare))
-        separator = max(separators, key=lambda one: self._rank(text, one))
+        separator = max(separators, key=lambda candidate: self._rank(text, candidate))
         return self._of_table(reading, printouts.split(self.file, text, separator))
 
     def _bracketed(self, text: str) -> records.Items | None:
@@ -88,11 +88,15 @@ class ListReader:
         nested = self.column or self.path
         lengths = {len(value) if isinstance(value, list) else 0 for _, value in parsed}
         items = records.items_of(
-            self.file, parsed, lambda some: bool(self._named(records.keys_of(some, nested)))
+            self.file,
+            parsed,
+            lambda candidates: bool(self._named(records.keys_of(candidates, nested))),
         )
         if keys := records.keys_of(items, nested):
             if len(named := self._named(keys)) != 1:
-                raise self._ask(f"{len(named) or 'none'} of its keys have the expected name", keys)
+                raise self._column_error(
+                    f"{len(named) or 'none'} of its keys have the expected name", keys
+                )
             reading.key = keys[named[0]]
             reading.key += f".{self.path}" if reading.key == "args" and self.path else ""
             items = [(line, records.value_at(item, reading.key)) for line, item in items]
@@ -140,14 +144,14 @@ class ListReader:
     def _named(self, row: list[str]) -> list[int]:
         names, number = list(map(name_of, row)), number_of(self.column or "")
         if self.column and not number and self.column != "line":
-            wanted = [self.column]
+            titles = [self.column]
         elif self.path is None:
-            wanted = ["job_id", "job_ids", "id", "ids", "job"]
+            titles = ["job_id", "job_ids", "id", "ids", "job"]
         elif "args" in names or {"kind", "queue"} <= set(names):  # the other columns are the job's
-            wanted = [f"args.{self.path}", "args"]
+            titles = [f"args.{self.path}", "args"]
         else:
-            wanted = [f"args.{self.path}", self.path]
-        best = next(filter(names.__contains__, map(name_of, wanted)), None)
+            titles = [f"args.{self.path}", self.path]
+        best = next(filter(names.__contains__, map(name_of, titles)), None)
         return [at for at, name in enumerate(names) if name == best and number in (0, at + 1)]
 
     def _locate(self, reading: Reading) -> int:
@@ -156,7 +160,9 @@ class ListReader:
         # The name can also be the text of another column, beside a value.
         names = [at for (_, row), at in headers if not _VALUE.search(text_at(row, headers[0][1]))]
         if len(places := sorted({at + 1 for at in names} | {at + 1 for _, at in headers[:1]})) > 1:
-            raise self._ask(f"columns {places[0]} and {places[1]} have the expected name", [])
+            raise self._column_error(
+                f"columns {places[0]} and {places[1]} have the expected name", []
+            )
         if headers:
             reading.header, at = headers[0]
             self._check_title(reading, reading.header, at)
@@ -166,7 +172,7 @@ class ListReader:
                 reading.header = reading.head[0]
             return number - 1
         if self.column not in (None, "line"):
-            raise self._ask(f"it has no column {self.column!r}", reading.names)
+            raise self._column_error(f"it has no column {self.column!r}", reading.names)
         at = next(at for at, cell in enumerate(first) if cell.strip())
         if self.path is None and width(first) == 1 and _OF_JOBS.fullmatch(first[at]):
             reading.header = reading.head[0]
@@ -215,13 +221,15 @@ class ListReader:
         start, header = reading.header or (0, max((row for _, row in reading.head), key=len))
         is_alone = self.column is None and not (start and (at or reading.width > 1))
         usual = next((max(len(row), len(header)) for line, row in reading.head if line > start), 0)
-        for line, row in (one for one in rows if one[0] != start):
+        for line, row in (numbered for numbered in rows if numbered[0] != start):
             is_long, is_uneven = width(row[len(header) :]), len(row) not in (len(header), usual)
             if line < start:
                 reading.skip("the title", line)
             elif is_alone and width(row) > width(row[at : at + 1]):
                 problem = f"line {line} has several cells, which can be one row or several values"
-                raise self._ask(f"{problem}; no column is {self.path or 'job_id'!r}", reading.names)
+                raise self._column_error(
+                    f"{problem}; no column is {self.path or 'job_id'!r}", reading.names
+                )
             elif text_at(row, at) and not reading.sheet and (is_long or (at and is_uneven)):
                 problem = "it has more or fewer cells than the other rows"
                 raise self.file.error(problem, line=line, hint="quote values with a separator")
@@ -250,7 +258,7 @@ class ListReader:
             raise self.file.error(problem, line=line, hint=hint)
         return str(job_id)
 
-    def _ask(self, problem: str, names: list[str]) -> ValidationError:
+    def _column_error(self, problem: str, names: list[str]) -> ValidationError:
         choices = "".join(f"{name[:40]!r}, " for name in names[:12])
         hint = f"{choices}a number from 1, 'all' for every cell, or 'line' for whole lines"
         return self.file.error(problem, hint=f"choose the column with --column: {hint}")

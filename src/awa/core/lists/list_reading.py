@@ -34,11 +34,11 @@ class Reading:
     _skipped: Counter[str] = field(default_factory=Counter)
     _first_skipped: dict[str, list[int]] = field(default_factory=dict)
 
-    def skip(self, what: str, line: int) -> None:
+    def skip(self, category: str, line: int) -> None:
         """Note that a line, or an item in it, gave no value."""
-        self._skipped[what] += 1
-        if self._skipped[what] <= SHOWN_MAX_LINES:
-            self._first_skipped.setdefault(what, []).append(line)
+        self._skipped[category] += 1
+        if self._skipped[category] <= SHOWN_MAX_LINES:
+            self._first_skipped.setdefault(category, []).append(line)
 
     def gave_value(self, line: int, index: int) -> bool:
         """Return whether a cell of the first rows was read."""
@@ -79,7 +79,7 @@ class Reading:
     def sentence(self) -> str:
         """Such as "Read 3,000 values from column 2, `customer_id`; skipped the title in line 1"."""
         parts = [f"Read {quantity(len(self.values), self.noun)}{self._source()}"]
-        parts += [f"skipped {what} in {self._lines(what)}" for what in self._skipped]
+        parts += [f"skipped {category} in {self._lines(category)}" for category in self._skipped]
         return " ".join([f"{'; '.join(parts)}.", *self._about_first_line(), *self.remarks])
 
     def _source(self) -> str:
@@ -91,10 +91,10 @@ class Reading:
         title = _quoted(self.title) if self.header else "without a header"
         return f" from column {self.index + 1}{sheet}, {title}"
 
-    def _lines(self, what: str) -> str:
+    def _lines(self, category: str) -> str:
         lines, more = (
-            dict.fromkeys(self._first_skipped[what]),
-            self._skipped[what] - SHOWN_MAX_LINES,
+            dict.fromkeys(self._first_skipped[category]),
+            self._skipped[category] - SHOWN_MAX_LINES,
         )
         rest = f" and {more:,} more" if more > 0 else ""
         return f"{plural('line', len(lines))} {', '.join(map(str, lines))}{rest}"

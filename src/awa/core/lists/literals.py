@@ -93,7 +93,8 @@ class _Parser:
         for count, token in enumerate(_TOKEN.finditer(text)):
             if count > TEXT_MAX_TOKENS:
                 raise self._file.error("it has too many items in brackets", hint="save it as CSV")
-            self._line += token["next"] == "\n"
+            if token["next"] == "\n":
+                self._line += 1
             yield token
 
     def _group(self, opening: str, depth: int) -> Any:

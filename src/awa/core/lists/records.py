@@ -66,7 +66,7 @@ def value_at(item: Any, path: str) -> Any:
     first, _, rest = path.partition(".")
     inner = item.get(first)
     return (
-        [value_at(each, rest) for each in inner]
+        [value_at(element, rest) for element in inner]
         if isinstance(inner, list)
         else value_at(inner, rest)
     )

@@ -148,15 +148,15 @@ class Body:
 
     def _looks_like_total(self, number: int, row: list[str], labels: list[str]) -> bool:
         """A name such as `Count Basie` isn't enough: the number has to be a total too."""
-        seen, group = self._all, self._group
-        adds_up = number in (seen.count, seen.sum, group.count, group.sum)
+        table, group = self._all, self._group
+        adds_up = number in (table.count, table.sum, group.count, group.sum)
         if _TOTAL_WORD.search("\0".join(labels)):
             first, *others = filter(str.strip, labels)
             is_bare = _TOTAL_LABEL.fullmatch(first) and not any(map(_WORD.search, others))
-            return bool(is_bare) or adds_up or (seen.high > 0 and number < seen.low / 4)
-        is_far = not seen.low / 4 <= number <= seen.high + NEAR
+            return bool(is_bare) or adds_up or (table.high > 0 and number < table.low / 4)
+        is_far = not table.low / 4 <= number <= table.high + NEAR
         has_column = bool(self.reading.header or self.column or self._has_title)
-        return adds_up and seen.count > 1 and ((has_column and is_far) or not row[0].strip())
+        return adds_up and table.count > 1 and ((has_column and is_far) or not row[0].strip())
 
     def _second_table(self, line: int) -> ValidationError:
         hint = "keep only the table that is meant, without headings or empty lines in it"

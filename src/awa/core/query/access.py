@@ -11,11 +11,11 @@ from awa.core.query.hiding.masking import (
 from awa.core.query.hiding.stored_filters import names_hidden_key
 
 
-def refuse_hidden_fields(given: JobFilter) -> None:
+def refuse_hidden_fields(job_filter: JobFilter) -> None:
     """Raise Forbidden if a filter tests a hidden value, because that would confirm a guess."""
-    for excluded in given.exclusions:
+    for excluded in job_filter.exclusions:
         refuse_hidden_fields(excluded)
-    if given.anywhere is not None and not may_search_anywhere.get():
+    if job_filter.anywhere is not None and not may_search_anywhere.get():
         raise Forbidden(
             "only admins can use the filter anywhere, because it also finds hidden values",
             hint="filter by an argument or by the error, or use a token with the role admin",
@@ -26,18 +26,18 @@ def refuse_hidden_fields(given: JobFilter) -> None:
     if not mask.names:
         return
     # A key may contain a hidden value, which prefixes would reveal one character at a time.
-    if given.concurrency_key_prefix and given.concurrency_key_prefix[-1].isalnum():
+    if job_filter.concurrency_key_prefix and job_filter.concurrency_key_prefix[-1].isalnum():
         raise Forbidden(
             "only admins can search for a part of a word in a key, which may be a hidden value",
             hint="put the * after a separator, as in key:account-*, or give the whole key",
             fields=[FieldProblem("concurrency_key_prefix", "must end with a separator")],
             details={"reason": "role"},
         )
-    if mask.value(given.args_contains)[1]:
+    if mask.value(job_filter.args_contains)[1]:
         field = "args_contains"
-    elif names_hidden_key(mask, given.args_match):
+    elif names_hidden_key(mask, job_filter.args_match):
         field = "args_match"
-    elif _is_hidden_path(mask, given.args_in):
+    elif _is_hidden_path(mask, job_filter.args_in):
         field = "args_in"
     else:
         return

@@ -129,8 +129,8 @@ def _json_container(value: object) -> object:
         raise refused(f"at most {ARGS_CONTAINS_MAX_BYTES} bytes of JSON")
     level: list[Any] = [value]
     for _ in range(ARGS_CONTAINS_MAX_LEVELS):
-        parts = (one.values() if isinstance(one, dict) else one for one in level)
-        level = [one for part in parts for one in part if isinstance(one, dict | list)]
+        parts = (node.values() if isinstance(node, dict) else node for node in level)
+        level = [child for part in parts for child in part if isinstance(child, dict | list)]
     if level:
         raise refused(f"is nested deeper than {ARGS_CONTAINS_MAX_LEVELS} levels")
     return value
@@ -143,19 +143,22 @@ def _exclusion(value: object) -> dict[str, Any]:
     if wrong := value.keys() & NOT_IN_EXCLUSIONS.keys():
         raise refused(NOT_IN_EXCLUSIONS[min(wrong)])
     try:
-        given = JobFilter.parse(value)
+        excluded = JobFilter.parse(value)
     except ValidationError as invalid:
         raise refused("; ".join(f"{p.field}: {p.message}" for p in invalid.fields)) from None
-    is_one_attempt = given.attempt_gte is not None and given.attempt_lt == given.attempt_gte + 1
-    if len(value) > 1 + is_one_attempt:  # a search negates single terms
+    is_one_attempt = (
+        excluded.attempt_gte is not None and excluded.attempt_lt == excluded.attempt_gte + 1
+    )
+    max_fields = 2 if is_one_attempt else 1
+    if len(value) > max_fields:  # a search negates single terms
         raise refused("expected one field; to exclude by several, list a filter for each")
-    listed_values = [*(given.ids or ()), *(given.args_in or {}).get("values", ())]
-    if given.stored_lists() or len(listed_values) > NAMES_MAX_COUNT:
+    listed_values = [*(excluded.ids or ()), *(excluded.args_in or {}).get("values", ())]
+    if excluded.stored_lists() or len(listed_values) > NAMES_MAX_COUNT:
         raise refused(
             f"at most {NAMES_MAX_COUNT:,} values can be excluded, and no uploaded list; "
             "tag these jobs, and exclude the tag"
         )
-    return given.given()
+    return excluded.given()
 
 
 Kind = Annotated[str, Field(max_length=KIND_MAX_CHARS), BeforeValidator(_clean_text)]
@@ -330,11 +333,11 @@ class JobFilter(BaseModel):
         if given is None:
             return cls()
         if not isinstance(given, Mapping):
-            seen = type(given).__name__
-            if seen in ("list", "tuple", "set"):
-                seen += '; to select jobs by their ids, write {"ids": [1, 2]}'
+            received = type(given).__name__
+            if received in ("list", "tuple", "set"):
+                received += '; to select jobs by their ids, write {"ids": [1, 2]}'
             raise invalid_fields(
-                "filter", [FieldProblem("filter", f"expected an object, got {seen}")]
+                "filter", [FieldProblem("filter", f"expected an object, got {received}")]
             )
         nulls = [
             FieldProblem(name, "must not be null; leave the field out")
@@ -427,11 +430,11 @@ class JobFilter(BaseModel):
         } | ({"exclude": [part.to_json() for part in self.exclusions]} if self.exclude else {})
 
 
-def operation_ids(given: JobFilter) -> list[str]:
+def operation_ids(job_filter: JobFilter) -> list[str]:
     """Return the values of `operation_id`, also in exclusions."""
-    return [part.operation_id for part in (given, *given.exclusions) if part.operation_id]
+    return [part.operation_id for part in (job_filter, *job_filter.exclusions) if part.operation_id]
 
 
-def is_by_id(given: JobFilter) -> bool:
+def is_by_id(job_filter: JobFilter) -> bool:
     """Return whether the jobs can be looked up by their ids, so that no others have to be read."""
-    return given.ids is not None or given.operation_id is not None
+    return job_filter.ids is not None or job_filter.operation_id is not None

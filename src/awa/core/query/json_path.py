@@ -53,9 +53,9 @@ def check_predicate(predicate: str) -> str:
     """Return a predicate that names all its keys and is cheap enough. Raises ValidationError."""
     keys_named(predicate)
     code = re.sub(_STRING, '""', predicate)
-    for pattern, why in _COSTLY.items():
+    for pattern, problem in _COSTLY.items():
         if re.search(pattern, code, re.IGNORECASE):
-            raise _refused(why)
+            raise _refused(problem)
     depth = 0  # of parentheses, counted from the outermost filter
     for mark in re.findall(r"\?\s*\(|[()$]", code):
         if mark == "$" and depth:
@@ -65,5 +65,5 @@ def check_predicate(predicate: str) -> str:
     return predicate
 
 
-def _refused(why: str) -> ValidationError:
-    return invalid_field("args_match", why)
+def _refused(problem: str) -> ValidationError:
+    return invalid_field("args_match", problem)

@@ -111,28 +111,31 @@ def doubt_about(text: str) -> str | None:
     return None
 
 
-def check_args_in(given: object) -> ArgsIn:
+def check_args_in(args_in: object) -> ArgsIn:
     """Check the value of `args_in` for pydantic. Errors never repeat a value of the list."""
-    if isinstance(given, ArgsIn):
-        return given
-    if not isinstance(given, Mapping) or set(given) not in ({"path", "values"}, {"path", "list"}):
+    if isinstance(args_in, ArgsIn):
+        return args_in
+    if not isinstance(args_in, Mapping) or set(args_in) not in (
+        {"path", "values"},
+        {"path", "list"},
+    ):
         raise refused(f"expected an object such as {EXAMPLE}")
-    path = given["path"].removeprefix("$.") if isinstance(given["path"], str) else ""
+    path = args_in["path"].removeprefix("$.") if isinstance(args_in["path"], str) else ""
     if len(path) > PATH_MAX_CHARS or not _PATH.fullmatch(path):
         raise refused("path: expected the name of an argument, such as order_id or customer.id")
-    if "values" in given:
-        return ArgsIn(path=path, values=_values(given["values"]))
-    if not (isinstance(given["list"], str) and re.fullmatch(NAME_PATTERN, given["list"])):
+    if "values" in args_in:
+        return ArgsIn(path=path, values=_values(args_in["values"]))
+    if not (isinstance(args_in["list"], str) and re.fullmatch(NAME_PATTERN, args_in["list"])):
         raise refused("list: expected the name of a stored list; pass your own list as values")
-    return ArgsIn(path=path, list=given["list"])
+    return ArgsIn(path=path, list=args_in["list"])
 
 
-def _values(given: object) -> list[str | float]:
-    if not isinstance(given, list | tuple | set | frozenset | range):
-        raise refused(f"values: expected a list, got {type(given).__name__}")
-    if len(given) > LIST_MAX_COUNT:
-        raise refused(f"at most {LIST_MAX_COUNT:,} values, got {len(given):,}; split the list")
-    return [_value(value, at) for at, value in enumerate(given)]
+def _values(values: object) -> list[str | float]:
+    if not isinstance(values, list | tuple | set | frozenset | range):
+        raise refused(f"values: expected a list, got {type(values).__name__}")
+    if len(values) > LIST_MAX_COUNT:
+        raise refused(f"at most {LIST_MAX_COUNT:,} values, got {len(values):,}; split the list")
+    return [_value(value, at) for at, value in enumerate(values)]
 
 
 def _value(value: object, at: int) -> str | float:

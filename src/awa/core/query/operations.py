@@ -16,39 +16,39 @@ from awa.core.query.filter import JobFilter, operation_ids
 _FIELD: Final = "operation_id"
 
 
-async def resolved(target: Target, given: JobFilter) -> JobFilter:
+async def resolved(target: Target, job_filter: JobFilter) -> JobFilter:
     """Return the filter with the whole id of each operation.
 
     Raises ValidationError for an unknown, ambiguous or purged id, and DatabaseError if the
     operation may be in an unreachable database.
     """
-    return (await resolve(target, given))[0]
+    return (await resolve(target, job_filter))[0]
 
 
-async def resolve(target: Target, given: JobFilter) -> tuple[JobFilter, list[str]]:
+async def resolve(target: Target, job_filter: JobFilter) -> tuple[JobFilter, list[str]]:
     """As `resolved`, and also return a remark for each operation that hasn't ended."""
-    if not operation_ids(given):
-        return given, []
-    found = {name: await _find(target, name) for name in operation_ids(given)}
+    if not operation_ids(job_filter):
+        return job_filter, []
+    operations = {name: await _find(target, name) for name in operation_ids(job_filter)}
 
     def with_whole_id(fields: dict[str, Any]) -> dict[str, Any]:
-        return fields | {_FIELD: found[fields[_FIELD]]["id"]} if _FIELD in fields else fields
+        return fields | {_FIELD: operations[fields[_FIELD]]["id"]} if _FIELD in fields else fields
 
-    fields = with_whole_id(given.given())
-    if given.exclude:
-        fields["exclude"] = [with_whole_id(part) for part in given.exclude]
+    fields = with_whole_id(job_filter.given())
+    if job_filter.exclude:
+        fields["exclude"] = [with_whole_id(part) for part in job_filter.exclude]
     remarks = [
         f"Operation {name} or a continuation hasn't ended. The term operation: covers only the "
         "jobs that have been changed so far."
-        for name, operation in found.items()
+        for name, operation in operations.items()
         if operation["is_active"]
     ]
-    return given.model_copy(update=fields), remarks
+    return job_filter.model_copy(update=fields), remarks
 
 
-async def check_kept(conn: Connection, given: JobFilter) -> None:
+async def check_kept(conn: Connection, job_filter: JobFilter) -> None:
     """Raise ValidationError if this database has purged an operation of a resolved filter."""
-    for name in operation_ids(given):
+    for name in operation_ids(job_filter):
         if await run.value(conn, "awa.operation_chain", {"id": name}) is None:
             raise _purged(name)
 

@@ -48,21 +48,21 @@ _METHOD: Final = re.compile(r"\.\s*\w+\s*\(")
 _RANGE: Final = "int8range(%(from_id)s::bigint, %(before_id)s::bigint)"
 
 
-def compile_prefilter(given: JobFilter, *, with_unchecked: bool = False) -> Predicate:
+def compile_prefilter(job_filter: JobFilter, *, with_unchecked: bool = False) -> Predicate:
     """Compile the prefilter for the rows in a range of ids: `from_id` to `before_id` (null: all).
 
     `with_unchecked` also passes the jobs whose arguments the filter can't evaluate.
     """
-    exact = compile_filter(given)
-    if given.matches_nothing():
+    exact = compile_filter(job_filter)
+    if job_filter.matches_nothing():
         return exact
-    builder = _Builder(given, dict(exact.params))
-    names = [name for name in given.given() if name not in (*COMPARING_FIELDS, "exclude")]
+    builder = _Builder(job_filter, dict(exact.params))
+    names = [name for name in job_filter.given() if name not in (*COMPARING_FIELDS, "exclude")]
     stable = [builder.field(name) for name in names if name in _STABLE]
     by_state = [builder.field(name) for name in names if name not in _STABLE | _ENDED]
     if _ENDED.intersection(names):
         by_state.insert(0, builder.ended())
-    if given.exclude:
+    if job_filter.exclude:
         by_state.append(builder.exclusions(with_unchecked=with_unchecked))
     conditions = [
         *stable,
@@ -75,13 +75,13 @@ def compile_prefilter(given: JobFilter, *, with_unchecked: bool = False) -> Pred
 class _Builder:
     """Writes the conditions of a prefilter, and collects their parameters."""
 
-    def __init__(self, given: JobFilter, params: dict[str, Any]) -> None:
-        self._given = given
+    def __init__(self, job_filter: JobFilter, params: dict[str, Any]) -> None:
+        self._filter = job_filter
         self.params = params
 
     def field(self, name: str) -> str:
         """Return the condition of a field that doesn't compare the arguments."""
-        value, field = getattr(self._given, name), FIELDS[name]
+        value, field = getattr(self._filter, name), FIELDS[name]
         exact = field.sql.replace("$value", f"%(f_{name})s")
         match name:
             case "anywhere":
@@ -100,8 +100,8 @@ class _Builder:
 
     def ended(self) -> str:
         """Return the condition for both bounds of the time at which a job ended."""
-        since = self._bind(self._given.finalized_at_gte or "-infinity") + "::timestamptz"
-        until = self._bind(self._given.finalized_at_lt or "infinity") + "::timestamptz"
+        since = self._bind(self._filter.finalized_at_gte or "-infinity") + "::timestamptz"
+        until = self._bind(self._filter.finalized_at_lt or "infinity") + "::timestamptz"
         return (
             f"(j.finalized_at >= {since} AND j.finalized_at < {until} OR j.place = 'lanes'"
             f" AND j.lane_seq <@ (SELECT awa.positions_ended({_RANGE}, {since}, {until})))"
@@ -110,31 +110,36 @@ class _Builder:
     def exclusions(self, *, with_unchecked: bool) -> str:
         """Return the condition for the exclusions that a stored row can decide."""
         names = _NEGATABLE - set(COMPARING_FIELDS) if with_unchecked else _NEGATABLE
-        return self._exact(exclude=self._given.only(names).exclude)
+        return self._exact(exclude=self._filter.only(names).exclude)
 
     def arguments(self, *, with_unchecked: bool) -> str:
         """Return the condition of all fields that compare the arguments."""
-        given = self._given
-        fields = {name: value for name, value in given.given().items() if name in COMPARING_FIELDS}
-        if not fields or (with_unchecked and any(part.args_match for part in given.exclusions)):
+        job_filter = self._filter
+        fields = {
+            name: value for name, value in job_filter.given().items() if name in COMPARING_FIELDS
+        }
+        if not fields or (
+            with_unchecked and any(part.args_match for part in job_filter.exclusions)
+        ):
             return "true"
-        may_read = "true" if given.large_args else "awa.args_are_small(j.args)"
+        may_read = "true" if job_filter.large_args else "awa.args_are_small(j.args)"
         hints = [may_read, *self._list_hints(), *self._containment_hints()]
         exact = self._exact(**fields)
         if not with_unchecked:
             return _in_turn(*hints, self._path_hint("IS TRUE"), exact)
+        path = self._bind(job_filter.args_match)
         unchecked = (
-            f"awa.args_are_unchecked(j.args, awa.json_predicate({self._bind(given.args_match)}),"
-            f" {given.large_args is not None})"
+            f"awa.args_are_unchecked(j.args, awa.json_predicate({path}),"
+            f" {job_filter.large_args is not None})"
         )
-        if given.args_match:
+        if job_filter.args_match:
             may_pass = f"NOT {may_read} OR {_IS_ENCODED} OR {self._path_hint('IS NOT FALSE')}"
             return _in_turn(may_pass, f"{exact} OR {unchecked}")
         is_odd = f"NOT ({_IS_SHORT}) OR {_IS_ENCODED} OR {_HAS_HUGE_NUMBER}"
         return f"({_in_turn(*hints, exact)} OR {_in_turn(is_odd, unchecked)})"
 
     def _list_hints(self) -> list[str]:
-        if (listed := self._given.args_in) is None:
+        if (listed := self._filter.args_in) is None:
             return []
         is_listed = (
             _in_stored_list("part", listed["list"]) if "list" in listed else "$value::jsonb ? part"
@@ -148,7 +153,7 @@ class _Builder:
         return [hint.rough(_ARGS), at_path, hint.fine(_ARGS)]
 
     def _containment_hints(self) -> Iterator[str]:
-        for path, text in islice(_scalars(self._given.args_contains, []), SEARCHED_MAX_VALUES):
+        for path, text in islice(_scalars(self._filter.args_contains, []), SEARCHED_MAX_VALUES):
             hint = TextHint([text], self._bind)
             yield hint.rough(_ARGS)
             if path:
@@ -164,7 +169,7 @@ class _Builder:
         )
 
     def _path_hint(self, test: str) -> str:
-        predicate = self._given.args_match
+        predicate = self._filter.args_match
         if predicate is None or _METHOD.search(predicate):  # methods can raise errors
             return "true"
         return (
@@ -186,7 +191,7 @@ class _Builder:
         )
 
     def _exact(self, **fields: Any) -> str:
-        part = JobFilter.model_construct(large_args=self._given.large_args, **fields)
+        part = JobFilter.model_construct(large_args=self._filter.large_args, **fields)
         predicate = compile_filter(part)
         self.params |= predicate.params
         return predicate.sql.as_string()

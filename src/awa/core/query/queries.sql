@@ -51,7 +51,7 @@ SELECT j.state, count(*) AS jobs FROM awa.job_places j WHERE {predicate} GROUP B
 -- name: count_running
 -- Counts matching running jobs, among looked_max of them.
 -- index: as awa.open_attempts, then ready_entries (lane_id, lane_seq)
--- bound: looked_max rows, and the claims that live runtimes may still hold
+-- bound: looked_max rows, and the claims that live workers may still hold
 -- params: as query/count_backlog
 SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(sum(k.looked), 0) AS looked
   FROM (SELECT awa.within_slots(j.runtime_id, j.queue, count(*) FILTER (WHERE {rows})) AS jobs,
@@ -113,23 +113,23 @@ r.job_id AS id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt, r.
 --         j.
 -- A job's position is at least its id, because it gets a higher one whenever it moves or is
 -- retried. So few jobs with ids above the highest passed position were claimed.
-WITH heads AS MATERIALIZED (
+WITH lane_cursors AS MATERIALIZED (
     SELECT j.lane_id, j.passed_below FROM awa.lane_passed j WHERE {places}
-), last AS MATERIALIZED (
+), last_claimed AS MATERIALIZED (
     SELECT max(r.job_id) AS job_id
-      FROM heads h CROSS JOIN LATERAL (
+      FROM lane_cursors h CROSS JOIN LATERAL (
            SELECT e.job_id FROM awa.ready_entries e WHERE e.lane_id = h.lane_id
               AND e.lane_seq < h.passed_below
             ORDER BY e.lane_seq DESC LIMIT 1) r
 )
 SELECT max(r.job_id) AS newest
-  FROM last m CROSS JOIN heads h CROSS JOIN LATERAL (
+  FROM last_claimed m CROSS JOIN lane_cursors h CROSS JOIN LATERAL (
        SELECT e.job_id FROM awa.ready_entries e
         WHERE e.lane_id = h.lane_id AND e.lane_seq >= m.job_id AND e.lane_seq < h.passed_below
        OFFSET 0) r
 
 
--- name: next_stretch
+-- name: next_range
 -- Returns the next range of ids for a search: from the highest id below another, over a number of
 -- rows.
 -- index: ready_entries (job_id) backwards; primary keys of deferred_jobs and finished_jobs
@@ -178,30 +178,30 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 -- moved jobs often, so that each id has many rows. Claimed jobs are before their lane's cursor, and
 -- their position is at least their id, so those with ids from to_id on are between to_id and the
 -- cursor.
-WITH walked AS MATERIALIZED (
+WITH waiting_jobs AS MATERIALIZED (
     SELECT count(*) AS looked, min(j.id) AS oldest,
            coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
       FROM (SELECT j.id, {predicate} AS hit
               FROM awa.lane_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
              LIMIT %(jobs)s + 1) j
-), found AS MATERIALIZED (
+), page_ids AS MATERIALIZED (
     SELECT w.looked, w.oldest, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
                   WHERE k.id < %(before_id)s::bigint
                   ORDER BY k.id DESC LIMIT %(max_rows)s) AS ids
-      FROM walked w
-), down AS MATERIALIZED (
+      FROM waiting_jobs w
+), lower_bound AS MATERIALIZED (
     SELECT k.to_id
       FROM (SELECT CASE WHEN cardinality(f.ids) >= %(max_rows)s THEN f.ids[%(max_rows)s]
                         ELSE f.oldest END AS to_id
-              FROM found f WHERE f.looked <= %(jobs)s) k
+              FROM page_ids f WHERE f.looked <= %(jobs)s) k
      WHERE k.to_id < %(before_id)s::bigint
-), heads AS MATERIALIZED (
+), lane_cursors AS MATERIALIZED (
     SELECT j.lane_id, j.passed_below FROM awa.lane_passed j WHERE {places}
-), passed AS MATERIALIZED (
+), claimed_jobs AS MATERIALIZED (
     SELECT j.id, j.id >= d.to_id AND j.id < %(before_id)s::bigint
        AND {raw} AS matches
-      FROM down d CROSS JOIN heads h CROSS JOIN LATERAL (
+      FROM lower_bound d CROSS JOIN lane_cursors h CROSS JOIN LATERAL (
            SELECT e.job_id AS id, e.kind, e.args, coalesce(e.tags, '{{}}') AS tags,
                   coalesce(e.errors, '[]') AS errors,
                   coalesce(e.run_at, e.created_at) AS run_at, e.created_at
@@ -209,19 +209,19 @@ WITH walked AS MATERIALIZED (
               AND e.lane_seq < h.passed_below OFFSET 0) j
      LIMIT %(passed_max)s + 1
 )
-SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
-  FROM (SELECT CASE WHEN (SELECT count(*) FROM passed) <= %(passed_max)s
-               THEN (SELECT d.to_id FROM down d) END AS to_id) d
+SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
+  FROM (SELECT CASE WHEN (SELECT count(*) FROM claimed_jobs) <= %(passed_max)s
+               THEN (SELECT d.to_id FROM lower_bound d) END AS to_id) d
   LEFT JOIN LATERAL (
        SELECT u.*
          FROM ((SELECT {waiting_columns}
-                  FROM (SELECT unnest(f.ids) AS id FROM found f) w
+                  FROM (SELECT unnest(f.ids) AS id FROM page_ids f) w
                  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e WHERE e.job_id = w.id
                                       ORDER BY e.lane_seq DESC LIMIT 1) r
                   JOIN awa.lanes l ON l.lane_id = r.lane_id)
                UNION ALL
                (SELECT j.*
-                  FROM (SELECT DISTINCT p.id FROM passed p WHERE p.matches ORDER BY p.id DESC) p
+                  FROM (SELECT DISTINCT p.id FROM claimed_jobs p WHERE p.matches ORDER BY p.id DESC) p
                  CROSS JOIN LATERAL (SELECT * FROM awa.lane_places j WHERE j.id = p.id
                                         AND j.state <> 'available' AND {predicate} OFFSET 0) j
                  LIMIT %(max_rows)s)
@@ -260,7 +260,7 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 -- name: places_running
 -- Matching running jobs. {predicate} is a compiled filter for the alias j.
 -- index: as awa.open_attempts, then ready_entries (job_id)
--- bound: the open attempts of all runtimes
+-- bound: the open attempts of all workers
 -- params: before_id, max_rows, and those of the filter
 (SELECT j.* FROM awa.lane_places j
   WHERE j.id = ANY (ARRAY(
@@ -284,20 +284,20 @@ SELECT d.to_id, (SELECT f.waiting FROM found f) AS waiting, {columns}
 --        page must not be used.
 -- params: before_id, max_rows, jobs, lane_queues and lane_priority (null: all lanes), and those of
 --         the filter: {predicate} over alias j
-WITH walked AS MATERIALIZED (
+WITH waiting_jobs AS MATERIALIZED (
     SELECT count(*) AS looked, coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
       FROM (SELECT j.id, {predicate} AS hit
               FROM awa.available_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint) j
              LIMIT %(jobs)s + 1) j
-), found AS MATERIALIZED (
+), page_ids AS MATERIALIZED (
     SELECT w.looked, cardinality(w.ids) AS waiting,
            ARRAY(SELECT k.id FROM unnest(w.ids) k(id)
                   WHERE k.id < %(before_id)s::bigint
                   ORDER BY k.id DESC LIMIT %(max_rows)s) AS ids
-      FROM walked w
+      FROM waiting_jobs w
 )
 SELECT f.looked, f.waiting, {columns}
-  FROM found f
+  FROM page_ids f
   LEFT JOIN LATERAL (
        SELECT {waiting_columns}
          FROM unnest(f.ids) p(id)

@@ -36,16 +36,16 @@ _EFFECTS: Final = {
 _LOSSES: Final = ("expired", "cancelled", "deleted")
 
 
-def check_per(given: object, *, field: str = "per") -> str:
+def check_per(per: object, *, field: str = "per") -> str:
     """Check the value by which jobs are split. Raises ValidationError."""
     if not (
-        isinstance(given, str)
-        and len(given) <= PER_MAX_CHARS
-        and given.isprintable()
-        and _PER.fullmatch(given)
+        isinstance(per, str)
+        and len(per) <= PER_MAX_CHARS
+        and per.isprintable()
+        and _PER.fullmatch(per)
     ):
-        raise invalid_field(field, f"expected {PER_EXAMPLES}, got {str(given)[:100]!r}")
-    return given
+        raise invalid_field(field, f"expected {PER_EXAMPLES}, got {str(per)[:100]!r}")
+    return per
 
 
 def is_hidden(per: object, mask: Mask) -> bool:
@@ -128,13 +128,15 @@ def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | 
 
 def one_line(value: str) -> str:
     """Return a value as one short line, with its control characters escaped."""
-    text = "".join(one if one.isprintable() else repr(one)[1:-1] for one in value) or '""'
+    text = "".join(char if char.isprintable() else repr(char)[1:-1] for char in value) or '""'
     return text if len(text) <= SHOWN_MAX_CHARS else f"{text[: SHOWN_MAX_CHARS - 1]}…"
 
 
 def effect_words(action: str, spec: Mapping[str, Any], subject: str) -> str:
     """Return what an event of a value means for its jobs."""
-    return _EFFECTS.get(action, ("{}", "{}"))[bool(spec.get("observe"))].format(subject) or subject
+    enforced, observed = _EFFECTS.get(action, ("{}", "{}"))
+    template = observed if spec.get("observe") else enforced
+    return template.format(subject) or subject
 
 
 def value_event_words(action: str, details: Mapping[str, Any]) -> str:

@@ -33,7 +33,9 @@ class Predicate:
     @property
     def cost(self) -> Cost:
         """Return `index` if at least one field reduces the rows to read."""
-        return "index" if any(one.cost == "index" for one in self.conditions.values()) else "scan"
+        return (
+            "index" if any(field.cost == "index" for field in self.conditions.values()) else "scan"
+        )
 
     @property
     def asks_for_places_only(self) -> bool:
@@ -84,7 +86,7 @@ _STORED: Final = {
 
 
 def compile_filter(
-    given: JobFilter,
+    job_filter: JobFilter,
     *,
     recheck: bool = False,
     ids: bool = True,
@@ -101,29 +103,31 @@ def compile_filter(
     `awa.jobs`, which saves look-ups. `reads_all` is for statements that walk through all jobs, and
     `reads_few` for those that see only what a prefilter has left.
     """
-    refuse_hidden_fields(given)
-    if given.near_matches == "accept" and given.args_in is not None:  # see `near_matches.settle`
+    refuse_hidden_fields(job_filter)
+    if (
+        job_filter.near_matches == "accept" and job_filter.args_in is not None
+    ):  # see `near_matches.settle`
         hint = "write the values as the jobs have them"
         raise invalid_field("near_matches", "accept works in job lists and operations", hint=hint)
-    if given.matches_nothing():
+    if job_filter.matches_nothing():
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
-    fields = {name: value for name, value in given.given().items() if ids or name != "ids"}
+    fields = {name: value for name, value in job_filter.given().items() if ids or name != "ids"}
     sql_of = partial(_sql_of_field, reads_all=reads_all, reads_few=recheck or reads_few)
     texts, params = _conditions(fields, "o.filter" if stored else None, sql_of)
-    if recheck and given.state in _DEFERRED:
+    if recheck and job_filter.state in _DEFERRED:
         texts["state"] = _with_parameter(_PROMOTED, "state")
-    if recheck and _DEFERRED.intersection(given.states or ()):
+    if recheck and _DEFERRED.intersection(job_filter.states or ()):
         params["f_states"] = [*fields["states"], JobState.AVAILABLE]
-    if whole_rows and given.release is not None:
+    if whole_rows and job_filter.release is not None:
         release = _RELEASE_OF_MANY if reads_all else _RELEASE_OF_ROW
         texts["release"] = _with_parameter(release, "release")
-    for name in () if given.large_args else texts.keys() & COMPARING_FIELDS:
+    for name in () if job_filter.large_args else texts.keys() & COMPARING_FIELDS:
         texts[name] = f"CASE WHEN awa.args_are_small(j.args) THEN {texts[name]} ELSE false END"
     negations = Counter[str]()
-    for at, excluded in enumerate(given.exclusions):
+    for at, excluded in enumerate(job_filter.exclusions):
         source = f"o.filter -> 'exclude' -> {at}" if stored else None
-        text, values = _negated(excluded, source, sql_of, parses_large=bool(given.large_args))
+        text, values = _negated(excluded, source, sql_of, parses_large=bool(job_filter.large_args))
         # Numbered per field, so that a part of the filter has the same names for its parameters.
         for name, value in values.items():
             negations[name] += 1
@@ -211,19 +215,19 @@ class Split:
     priority: int | None
 
     @classmethod
-    def of(cls, given: JobFilter) -> Self:
+    def of(cls, job_filter: JobFilter) -> Self:
         """Split a filter."""
         lane: dict[str, Any] = {}
         row: dict[str, Any] = {}
-        for name, value in given.given().items():
+        for name, value in job_filter.given().items():
             if name != "state":
                 (lane if name in LANE_FIELDS else row)[name] = value
         return cls(
             _compiled(lane),
             _compiled(row),
             _compiled({name: row[name] for name in row.keys() & RAW_FIELDS}),
-            _queues(given.queue, given.queues),
-            given.priority,
+            _queues(job_filter.queue, job_filter.queues),
+            job_filter.priority,
         )
 
     @property
@@ -237,10 +241,10 @@ class Split:
         return {**self.places.params, **self.rows.params, **self.lanes}
 
 
-def _queues(one: str | None, several: Sequence[str] | None) -> list[str] | None:
-    if one is None:
-        return None if several is None else list(several)
-    return [one] if several is None or one in several else []
+def _queues(queue: str | None, queues: Sequence[str] | None) -> list[str] | None:
+    if queue is None:
+        return None if queues is None else list(queues)
+    return [queue] if queues is None or queue in queues else []
 
 
 def _compiled(fields: dict[str, Any]) -> Predicate:

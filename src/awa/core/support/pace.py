@@ -80,8 +80,8 @@ class Pace:
         is_slow = seconds > SLOW_FACTOR * goal_s and self._since_probe >= PROBE_AFTER_MIN_STEPS
         is_outdated = goal_s > self.target_s and self._since_probe >= PROBE_AFTER_MAX_STEPS
         self._probes_next = is_slow or is_outdated
-        wanted = rows * goal_s / max(seconds, 1e-6)
-        self._set(min(max(wanted, self.rows / self.growth), self.rows * self.growth))
+        ideal_rows = rows * goal_s / max(seconds, 1e-6)
+        self._set(min(max(ideal_rows, self.rows / self.growth), self.rows * self.growth))
 
     def cap(self, rows: float) -> None:
         """Take at most this many rows next, even fewer than the minimum, whatever the time says."""

@@ -195,14 +195,14 @@ class _Batcher:
 
     def _check(self, results: object, count: int) -> None:
         if not isinstance(results, list | tuple):
-            got = type(results).__name__
+            returned = type(results).__name__
         elif len(results) != count:
-            got = f"a list of length {len(results)}"
+            returned = f"a list of length {len(results)}"
         else:
             return
         raise ValueError(
             f"{self.name} must return a list of length {count}, with a result or an exception for "
-            f"each value, but returned {got}"
+            f"each value, but returned {returned}"
         )
 
     async def _leave(

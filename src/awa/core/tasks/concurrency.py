@@ -24,8 +24,8 @@ class Concurrency:
 
     def key_of(self, args: object) -> str | None:
         """Return the key of a job with these arguments. Raises ValidationError."""
-        found = filled(self.key, args, "concurrency_key")
-        return None if found is None else check_concurrency_key(found)
+        key = filled(self.key, args, "concurrency_key")
+        return None if key is None else check_concurrency_key(key)
 
 
 def concurrency(key: KeyOf | None, limit: int | None) -> Concurrency | None:

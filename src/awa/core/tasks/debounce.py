@@ -83,15 +83,19 @@ class Debouncing:
             return Concurrency(self.key)
         return Concurrency(f"debounce:{self.kind}:{self.key}")
 
-    def add_keys(self, options: dict[str, Any], args: object, given: Mapping[str, Any]) -> None:
-        """Add the keys of a call to its options, of which the caller has `given` some."""
-        _refuse_conflicts(given)
+    def add_keys(
+        self, options: dict[str, Any], args: object, call_options: Mapping[str, Any]
+    ) -> None:
+        """Add the debounce keys to `options`. `call_options` are what the caller has passed."""
+        _refuse_conflicts(call_options)
         key = filled(self.key, args, "debounce.key")
         if key is None:
             return
         if not isinstance(key, str):
-            got = type(key).__name__
-            raise invalid_field("debounce.key", f"must return a string or None, got {got}")
+            returned_type = type(key).__name__
+            raise invalid_field(
+                "debounce.key", f"must return a string or None, got {returned_type}"
+            )
         name = f"debounce:{self.kind}:{key}"
         try:
             check_concurrency_key(name)
@@ -110,10 +114,12 @@ def debouncing(
     options: Mapping[str, Any], kind: str, signature: Signature | None, *, is_workflow: bool
 ) -> Debouncing | None:
     """Check the debounce among the options of a task. Raises ValidationError."""
-    if (given := options.get("debounce")) is None:
+    if (debounce := options.get("debounce")) is None:
         return None
-    if not isinstance(given, Debounce):
-        raise invalid_field("debounce", f"expected awa.Debounce(key=…, seconds=…), got {given!r}")
+    if not isinstance(debounce, Debounce):
+        raise invalid_field(
+            "debounce", f"expected awa.Debounce(key=…, seconds=…), got {debounce!r}"
+        )
     if is_workflow:
         raise invalid_field(
             "debounce",
@@ -121,13 +127,13 @@ def debouncing(
             hint="debounce a task that enqueues the workflow",
         )
     _refuse_conflicts(options)
-    if signature is not None and isinstance(given.key, str):
+    if signature is not None and isinstance(debounce.key, str):
         parameters = wrapping(signature.function).signature.parameters
-        for _, name, _, _ in Formatter().parse(given.key):
+        for _, name, _, _ in Formatter().parse(debounce.key):
             if name is not None and name not in parameters:
                 problem = f"{name!r} is not a parameter of {signature.name}"
                 raise invalid_field("debounce.key", f"{problem}; {suggestion(name, parameters)}")
-    return Debouncing(kind, given.key, _times(given))
+    return Debouncing(kind, debounce.key, _times(debounce))
 
 
 def first_run_at(options: Mapping[str, Any], created_at: datetime) -> datetime:
@@ -139,23 +145,23 @@ def first_run_at(options: Mapping[str, Any], created_at: datetime) -> datetime:
 
 
 def _refuse_conflicts(options: Mapping[str, Any]) -> None:
-    for name, why in _CONFLICTS.items():
+    for name, reason in _CONFLICTS.items():
         if options.get(name) is not None:
-            raise invalid_field(name, f"can't be combined with debounce, because {why}")
+            raise invalid_field(name, f"can't be combined with debounce, because {reason}")
 
 
-def _times(given: Debounce) -> dict[str, float | None]:
-    limit = given.max_seconds
+def _times(debounce: Debounce) -> dict[str, float | None]:
+    limit = debounce.max_seconds
     return {
-        "seconds": _seconds(given.seconds, "debounce.seconds"),
+        "seconds": _seconds(debounce.seconds, "debounce.seconds"),
         "max_seconds": None if limit is None else _seconds(limit, "debounce.max_seconds"),
     }
 
 
-def _seconds(given: object, field: str) -> float:
-    seconds = given.total_seconds() if isinstance(given, timedelta) else given
+def _seconds(duration: object, field: str) -> float:
+    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
     if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise invalid_field(field, f"expected seconds or a timedelta, got {given!r}")
+        raise invalid_field(field, f"expected seconds or a timedelta, got {duration!r}")
     if not 0 < seconds <= WAIT_MAX_S:
         raise invalid_field(field, f"must be above 0 and at most {WAIT_MAX_S} s, got {seconds}")
     return float(seconds)

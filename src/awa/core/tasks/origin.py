@@ -124,8 +124,8 @@ def _named(name: str) -> list[Any]:
 def _fingerprint(function: object) -> tuple[str, ...]:
     """Return the true names of the layers, which `functools.wraps` doesn't replace."""
     return tuple(
-        one.__code__.co_qualname if type(one) is FunctionType else type(one).__qualname__
-        for one in layers(function)
+        layer.__code__.co_qualname if type(layer) is FunctionType else type(layer).__qualname__
+        for layer in layers(function)
     )
 
 

@@ -90,14 +90,18 @@ def parameters_of(task: Task[Any]) -> Accepted:
 
 def unknown_arguments(task: Task[Any], text: bytes | str) -> list[str]:
     """Return the names of a job's arguments that its task would ignore or refuse."""
-    known = _names_of(task.args_type) if task.signature is None else task.signature.stored_names
-    if known is None:
+    accepted = _names_of(task.args_type) if task.signature is None else task.signature.stored_names
+    if accepted is None:
         return []
     try:
         stored = orjson.loads(text)
     except ValueError:  # reading the arguments reports it
         return []
-    return [] if type(stored) is not dict or known.issuperset(stored) else sorted({*stored} - known)
+    return (
+        []
+        if type(stored) is not dict or accepted.issuperset(stored)
+        else sorted({*stored} - accepted)
+    )
 
 
 @per_class

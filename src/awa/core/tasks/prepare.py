@@ -292,8 +292,10 @@ def complete_options(
     job_options = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}
     if "expires" in job_options:
         if job_options.get("unique_opts", {}).get("on_conflict") == "replace":
-            why = "because a replaced job keeps the time of its first enqueue"
-            raise invalid_field("expires", f'can\'t be combined with on_conflict "replace", {why}')
+            reason = "because a replaced job keeps the time of its first enqueue"
+            raise invalid_field(
+                "expires", f'can\'t be combined with on_conflict "replace", {reason}'
+            )
         expires = check_metadata({EXPIRES_KEY: job_options.pop("expires")})
         job_options["metadata"] = job_options.get("metadata", {}) | expires
     # A workflow links its children itself.

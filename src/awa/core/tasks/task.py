@@ -269,14 +269,14 @@ class Tasks:
     ) -> Task[A]:
         """Register a handler. Raises ValidationError, and Conflict if the kind has one."""
         check_args_type(args_type)
-        known = TaskOptions.__annotations__
-        for name in options.keys() - known.keys():
-            instead = _FROM_CELERY.get(name) or suggestion(name, known)
+        valid_options = TaskOptions.__annotations__
+        for name in options.keys() - valid_options.keys():
+            instead = _FROM_CELERY.get(name) or suggestion(name, valid_options)
             raise invalid_field(name, f"is not an option of a task; {instead}")
         if (kind := options.get("kind")) is None:
             kind = kind_of(args_type) if signature is None else signature.name
-        given: Any = {name: options.get(name) for name in _JobDefaults.__annotations__}
-        defaults = self.defaults | check_options(given)
+        job_defaults: Any = {name: options.get(name) for name in _JobDefaults.__annotations__}
+        defaults = self.defaults | check_options(job_defaults)
         function = handler if signature is None else signature.function
         is_workflow = getattr(handler, "is_workflow", False) is True
         debounce = debouncing(options, kind, signature, is_workflow=is_workflow)
@@ -308,7 +308,9 @@ class Tasks:
             unknown_args=check_unknown_args(options.get("unknown_args")),
         )
         _check_execution(task, options.get("executor"))
-        self.include([task, *(replace(task, kind=one) for one in task.aliases if one != kind)])
+        self.include(
+            [task, *(replace(task, kind=alias) for alias in task.aliases if alias != kind)]
+        )
         if task.origin is not None:
             task.origin.register()
         return task
@@ -331,7 +333,7 @@ class Tasks:
 
     def call_plain(self, handler: Handler[Any], job: Job[Any]) -> object:
         """Call a plain handler or step in this thread, through the plain middleware."""
-        return call_through([each.function for each in self.plain_middleware], handler, job)
+        return call_through([layer.function for layer in self.plain_middleware], handler, job)
 
     def add_lifespan(self, function: Lifespan) -> None:
         """Register a lifespan. Raises ValidationError."""
@@ -437,21 +439,21 @@ def _aliases(options: TaskOptions[Any]) -> list[str]:
     return [check_kind(alias, field="aliases") for alias in aliases]
 
 
-def _exception_classes(given: Any) -> tuple[type[BaseException], ...] | None:
-    if given is None:
+def _exception_classes(option: Any) -> tuple[type[BaseException], ...] | None:
+    if option is None:
         return None
-    classes = tuple(given) if isinstance(given, list | tuple | set) else (given,)
-    if not all(isinstance(one, type) and issubclass(one, BaseException) for one in classes):
-        raise invalid_field("autoretry_for", f"expected a tuple of exception types, got {given!r}")
+    classes = tuple(option) if isinstance(option, list | tuple | set) else (option,)
+    if not all(isinstance(cls, type) and issubclass(cls, BaseException) for cls in classes):
+        raise invalid_field("autoretry_for", f"expected a tuple of exception types, got {option!r}")
     return classes
 
 
-def _callable(ask: Any, field: str) -> Any:
-    if ask is None:
+def _callable(function: Any, field: str) -> Any:
+    if function is None:
         return None
-    if not callable(ask) or inspect.iscoroutinefunction(ask):
-        raise invalid_field(field, f"expected a plain function of the job, got {ask!r}")
-    return ask
+    if not callable(function) or inspect.iscoroutinefunction(function):
+        raise invalid_field(field, f"expected a plain function of the job, got {function!r}")
+    return function
 
 
 def call_through(

@@ -163,14 +163,14 @@ def plural(word: str, number: float | None) -> str:
 
 def format_span(seconds: float) -> str:
     """Return a rounded duration: "under 1 s", "45 s", "3 min", "2 h 5 min", "45 d"."""
-    left = round(abs(seconds))
+    total_s = round(abs(seconds))
     for unit, smaller in (("d", "h"), ("h", "min"), ("min", None), ("s", None)):
-        whole, rest = divmod(left, int(UNIT_S[unit]))
-        if not whole:
+        amount, rest = divmod(total_s, int(UNIT_S[unit]))
+        if not amount:
             continue
         # A second unit matters for 2 h 5 min, but not for 3 min or 45 d.
-        part = rest // int(UNIT_S[smaller]) if smaller and whole < 10 else 0
-        return f"{whole:,} {unit}" + (f" {part} {smaller}" if part else "")
+        part = rest // int(UNIT_S[smaller]) if smaller and amount < 10 else 0
+        return f"{amount:,} {unit}" + (f" {part} {smaller}" if part else "")
     return "under 1 s"
 
 
@@ -265,11 +265,11 @@ def rate(value: float | None) -> str:
     return f"{value:,.1f}/s" if value < 9.95 and value != round(value) else f"{value:,.0f}/s"
 
 
-def share(part: float | None, whole: float | None) -> str:
+def share(part: float | None, out_of: float | None) -> str:
     """Format a percentage. Never rounds up to 100 % or down to 0 %."""
-    if part is None or not whole:
+    if part is None or not out_of:
         return DASH
-    percent = 100 * part / whole
+    percent = 100 * part / out_of
     if 0 < percent < 1:
         return f"<1{_SPACE}%"
     if 99 < percent < 100:
@@ -314,7 +314,7 @@ def brief(value: Any) -> str:
         text = "(too large to show)"
     else:
         pairs = islice(value.items(), BRIEF_MAX_CHARS // 4)
-        text = " ".join(f"{name}={_short_json(one)}" for name, one in pairs)
+        text = " ".join(f"{name}={_short_json(argument)}" for name, argument in pairs)
     return shortened(" ".join(text[: 2 * BRIEF_MAX_CHARS].splitlines()), BRIEF_MAX_CHARS)
 
 

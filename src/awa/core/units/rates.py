@@ -30,12 +30,12 @@ def read_rate(text: str, *, field: str = "rate") -> tuple[int, float]:
     """Parse a rate such as `100/s`, `20/min`, `1000/h` or `5/10s` into (jobs, seconds). Raises
     ValidationError.
     """
-    found = _RATE.fullmatch(text)
-    period = duration((found[2] or "1") + found[3]) if found else None
-    if found is None or period is None:
+    match = _RATE.fullmatch(text)
+    period = duration((match[2] or "1") + match[3]) if match else None
+    if match is None or period is None:
         raise invalid_field(
             field, f"expected jobs per time, such as 100/s, 20/min or 5/10s, got {text!r}"
         )
     if period.total_seconds() > PERIOD_MAX_S:
         raise invalid_field(field, f"the period can be at most one day, got {text!r}")
-    return int(found[1]), period.total_seconds()
+    return int(match[1]), period.total_seconds()

@@ -57,19 +57,19 @@ def read_time(value: object, *, dates: bool = False) -> datetime:
             raise _no_offset(value.isoformat(), value)
         return value
     if not isinstance(value, str):
-        seen = f"{type(value).__name__} {repr(value)[:TEXT_MAX_CHARS]}"
-        raise InvalidTime(f"expected a date and time, got {seen}")
+        received = f"{type(value).__name__} {repr(value)[:TEXT_MAX_CHARS]}"
+        raise InvalidTime(f"expected a date and time, got {received}")
     text, shown = _plain(value), repr(value[:TEXT_MAX_CHARS])
-    found = _TIME.fullmatch(text)
-    if found is None:
+    match = _TIME.fullmatch(text)
+    if match is None:
         raise InvalidTime(f"{shown} is not a date and time", *_corrected(text))
     try:
-        moment = _moment(found)
+        moment = _moment(match)
     except ValueError as error:
         raise InvalidTime(f"{shown} is not a date and time: {error}") from None
     if moment.tzinfo is not None:
         return moment
-    if dates and found["clock"] is None:
+    if dates and match["clock"] is None:
         return moment.replace(tzinfo=UTC)
     raise _no_offset(shown, moment)
 
@@ -80,9 +80,9 @@ def time_of_day(text: str, now: datetime, *, past: bool) -> datetime | None:
     """
     if not re.match(r"\s*\d\d?:", text):
         return None
-    found = _TIME_OF_DAY.fullmatch(_plain(text))
+    match = _TIME_OF_DAY.fullmatch(_plain(text))
     try:
-        clock = _clock(found["clock"], found["zone"]) if found else None
+        clock = _clock(match["clock"], match["zone"]) if match else None
     except ValueError:
         clock = None
     if clock is None:
@@ -105,16 +105,16 @@ def typed_time(value: object, now: datetime, zone: tzinfo | None, *, past: bool)
         return (now - length if past else now + length).astimezone(zone)
     if text.lower() == "now":
         return now.astimezone(zone)
-    found = _DAY_AND_TIME.fullmatch(_plain(text))
-    if not (found and (found["day"] or found["clock"])):
+    match = _DAY_AND_TIME.fullmatch(_plain(text))
+    if not (match and (match["day"] or match["clock"])):
         return read_time(value)
     try:
-        clock = _clock(found["clock"] or "00", found["zone"])
+        clock = _clock(match["clock"] or "00", match["zone"])
         today = now.astimezone(clock.tzinfo or zone).date()
-        if found["day"] in _DAYS:
-            days = [today + timedelta(_DAYS[found["day"]])]
-        elif found["day"]:
-            days = [date.fromisoformat(found["day"])]
+        if match["day"] in _DAYS:
+            days = [today + timedelta(_DAYS[match["day"]])]
+        elif match["day"]:
+            days = [date.fromisoformat(match["day"])]
         else:
             days = [today, today + timedelta(-1 if past else 1)]
         moments = [datetime.combine(day, clock, clock.tzinfo or zone) for day in days]
@@ -129,9 +129,9 @@ def _plain(text: str) -> str:
     return " ".join(text.split()).upper().replace("\N{MINUS SIGN}", "-")
 
 
-def _moment(found: re.Match[str]) -> datetime:
-    clock = _clock(found["clock"] or "00", found["zone"])
-    return datetime.combine(date.fromisoformat(found["date"]), clock)
+def _moment(match: re.Match[str]) -> datetime:
+    clock = _clock(match["clock"] or "00", match["zone"])
+    return datetime.combine(date.fromisoformat(match["date"]), clock)
 
 
 def _clock(clock: str, zone: str | None) -> time:
@@ -155,9 +155,9 @@ def _corrected(text: str) -> list[str]:
     text = text[:TEXT_MAX_CHARS]
     for pattern, replacement in _CORRECTIONS:
         text = re.sub(pattern, replacement, text)
-    found = _TIME.fullmatch(text)
+    match = _TIME.fullmatch(text)
     try:
-        moment = _moment(found) if found else None
+        moment = _moment(match) if match else None
     except ValueError:
         moment = None
     if moment is None:
@@ -199,8 +199,8 @@ def duration(text: str) -> timedelta | None:
     years.
     """
     seconds, at = 0.0, 0
-    while found := _PART.match(text, at):
-        seconds, at = seconds + float(found[1]) * UNIT_S[str(found.lastgroup)], found.end()
+    while match := _PART.match(text, at):
+        seconds, at = seconds + float(match[1]) * UNIT_S[str(match.lastgroup)], match.end()
     if not 0 < at == len(text) or seconds > DURATION_MAX.total_seconds():
         return None
     return timedelta(seconds=seconds)

@@ -39,23 +39,23 @@ class Idle:
     is_sure: bool = True
 
 
-def has_any(given: JobFilter) -> bool:
+def has_any(job_filter: JobFilter) -> bool:
     """Return whether a filter excludes something."""
-    return bool(given.tags_none or given.exclude) or given.is_workflow is False
+    return bool(job_filter.tags_none or job_filter.exclude) or job_filter.is_workflow is False
 
 
-async def find(conn: Connection, given: JobFilter) -> Idle:
+async def find(conn: Connection, job_filter: JobFilter) -> Idle:
     """Look for jobs that match the rest of the filter, and that an exclusion leaves out."""
-    if not has_any(given):
+    if not has_any(job_filter):
         return Idle()
 
-    wider = given.model_copy(update={"tags_none": None, "exclude": None})
+    wider = job_filter.model_copy(update={"tags_none": None, "exclude": None})
     jobs = relation_for(wider)
-    others = {_shown(fields): fields for fields in _single_values(given)}
+    others = {_shown(fields): fields for fields in _single_values(job_filter)}
 
     async def ask(name: str, **changes: object) -> list[Row]:
         rest = compile_filter(wider.model_copy(update=changes))
-        params = {**rest.params, "tags": given.tags_none, "sample": SAMPLE_JOBS}
+        params = {**rest.params, "tags": job_filter.tags_none, "sample": SAMPLE_JOBS}
         statement = run.statement(name).format(jobs=jobs, filter=rest.sql)
         return await run.rows_of(conn, statement, params)
 
@@ -63,20 +63,20 @@ async def find(conn: Connection, given: JobFilter) -> Idle:
         if "is_workflow" in fields:
             return bool(await ask("advising/any_job", **fields))
         rest = compile_filter(wider)
-        kept = compile_filter(JobFilter.model_construct(exclude=[fields]))
-        left_out = sql.SQL("{} AND NOT ({})").format(rest.sql, kept.sql)
+        not_excluded = compile_filter(JobFilter.model_construct(exclude=[fields]))
+        left_out = sql.SQL("{} AND NOT ({})").format(rest.sql, not_excluded.sql)
         statement = run.statement("advising/any_job").format(jobs=jobs, filter=left_out)
-        return bool(await run.rows_of(conn, statement, rest.params | kept.params))
+        return bool(await run.rows_of(conn, statement, rest.params | not_excluded.params))
 
-    if given.is_workflow is False:
+    if job_filter.is_workflow is False:
         others["-is:workflow"] = {"is_workflow": True}
     try:
         async with bounded(conn, "checking the exclusions", "try again", max_ms=CHECK_MAX_MS):
-            tags = await ask("advising/unused_tags") if given.tags_none else []
+            tags = await ask("advising/unused_tags") if job_filter.tags_none else []
             used = await ask("advising/some_tags") if tags else []
             terms = [term for term, fields in others.items() if not await excludes_a_job(fields)]
     except TooSlow:
-        return Idle(given.tags_none or (), list(others), is_sure=False)
+        return Idle(job_filter.tags_none or (), list(others), is_sure=False)
     return Idle([row["tag"] for row in tags], terms, await copies.suggestible(conn, used))
 
 
@@ -84,9 +84,9 @@ def _shown(fields: dict[str, Any]) -> str:
     return f"-{write(masked_filter(fields, hidden_in_output.get()))}"
 
 
-def _single_values(given: JobFilter) -> Iterator[dict[str, Any]]:
+def _single_values(job_filter: JobFilter) -> Iterator[dict[str, Any]]:
     """Yield the exclusions, with one for each listed name, because any of them can be misspelt."""
-    for part in given.exclusions:
+    for part in job_filter.exclusions:
         yield from ({"kind": kind} for kind in part.kinds or ())
         yield from ({"queue": queue} for queue in part.queues or ())
         yield from ({"concurrency_key": key} for key in part.concurrency_keys or ())
@@ -97,17 +97,17 @@ def _single_values(given: JobFilter) -> Iterator[dict[str, Any]]:
 def remarks(parts: Sequence[Idle]) -> list[str]:
     """Return a sentence for each exclusion that has no effect in any database."""
     tags = sorted(set.intersection(*(set(part.tags) for part in parts))) if parts else []
-    known = [tag for part in parts for tag in part.known]
-    terms = {word("-tag", tag): nearest(tag, known) for tag in tags[:SHOWN_MAX_COUNT]}
+    used_tags = [tag for part in parts for tag in part.known]
+    terms = {word("-tag", tag): nearest(tag, used_tags) for tag in tags[:SHOWN_MAX_COUNT]}
     for term in parts[0].terms if parts else ():
         if all(term in part.terms for part in parts):
             terms[shortened(term, SHOWN_MAX_CHARS)] = None
     if not all(part.is_sure for part in parts):
         return [f"Checking that {term} excludes a job took too long." for term in terms]
-    found = [
+    sentences = [
         f"{term} excludes nothing: the search selects the same jobs without it."
         + (f" Did you mean {meant!r}?" if meant else "")
         for term, meant in terms.items()
     ]
     more = len(tags) - SHOWN_MAX_COUNT
-    return found + ([f"Other excluded tags that no job has: {more:,}."] if more > 0 else [])
+    return sentences + ([f"Other excluded tags that no job has: {more:,}."] if more > 0 else [])

@@ -28,33 +28,35 @@ _RETENTION: Final = (
 
 
 async def hints(
-    target: Connection | Databases, given: JobFilter, *, without: Collection[str] = ()
+    target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
 ) -> list[str]:
     """Return sentences for a search that has found nothing. `without` is as in `remarks.about`."""
-    others = await other_states(target, given, without=without)
-    return [*others, *advice(given), *await reach(target, given, without=without)]
+    others = await other_states(target, job_filter, without=without)
+    return [*others, *advice(job_filter), *await reach(target, job_filter, without=without)]
 
 
 async def other_states(
-    target: Connection | Databases, given: JobFilter, *, without: Collection[str] = ()
+    target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
 ) -> list[str]:
     """Return a sentence if a search would find jobs without its state."""
-    wider = given.model_copy(update={"state": None, "states": None})
-    if wider == given or wider.is_empty() or wider.has_list:
+    wider = job_filter.model_copy(update={"state": None, "states": None})
+    if wider == job_filter or wider.is_empty() or wider.has_list:
         return []
     command = shlex.join(["awa", "job", "list", write(wider)])
 
     async def count(_: str, conn: Connection) -> list[Row]:
         async with bounded(conn, "counting other states", "try again", max_ms=STATES_MAX_MS):
-            found = await narrow(conn, wider)
+            narrowed = await narrow(conn, wider)
             statement = run.statement("advising/states").format(
-                jobs=found.jobs, filter=found.predicate.sql
+                jobs=narrowed.jobs, filter=narrowed.predicate.sql
             )
-            return await run.rows_of(conn, statement, found.predicate.params)
+            return await run.rows_of(conn, statement, narrowed.predicate.params)
 
-    asked = {name: one for name, one in as_databases(target).items() if name not in without}
+    reachable = {
+        name: borrow for name, borrow in as_databases(target).items() if name not in without
+    }
     try:
-        parts = (await gather(asked, count)).results.values()
+        parts = (await gather(reachable, count)).results.values()
     except TooSlow:
         return [f"Jobs in other states weren't counted. To search them too: {command}"]
     jobs = sum((Counter({row["state"]: row["jobs"] for row in rows}) for rows in parts), Counter())
@@ -70,16 +72,25 @@ def field(sentences: list[str]) -> dict[str, list[str]]:
 
 
 async def reach(
-    target: Connection | Databases, given: JobFilter, *, without: Collection[str] = ()
+    target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
 ) -> list[str]:
     """Return how far back a search could look. Nothing if it is only for unfinished jobs."""
-    states = {given.implied_state} if given.implied_state else set(given.states or JobState)
-    if given.is_empty() or given.matches_nothing() or not states & TERMINAL_STATES:
+    states = (
+        {job_filter.implied_state}
+        if job_filter.implied_state
+        else set(job_filter.states or JobState)
+    )
+    if job_filter.is_empty() or job_filter.matches_nothing() or not states & TERMINAL_STATES:
         return []
-    asked = {name: one for name, one in as_databases(target).items() if name not in without}
-    found = await gather(asked, lambda _, conn: run.rows(conn, "advising/history"))
-    oldest = {name: [_oldest(row, states)] for name, (row,) in found.results.items()}
-    return remarks.by_database(oldest) + [_RETENTION] * (JobState.COMPLETED in states)
+    reachable = {
+        name: borrow for name, borrow in as_databases(target).items() if name not in without
+    }
+    gathered = await gather(reachable, lambda _, conn: run.rows(conn, "advising/history"))
+    oldest = {name: [_oldest(row, states)] for name, (row,) in gathered.results.items()}
+    sentences = remarks.by_database(oldest)
+    if JobState.COMPLETED in states:
+        sentences.append(_RETENTION)
+    return sentences
 
 
 def _oldest(row: Row, states: set[JobState]) -> str:
@@ -102,19 +113,19 @@ def _oldest(row: Row, states: set[JobState]) -> str:
     return f"The search could not look back, because no {' or '.join(absent)} job is stored."
 
 
-def wider_search(given: JobFilter) -> str | None:
+def wider_search(job_filter: JobFilter) -> str | None:
     """Return the search with `anywhere:` in place of its bare value, if the caller may use it."""
-    if given.text is None or given.anywhere is not None or not may_search_anywhere.get():
+    if job_filter.text is None or job_filter.anywhere is not None or not may_search_anywhere.get():
         return None
-    return write(given.model_copy(update={"text": None, "anywhere": given.text}))
+    return write(job_filter.model_copy(update={"text": None, "anywhere": job_filter.text}))
 
 
-def advice(given: JobFilter) -> list[str]:
+def advice(job_filter: JobFilter) -> list[str]:
     """Return what to write instead of a bare value."""
-    if given.text is None or given.anywhere is not None:
+    if job_filter.text is None or job_filter.anywhere is not None:
         return []
     start = "A value without a field is searched only in kinds, queues and tags."
-    if wider := wider_search(given):
+    if wider := wider_search(job_filter):
         return [f"{start} To search arguments, results and errors, write: {wider}"]
-    example = word("in", f"NAME={given.text}")
+    example = word("in", f"NAME={job_filter.text}")
     return [f"{start} To search an argument, write {example}. Admins can also use anywhere:."]

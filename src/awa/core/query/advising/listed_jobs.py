@@ -80,43 +80,43 @@ def letters_and_digits(value: str) -> str:
     return "".join(char for char in folded if unicodedata.category(char)[0] in "LMN")
 
 
-def key_of(given: JobFilter) -> sql.Composable:
+def key_of(job_filter: JobFilter) -> sql.Composable:
     """Return the text of the job `j` that the filter's list is compared with."""
-    return sql.SQL("j.id::text" if given.args_in is None else ARG_KEY)
+    return sql.SQL("j.id::text" if job_filter.args_in is None else ARG_KEY)
 
 
-def in_any_state(given: JobFilter) -> JobFilter:
+def in_any_state(job_filter: JobFilter) -> JobFilter:
     """Return the filter for the jobs that keep a value from being reported as `no_job`."""
-    if given.args_in is None:
-        return JobFilter.model_construct(ids=given.ids, ids_in=given.ids_in)
-    return given.model_copy(update={"state": None, "states": None})
+    if job_filter.args_in is None:
+        return JobFilter.model_construct(ids=job_filter.ids, ids_in=job_filter.ids_in)
+    return job_filter.model_copy(update={"state": None, "states": None})
 
 
-async def values_of(conn: Connection, given: JobFilter) -> list[str]:
+async def values_of(conn: Connection, job_filter: JobFilter) -> list[str]:
     """Return the distinct values of a filter's list, or else its ids."""
-    if given.args_in is not None and "values" in given.args_in:
-        return list(given.args_in.listed)
-    if given.args_in is None and given.ids is not None:
-        return list(map(str, dict.fromkeys(given.ids)))
-    name = given.ids_in if given.args_in is None else given.args_in["list"]
+    if job_filter.args_in is not None and "values" in job_filter.args_in:
+        return list(job_filter.args_in.listed)
+    if job_filter.args_in is None and job_filter.ids is not None:
+        return list(map(str, dict.fromkeys(job_filter.ids)))
+    name = job_filter.ids_in if job_filter.args_in is None else job_filter.args_in["list"]
     values: list[str] = await run.value(conn, "query/listed_values", {"name": name})
     return values
 
 
-async def check_list(conn: Connection, given: JobFilter) -> None:
+async def check_list(conn: Connection, job_filter: JobFilter) -> None:
     """Raise Forbidden for a hidden argument, and ValidationError for an unknown list."""
-    refuse_hidden_fields(given)
-    if names := given.stored_lists():
+    refuse_hidden_fields(job_filter)
+    if names := job_filter.stored_lists():
         await run.row(conn, "awa.check_lists", {"filter": Jsonb(names)})
 
 
 async def compare(
     conn: Connection,
-    given: JobFilter,
+    job_filter: JobFilter,
     values: Sequence[str],
     max_ms: int | None = None,
     *,
-    found: Found = NOT_SEARCHED,
+    known_jobs: Found = NOT_SEARCHED,
     must_complete: bool = False,
 ) -> Comparison:
     """Look for these values of a checked list among the jobs that match the rest of the filter.
@@ -125,21 +125,21 @@ async def compare(
     themselves goes on to its end, or raises TooSlow.
     """
     max_ms = SEARCH_MAX_MS if max_ms is None else max_ms
-    search = _Search(conn, given, values)
-    await search.among(found.ids)
-    is_complete = found.is_all or await search.exact(math.inf if must_complete else max_ms)
-    if not search.missing or given.args_in is None:
+    search = _Search(conn, job_filter, values)
+    await search.among(known_jobs.ids)
+    is_complete = known_jobs.is_all or await search.exact(math.inf if must_complete else max_ms)
+    if not search.missing or job_filter.args_in is None:
         return Comparison(search.missing, is_complete=is_complete)
     has_all_similar = await search.similar(max_ms)  # which finds equal values too
-    similar = await _similar_by_value(conn, given, search.missing, search.keys)
+    similar = await _similar_by_value(conn, job_filter, search.missing, search.keys)
     return Comparison(search.missing, similar, is_complete or has_all_similar, has_all_similar)
 
 
 async def _similar_by_value(
-    conn: Connection, given: JobFilter, missing: Sequence[str], keys: Mapping[str, int]
+    conn: Connection, job_filter: JobFilter, missing: Sequence[str], keys: Mapping[str, int]
 ) -> dict[str, list[str]]:
     """Return for each missing value the keys that resemble it, and that the list doesn't have."""
-    listed, mask = set(await values_of(conn, given)), hidden_from_filters.get()
+    listed, mask = set(await values_of(conn, job_filter)), hidden_from_filters.get()
     by_form = defaultdict[str, list[str]](list)
     named = replace(mask, is_by_name_only=False, shows_positional=True)
     secrets = await copies.secrets_of(conn, keys.values(), named)
@@ -151,9 +151,11 @@ async def _similar_by_value(
     by_form.pop("", None)
     similar = {}
     for value in missing:
-        whole, *words = _forms(value)
-        alike = by_form.get(whole) or [key for word in words for key in by_form.get(word, ())]
-        if unselected := [key for key in dict.fromkeys(alike) if key not in listed]:
+        full_form, *words = _forms(value)
+        candidates = by_form.get(full_form) or [
+            key for word in words for key in by_form.get(word, ())
+        ]
+        if unselected := [key for key in dict.fromkeys(candidates) if key not in listed]:
             similar[value] = unselected
     return similar
 
@@ -183,53 +185,53 @@ def _forms(value: str) -> list[str]:
 class _Search:
     """Reads jobs, newest first, until no value is `missing`. `keys` are the similar values."""
 
-    def __init__(self, conn: Connection, given: JobFilter, values: Sequence[str]) -> None:
+    def __init__(self, conn: Connection, job_filter: JobFilter, values: Sequence[str]) -> None:
         self.keys: dict[str, int] = {}  # each with the id of a job
         self.missing = list(values)
         self._conn = conn
-        self._given = given
-        self._path = {"f_args_in_path": given.args_in and given.args_in["path"]}
-        self._wanted: Collection[str] = ()
+        self._filter = job_filter
+        self._path = {"f_args_in_path": job_filter.args_in and job_filter.args_in["path"]}
+        self._searched_forms: Collection[str] = ()
 
     async def among(self, ids: Sequence[int]) -> None:
         """Read the keys of these jobs."""
         if ids:
             async with bounded(self._conn, "reading these jobs", NARROW_HINT, max_ms=RANGE_MAX_MS):
-                await self._read_keys(self._given, ids)
+                await self._read_keys(self._filter, ids)
 
     async def exact(self, max_ms: float) -> bool:
         """Search for the missing values. Returns False if the time was up."""
-        return await self._walk(self._given, self._has_missing_value, max_ms)
+        return await self._walk(self._filter, self._has_missing_value, max_ms)
 
     async def similar(self, max_ms: float) -> bool:
         """Search for the letters and digits of missing values. Returns False if the time was up."""
-        rest = self._given.model_copy(update={"args_in": None})
-        wanted = dict.fromkeys(form for value in self.missing for form in _forms(value))
-        searched = list(wanted) if len(wanted) <= PATTERNS_MAX_COUNT else [""]
+        rest = self._filter.model_copy(update={"args_in": None})
+        forms = dict.fromkeys(form for value in self.missing for form in _forms(value))
+        searched = list(forms) if len(forms) <= PATTERNS_MAX_COUNT else [""]
         params = {
-            "large_args": bool(self._given.large_args),
+            "large_args": bool(self._filter.large_args),
             "patterns": [f"%{'%'.join(form)}%" for form in searched],
-            "wanted": orjson.dumps(wanted).decode(),
+            "wanted": orjson.dumps(forms).decode(),
             "max_chars": VALUE_MAX_CHARS,
         }
         of_rest = compile_prefilter(rest)
-        is_similar = run.statement("query/may_be_similar").format(key=key_of(self._given))
+        is_similar = run.statement("query/may_be_similar").format(key=key_of(self._filter))
         prefilter = replace(
             of_rest,
             sql=sql.SQL("{} AND {}").format(of_rest.sql, is_similar),
             params=of_rest.params | self._path | params,
         )
-        self._wanted = wanted
+        self._searched_forms = forms
         return await self._walk(rest, lambda: prefilter, max_ms)
 
     def _has_missing_value(self) -> Predicate:
-        if self._given.args_in is None:
-            return compile_prefilter(self._given)
-        missing = ArgsIn(path=self._given.args_in["path"], values=self.missing)
-        return compile_prefilter(self._given.model_copy(update={"args_in": missing}))
+        if self._filter.args_in is None:
+            return compile_prefilter(self._filter)
+        missing = ArgsIn(path=self._filter.args_in["path"], values=self.missing)
+        return compile_prefilter(self._filter.model_copy(update={"args_in": missing}))
 
     async def _walk(
-        self, given: JobFilter, prefilter: Callable[[], Predicate], max_ms: float
+        self, job_filter: JobFilter, prefilter: Callable[[], Predicate], max_ms: float
     ) -> bool:
         """Read one range of ids after the other. Returns False if the time was up."""
         below_id, rows, until_s = JOB_ID_MAX, RANGE_FIRST_ROWS, monotonic() + max_ms / 1000
@@ -239,7 +241,7 @@ class _Search:
                 return False
             try:
                 async with bounded(self._conn, "searching all jobs", NARROW_HINT, max_ms=left_ms):
-                    below_id = await self._read_range(given, prefilter(), below_id, rows)
+                    below_id = await self._read_range(job_filter, prefilter(), below_id, rows)
             except TooSlow:
                 if math.isinf(max_ms):
                     raise
@@ -249,22 +251,24 @@ class _Search:
         return True
 
     async def _read_range(
-        self, given: JobFilter, prefilter: Predicate, below_id: int, rows: int
+        self, job_filter: JobFilter, prefilter: Predicate, below_id: int, rows: int
     ) -> int:
         """Read the keys of the matching jobs among the next rows. Returns the range's lowest id."""
-        places, from_id = suspects.tables_of(given), 1
-        if given.ids is None:
+        places, from_id = suspects.tables_of(job_filter), 1
+        if job_filter.ids is None:
             _, from_id = await next_range(self._conn, places, below_id, rows)
         if ids := await suspects.in_range(self._conn, prefilter, from_id, below_id, places=places):
-            await self._read_keys(given, ids)
+            await self._read_keys(job_filter, ids)
         return from_id
 
-    async def _read_keys(self, given: JobFilter, ids: Sequence[int]) -> None:
-        predicate = compile_filter(given.model_copy(update={"ids": list(ids)}))
+    async def _read_keys(self, job_filter: JobFilter, ids: Sequence[int]) -> None:
+        predicate = compile_filter(job_filter.model_copy(update={"ids": list(ids)}))
         statement = run.statement("query/listed_keys").format(
-            key=key_of(self._given), filter=predicate.sql
+            key=key_of(self._filter), filter=predicate.sql
         )
         rows = await run.rows_of(self._conn, statement, predicate.params | self._path)
         keys = {row["value"]: row["job_id"] for row in rows if row["value"] is not None}
-        self.keys |= {key: keys[key] for key in keys if letters_and_digits(key) in self._wanted}
+        self.keys |= {
+            key: keys[key] for key in keys if letters_and_digits(key) in self._searched_forms
+        }
         self.missing = [value for value in self.missing if value not in keys]

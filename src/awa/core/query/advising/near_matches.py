@@ -49,23 +49,23 @@ class Settled:
     missing: list[str] = field(default_factory=list)
 
 
-async def settle(target: Connection | Databases, given: JobFilter) -> Settled:
+async def settle(target: Connection | Databases, job_filter: JobFilter) -> Settled:
     """Return the filter to use or store, with whole operation ids and the accepted near matches.
 
     Raises the errors of `operations.resolve` and `accept`.
     """
-    given, of_operations = await operations.resolve(target, given)
-    accepted = await accept(target, given)
+    job_filter, of_operations = await operations.resolve(target, job_filter)
+    accepted = await accept(target, job_filter)
     return Settled(accepted.filter, of_operations + accepted.remarks)
 
 
-async def accept(target: Connection | Databases, given: JobFilter) -> Settled:
+async def accept(target: Connection | Databases, job_filter: JobFilter) -> Settled:
     """Replace the values whose near matches the filter accepts. Otherwise no job is read.
 
     Raises ValidationError as `refuse`, and TooSlow if some near matches may be unknown.
     """
-    exact = given.model_copy(update={"near_matches": None})
-    if given.near_matches != "accept" or given.args_in is None:
+    exact = job_filter.model_copy(update={"near_matches": None})
+    if job_filter.near_matches != "accept" or job_filter.args_in is None:
         return Settled(exact)
     values, compared = await _compare(
         target, listed_jobs.in_any_state(exact), ACCEPT_MAX_MS, needs_all=True
@@ -78,102 +78,112 @@ async def accept(target: Connection | Databases, given: JobFilter) -> Settled:
     if not near:
         return Settled(exact)
     keys = [key for value in values for key in near.get(value, [value])]
-    args_in = {"path": given.args_in["path"], "values": list(dict.fromkeys(keys))}
-    remark = f"Accepted near matches for {quantity(len(near), 'value')}: {_pairs(given, near)}."
+    args_in = {"path": job_filter.args_in["path"], "values": list(dict.fromkeys(keys))}
+    remark = (
+        f"Accepted near matches for {quantity(len(near), 'value')}: {_pairs(job_filter, near)}."
+    )
     return Settled(JobFilter.parse(exact.given() | {"args_in": args_in}), [remark])
 
 
-async def for_change(target: Connection | Databases, given: JobFilter) -> Settled:
+async def for_change(target: Connection | Databases, job_filter: JobFilter) -> Settled:
     """As `settle`, but compare a list of values with the jobs unless the filter has decided."""
-    settled = await settle(target, given)
-    if given.near_matches or given.args_in is None:
+    settled = await settle(target, job_filter)
+    if job_filter.near_matches or job_filter.args_in is None:
         return settled
     compared = await _checked(target, listed_jobs.in_any_state(settled.filter))
-    misses = [] if compared.is_complete else _misses(given, compared)
+    misses = [] if compared.is_complete else _misses(job_filter, compared)
     return Settled(settled.filter, settled.remarks + misses + unfinished(compared))
 
 
-async def for_export(target: Connection | Databases, given: JobFilter) -> Settled:
+async def for_export(target: Connection | Databases, job_filter: JobFilter) -> Settled:
     """As `for_change`, and name the values or ids that select no job.
 
     An export reads all jobs anyway, so the search for these values has no time limit.
     """
-    settled = await settle(target, given)
-    if not given.has_list:
+    settled = await settle(target, job_filter)
+    if not job_filter.has_list:
         return settled
     _, compared = await _compare(target, settled.filter, must_complete=True)
-    if given.near_matches is None:
-        refuse(given, compared.similar)
+    if job_filter.near_matches is None:
+        refuse(job_filter, compared.similar)
     missing = list(map(shown_value, compared.missing))
-    return Settled(settled.filter, settled.remarks + _report(given, compared), missing)
+    return Settled(settled.filter, settled.remarks + _report(job_filter, compared), missing)
 
 
 async def check_page(
-    conn: Connection, given: JobFilter, settled: JobFilter, found: Found
+    conn: Connection, job_filter: JobFilter, settled: JobFilter, known_jobs: Found
 ) -> list[str]:
     """Name the values or ids without a job, after a first page. Raises as `refuse`."""
-    if not given.has_list:
+    if not job_filter.has_list:
         return []
-    if given.near_matches is None:
-        return _report(given, await _checked(conn, settled, found))
-    _, compared = await _compare(conn, settled, found=found)
-    return _report(given, compared)
+    if job_filter.near_matches is None:
+        return _report(job_filter, await _checked(conn, settled, known_jobs))
+    _, compared = await _compare(conn, settled, known_jobs=known_jobs)
+    return _report(job_filter, compared)
 
 
-async def about_page(target: Connection | Databases, given: JobFilter, found: Found) -> list[str]:
+async def about_page(
+    target: Connection | Databases, job_filter: JobFilter, known_jobs: Found
+) -> list[str]:
     """Point out the near matches that a short search finds, after a first page."""
-    if given.near_matches or given.args_in is None:
+    if job_filter.near_matches or job_filter.args_in is None:
         return []
-    listed = listed_jobs.in_any_state(given)
-    found = Found(found.ids, found.is_all and not (given.state or given.states))
-    _, compared = await _compare(target, listed, LISTING_MAX_MS, found=found, needs_list=False)
-    about = remarks(given, compared.similar, is_complete=compared.is_complete)
+    listed = listed_jobs.in_any_state(job_filter)
+    known_jobs = Found(
+        known_jobs.ids, known_jobs.is_all and not (job_filter.state or job_filter.states)
+    )
+    _, compared = await _compare(
+        target, listed, LISTING_MAX_MS, known_jobs=known_jobs, needs_list=False
+    )
+    about = remarks(job_filter, compared.similar, is_complete=compared.is_complete)
     if compared.is_complete and _near(compared.similar):
         about.append("To select these jobs too, add near:accept.")
     return about
 
 
 async def _checked(
-    target: Connection | Databases, given: JobFilter, found: Found = NOT_SEARCHED
+    target: Connection | Databases, job_filter: JobFilter, known_jobs: Found = NOT_SEARCHED
 ) -> Comparison:
     """Compare a list with the jobs. Raises as `refuse`."""
-    _, compared = await _compare(target, given, found=found)
+    _, compared = await _compare(target, job_filter, known_jobs=known_jobs)
     if compared.similar and not compared.is_complete:
-        return await check_to_the_end(target, given)
-    refuse(given, compared.similar)
+        return await check_to_the_end(target, job_filter)
+    refuse(job_filter, compared.similar)
     return compared
 
 
-async def check_to_the_end(target: Connection | Databases, given: JobFilter) -> Comparison:
+async def check_to_the_end(target: Connection | Databases, job_filter: JobFilter) -> Comparison:
     """Decide about a list whose unfinished search has found similar values. Raises as `refuse`."""
-    _, compared = await _compare(target, given, must_complete=True)
-    refuse(given, compared.similar)
+    _, compared = await _compare(target, job_filter, must_complete=True)
+    refuse(job_filter, compared.similar)
     return compared
 
 
-def refuse(given: JobFilter, similar: Similar) -> None:
+def refuse(job_filter: JobFilter, similar: Similar) -> None:
     """Raise ValidationError if there are values in `similar`, and show what the jobs have."""
     if not similar:
         return
-    message = "; ".join(_sentences(given, similar))
+    message = "; ".join(_sentences(job_filter, similar))
     hint = f"to select these jobs too, write one value in each cell; {_IGNORE} to the search"
     if len(_near(similar)) == len(similar):
         hint = f"to select these jobs too, {_ACCEPT}; {_IGNORE}"
-    shown = {value: list(keys) for value, keys in similar.items() if _shows(given, value, *keys)}
+    shown = {
+        value: list(keys) for value, keys in similar.items() if _shows(job_filter, value, *keys)
+    }
     raise ValidationError(
         message, hint=hint, fields=[FieldProblem("args_in", message)], details={"similar": shown}
     )
 
 
-def remarks(given: JobFilter, similar: Similar, *, is_complete: bool) -> list[str]:
+def remarks(job_filter: JobFilter, similar: Similar, *, is_complete: bool) -> list[str]:
     """Return sentences about the jobs with similar values, which the filter leaves out."""
     if similar and not is_complete:
         text = (
             f"The search for {quantity(len(similar), 'value')} is unfinished. Jobs "
-            f"with similar values are left out: {_pairs(given, similar)}."
+            f"with similar values are left out: {_pairs(job_filter, similar)}."
         )
         return [text]
-    return [f"{sentence}. These jobs are left out." for sentence in _sentences(given, similar)]
+    return [f"{sentence}. These jobs are left out." for sentence in _sentences(job_filter, similar)]
 
 
 def unfinished(compared: Comparison) -> list[str]:
@@ -181,17 +191,17 @@ def unfinished(compared: Comparison) -> list[str]:
     return [UNFINISHED] if compared.is_complete and not compared.has_all_similar else []
 
 
-def _report(given: JobFilter, compared: Comparison) -> list[str]:
-    similar = remarks(given, compared.similar, is_complete=compared.is_complete)
-    return [*_misses(given, compared), *similar, *unfinished(compared)]
+def _report(job_filter: JobFilter, compared: Comparison) -> list[str]:
+    similar = remarks(job_filter, compared.similar, is_complete=compared.is_complete)
+    return [*_misses(job_filter, compared), *similar, *unfinished(compared)]
 
 
 async def _compare(
     target: Connection | Databases,
-    given: JobFilter,
+    job_filter: JobFilter,
     max_ms: int | None = None,
     *,
-    found: Found = NOT_SEARCHED,
+    known_jobs: Found = NOT_SEARCHED,
     must_complete: bool = False,
     needs_all: bool = False,
     needs_list: bool = True,
@@ -199,12 +209,12 @@ async def _compare(
     """Return the values of the list, and their comparison with the jobs of all databases."""
 
     async def compare_part(_: str, conn: Connection) -> tuple[list[str], Comparison]:
-        refuse_hidden_fields(given)
+        refuse_hidden_fields(job_filter)
         if needs_list:
-            await listed_jobs.check_list(conn, given)
-        values = await listed_jobs.values_of(conn, given)
+            await listed_jobs.check_list(conn, job_filter)
+        values = await listed_jobs.values_of(conn, job_filter)
         return values, await listed_jobs.compare(
-            conn, given, values, max_ms, found=found, must_complete=must_complete
+            conn, job_filter, values, max_ms, known_jobs=known_jobs, must_complete=must_complete
         )
 
     gathered = (await gather(target, compare_part)).check()
@@ -224,12 +234,12 @@ def _near(similar: Similar) -> dict[str, list[str]]:
     }
 
 
-def _sentences(given: JobFilter, similar: Similar) -> list[str]:
+def _sentences(job_filter: JobFilter, similar: Similar) -> list[str]:
     near = _near(similar)
     by_word = {value: keys for value, keys in similar.items() if value not in near}
     return [
         f"{quantity(len(pairs), 'value')} {'matches' if len(pairs) == 1 else 'match'} "
-        f"no job, but {condition}: {_pairs(given, pairs)}"
+        f"no job, but {condition}: {_pairs(job_filter, pairs)}"
         for pairs, condition in (
             (near, "would if only letters and digits counted, in any case"),
             (by_word, "a word in the value does"),
@@ -238,20 +248,20 @@ def _sentences(given: JobFilter, similar: Similar) -> list[str]:
     ]
 
 
-def _misses(given: JobFilter, compared: Comparison) -> list[str]:
+def _misses(job_filter: JobFilter, compared: Comparison) -> list[str]:
     if not (missing := compared.missing):
         return []
-    noun = "id" if given.args_in is None else "value"
-    shown = _some([_shown(given, value) for value in missing[:SHOWN_MAX_VALUES]], len(missing))
+    noun = "id" if job_filter.args_in is None else "value"
+    shown = _some([_shown(job_filter, value) for value in missing[:SHOWN_MAX_VALUES]], len(missing))
     words = "No job" if compared.is_complete else "Not all jobs were searched, and none was found"
     return [f"{words} for {quantity(len(missing), noun)}: {shown}."]
 
 
-def _pairs(given: JobFilter, similar: Similar) -> str:
+def _pairs(job_filter: JobFilter, similar: Similar) -> str:
     pairs = []
     for value, keys in islice(similar.items(), SHOWN_MAX_VALUES):
-        of_jobs = _some([_shown(given, key) for key in keys[:SHOWN_MAX_MATCHES]], len(keys))
-        pairs.append(f"{_shown(given, value)} (jobs have {of_jobs})")
+        of_jobs = _some([_shown(job_filter, key) for key in keys[:SHOWN_MAX_MATCHES]], len(keys))
+        pairs.append(f"{_shown(job_filter, value)} (jobs have {of_jobs})")
     return _some(pairs, len(similar))
 
 
@@ -259,18 +269,18 @@ def _some(shown: Sequence[str], count: int) -> str:
     return ", ".join(shown) + (f" and {count - len(shown):,} more" if count > len(shown) else "")
 
 
-def _shown(given: JobFilter, value: str) -> str:
-    if not _shows(given, value):
+def _shown(job_filter: JobFilter, value: str) -> str:
+    if not _shows(job_filter, value):
         return MASKED
     text = shortened(value, SHOWN_MAX_CHARS)
     return f"“{text if text.isprintable() else ascii(text)[1:-1]}”"
 
 
-def _shows(given: JobFilter, *values: str) -> bool:
+def _shows(job_filter: JobFilter, *values: str) -> bool:
     """Return whether values may be shown. Errors and remarks end up in logs, even an admin's."""
-    if given.args_in is None:
+    if job_filter.args_in is None:
         return True
     mask = hidden_in_output.get() if hidden_in_output.get().names else Mask.of(None)
-    names = reversed(given.args_in["path"].split("."))
+    names = reversed(job_filter.args_in["path"].split("."))
     args: Any = list(values)
     return not mask.value(reduce(lambda inner, name: {name: inner}, names, args))[1]

@@ -106,56 +106,67 @@ async def check(
     without: Collection[str] = (),
 ) -> Checked:
     """As `about`, and also return whether the names rule out every job."""
-    given, queue = JobFilter.parse(filter), (spec or {}).get("queue")
-    named = (given, *given.exclusions)
+    job_filter, queue = JobFilter.parse(filter), (spec or {}).get("queue")
+    named = (job_filter, *job_filter.exclusions)
     queues = [name for part in named for name in (part.queue, *(part.queues or ())) if name]
     kinds = [name for part in named for name in (part.kind, *(part.kinds or ())) if name]
-    path = given.args_in["path"] if given.args_in else None
-    of_release = await _about_release(target, given.release, without=without)
-    if not (queues or kinds or given.ids or queue or path or exclusions.has_any(given)):
-        return Checked([*of_release, *about_spelling(given), *given.warnings()])
+    path = job_filter.args_in["path"] if job_filter.args_in else None
+    of_release = await _about_release(target, job_filter.release, without=without)
+    if not (queues or kinds or job_filter.ids or queue or path or exclusions.has_any(job_filter)):
+        return Checked([*of_release, *about_spelling(job_filter), *job_filter.warnings()])
 
     async def find(_: str, conn: Connection) -> _Findings:
         return _Findings(
             await _unknown_names(conn, "queue", queues),
             await _unknown_names(conn, "kind", kinds),
-            await _unknown_ids(conn, given.ids or []),
+            await _unknown_ids(conn, job_filter.ids or []),
             await _unknown_argument(conn, path) if path else _Unknown(),
-            await exclusions.find(conn, given),
+            await exclusions.find(conn, job_filter),
             await about_target(conn, queue) if queue else [],
         )
 
     databases = as_databases(target)
-    asked = {name: borrow for name, borrow in databases.items() if name not in without}
-    found = (await gather(asked, find)).results
-    where = f"{', '.join(found)}: " if len(found) < len(databases) else ""
-    parts = found.values()
+    reachable = {name: borrow for name, borrow in databases.items() if name not in without}
+    findings = (await gather(reachable, find)).results
+    where = f"{', '.join(findings)}: " if len(findings) < len(databases) else ""
+    parts = findings.values()
     arguments = _unknown_in_all([part.arguments for part in parts])
     unknown_queues = _unknown_in_all([part.queues for part in parts])
     unknown_kinds = _unknown_in_all([part.kinds for part in parts])
     of_filter = [
         *_name_remarks("queue", unknown_queues),
         *_name_remarks("kind", unknown_kinds),
-        *_id_remarks(_unknown_in_all([part.ids for part in parts]), len(set(given.ids or ()))),
+        *_id_remarks(_unknown_in_all([part.ids for part in parts]), len(set(job_filter.ids or ()))),
         *(_argument_remark(name, arguments) for name in arguments.values),
         *exclusions.remarks([part.idle for part in parts]),
     ]
-    of_target = by_database({name: part.of_target for name, part in found.items()})
+    of_target = by_database({name: part.of_target for name, part in findings.items()})
     of_filter = [where + remark for remark in of_filter]
     return Checked(
-        [*of_target, *of_filter, *of_release, *about_spelling(given), *given.warnings()],
-        unknown_queues.rules_out(given.queue, given.queues)
-        or unknown_kinds.rules_out(given.kind, given.kinds),
+        [*of_target, *of_filter, *of_release, *about_spelling(job_filter), *job_filter.warnings()],
+        unknown_queues.rules_out(job_filter.queue, job_filter.queues)
+        or unknown_kinds.rules_out(job_filter.kind, job_filter.kinds),
     )
 
 
-def about_spelling(given: JobFilter) -> list[str]:
+def about_spelling(job_filter: JobFilter) -> list[str]:
     """Return remarks about text that may have been meant as an operator, such as `tag:a|b`."""
-    words = (given.text or "").split()
-    tags = [given.tag, given.tag_prefix, *(given.tags_any or ()), *(given.tags_all or ())]
-    names = [given.queue, given.kind, *(given.queues or ()), *(given.kinds or ()), *tags]
-    names += [given.concurrency_key, *(given.concurrency_keys or ())]
-    texts = [given.error_contains, given.dlq_reason]
+    words = (job_filter.text or "").split()
+    tags = [
+        job_filter.tag,
+        job_filter.tag_prefix,
+        *(job_filter.tags_any or ()),
+        *(job_filter.tags_all or ()),
+    ]
+    names = [
+        job_filter.queue,
+        job_filter.kind,
+        *(job_filter.queues or ()),
+        *(job_filter.kinds or ()),
+        *tags,
+    ]
+    names += [job_filter.concurrency_key, *(job_filter.concurrency_keys or ())]
+    texts = [job_filter.error_contains, job_filter.dlq_reason]
     advice = {word: search_operators.advice_for_word(word) for word in words}
     advice |= {name: search_operators.advice_for_name(name) for name in names if name}
     advice |= {text: search_operators.advice_for_error(text) for text in texts if text}
@@ -164,10 +175,10 @@ def about_spelling(given: JobFilter) -> list[str]:
         for text, instead in advice.items()
         if instead and " " not in text  # it was quoted
     ]
-    if words and "values" in (given.args_in or ()):
+    if words and "values" in (job_filter.args_in or ()):
         free = f"{shortened(' '.join(words), 60)!r} is searched for in kinds, queues and tags."
         remarks.append(f"{free} If it is part of an argument's value, quote that value.")
-    if given.tag_prefix == "key:":
+    if job_filter.tag_prefix == "key:":
         remarks.append("key:* selects tags. For the jobs with a concurrency key, write is:limited.")
     return remarks[:SHOWN_MAX_COUNT]
 
@@ -179,14 +190,20 @@ async def _about_release(
     if release is None:
         return []
     params = {"name": release, "max_rows": KNOWN_MAX_ROWS}
-    asked = {name: one for name, one in as_databases(target).items() if name not in without}
-    found = await gather(asked, lambda _, conn: run.rows(conn, "advising/known_releases", params))
-    known = list(dict.fromkeys(row["name"] for rows in found.results.values() for row in rows))
-    if release in known:
+    reachable = {
+        name: borrow for name, borrow in as_databases(target).items() if name not in without
+    }
+    gathered = await gather(
+        reachable, lambda _, conn: run.rows(conn, "advising/known_releases", params)
+    )
+    releases = list(
+        dict.fromkeys(row["name"] for rows in gathered.results.values() for row in rows)
+    )
+    if release in releases:
         return []
-    latest = f"The latest are {', '.join(known[:RELEASES_SHOWN_COUNT])}."
+    latest = f"The latest are {', '.join(releases[:RELEASES_SHOWN_COUNT])}."
     unset = "Workers report their release if AWA_RELEASE is set."
-    return [f"No worker has reported the release {release!r}. {latest if known else unset}"]
+    return [f"No worker has reported the release {release!r}. {latest if releases else unset}"]
 
 
 async def about_target(conn: Connection, queue: str, *, needs_worker: bool = False) -> list[str]:
@@ -198,12 +215,12 @@ async def about_target(conn: Connection, queue: str, *, needs_worker: bool = Fal
     if unknown.values and unknown.is_sure:
         hint = unknown.hint(queue)
         return [f"The queue {queue} does not exist yet and has no worker.{hint} {NO_WORKER}"]
-    (found,) = await run.rows(conn, "advising/target_queue", {"queue": queue})
+    (status,) = await run.rows(conn, "advising/target_queue", {"queue": queue})
     remarks = _name_remarks("queue", unknown)
-    if found["paused"]:
-        by = f" by {found['paused_by']}" if found["paused_by"] else ""
+    if status["paused"]:
+        by = f" by {status['paused_by']}" if status["paused_by"] else ""
         remarks.append(f"The queue {queue} is paused{by}. The jobs will wait until it is resumed.")
-    if found["served"] is False or (needs_worker and not found["served"]):
+    if status["served"] is False or (needs_worker and not status["served"]):
         remarks.append(f"The queue {queue} has no worker. {NO_WORKER}")
     return remarks
 
@@ -233,11 +250,11 @@ class NewNames:
         """Return remarks about the valid options of jobs that are about to be inserted."""
         remarks: list[str] = []
         for noun, good in self._good.items():
-            new = sorted({one[noun] for one in options if noun in one} - good)
+            new = sorted({job[noun] for job in options if noun in job} - good)
             if len(good) < self._max_count and (names := new[:CHECKED_MAX_COUNT]):
-                found = await _about_new_jobs(conn, noun, names)
-                good.update(() if found else names)
-                remarks += found
+                new_remarks = await _about_new_jobs(conn, noun, names)
+                good.update(() if new_remarks else names)
+                remarks += new_remarks
         return remarks
 
 
@@ -250,11 +267,11 @@ async def log_unknown(
         may_read = await run.value(conn, "advising/may_read_names")
         return await _unknown_names(conn, noun, [name] if may_read else [])
 
-    given: dict[Noun, str | None] = {"queue": queue, "kind": kind}
-    for noun, name in given.items():
+    names: dict[Noun, str | None] = {"queue": queue, "kind": kind}
+    for noun, name in names.items():
         if name:
-            found = await gather(target, partial(find, noun, name))
-            log(_name_remarks(noun, _unknown_in_all(list(found.results.values()))))
+            gathered = await gather(target, partial(find, noun, name))
+            log(_name_remarks(noun, _unknown_in_all(list(gathered.results.values()))))
 
 
 async def _about_new_jobs(conn: Connection, noun: Noun, names: Collection[str]) -> list[str]:
@@ -325,19 +342,19 @@ async def _unknown_names(
     if not names:
         return _Unknown()
     rows = await run.rows(conn, f"advising/known_{noun}s", {"max_rows": KNOWN_MAX_ROWS})
-    known = [row["name"] for row in rows]
-    others = sorted(set(names).difference(known))
+    existing = [row["name"] for row in rows]
+    others = sorted(set(names).difference(existing))
     if only_similar:
-        others = [name for name in others if nearest(name, known)]
+        others = [name for name in others if nearest(name, existing)]
     if not others:
         return _Unknown()
-    found = await _if_quick(conn, f"advising/unknown_{noun}s", {"names": others}, NAMES_MAX_MS)
-    return _Unknown(others if found is None else found, known, is_sure=found is not None)
+    unknown = await _if_quick(conn, f"advising/unknown_{noun}s", {"names": others}, NAMES_MAX_MS)
+    return _Unknown(others if unknown is None else unknown, existing, is_sure=unknown is not None)
 
 
 async def _unknown_ids(conn: Connection, ids: list[int]) -> _Unknown:
-    found = await _if_quick(conn, "advising/unknown_ids", {"ids": ids}, IDS_MAX_MS) if ids else []
-    return _Unknown(ids if found is None else found, is_sure=found is not None)
+    unknown = await _if_quick(conn, "advising/unknown_ids", {"ids": ids}, IDS_MAX_MS) if ids else []
+    return _Unknown(ids if unknown is None else unknown, is_sure=unknown is not None)
 
 
 async def _unknown_argument(conn: Connection, path: str) -> _Unknown:
@@ -377,9 +394,9 @@ async def _if_quick(conn: Connection, statement: str, params: Row, max_ms: int) 
 def _unknown_in_all(parts: Sequence[_Unknown]) -> _Unknown:
     """Return what none of the databases has."""
     values = set.intersection(*(set(part.values) for part in parts)) if parts else set()
-    known = [name for part in parts for name in part.known]
+    existing = [name for part in parts for name in part.known]
     is_sure = all(part.is_sure for part in parts)
-    return _Unknown(sorted(values), known, is_sure, any(part.has_other_type for part in parts))
+    return _Unknown(sorted(values), existing, is_sure, any(part.has_other_type for part in parts))
 
 
 def _argument_remark(path: str, unknown: _Unknown) -> str:
@@ -397,14 +414,14 @@ def _name_remarks(noun: Noun, unknown: _Unknown) -> list[str]:
     return remarks
 
 
-def _id_remarks(unknown: _Unknown, given: int) -> list[str]:
+def _id_remarks(unknown: _Unknown, total: int) -> list[str]:
     ids = list(unknown.values)
     if not ids:
         return []
     if not unknown.is_sure:
-        return [f"Checking that all {given:,} ids exist took too long. Compare the number of jobs."]
+        return [f"Checking that all {total:,} ids exist took too long. Compare the number of jobs."]
     if len(ids) == 1:
         return [f"There is no job with the id {ids[0]}."]
     more = f" and {len(ids) - SHOWN_MAX_COUNT:,} more" if len(ids) > SHOWN_MAX_COUNT else ""
     shown = ", ".join(map(str, ids[:SHOWN_MAX_COUNT]))
-    return [f"There is no job for {len(ids):,} of the {given:,} ids: {shown}{more}."]
+    return [f"There is no job for {len(ids):,} of the {total:,} ids: {shown}{more}."]

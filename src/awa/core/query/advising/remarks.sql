@@ -119,7 +119,7 @@ SELECT coalesce(m.paused, false) AS paused, m.paused_by,
            -- As in queues/servers: without a leader, nobody declares a silent worker dead.
            AND (r.heartbeat_at > now() - interval '1 minute'
                 OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))) AS served
-  FROM (SELECT) one LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s
+  FROM (SELECT) single_row LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s
 
 
 -- name: unused_tags

@@ -56,41 +56,41 @@ def merged(rows: Iterable[Row]) -> list[Row]:
 
 def ranked(unordered: Iterable[Row]) -> list[Row]:
     """Sort causes by size, with the ongoing ones at every second place or before."""
-    by_size = sorted(unordered, key=lambda one: (-one["jobs"].jobs, one["fingerprint"]))
-    ongoing = [one for one in by_size if one["ongoing"]]
+    by_size = sorted(unordered, key=lambda cause: (-cause["jobs"].jobs, cause["fingerprint"]))
+    ongoing = [cause for cause in by_size if cause["ongoing"]]
     turns = chain.from_iterable(zip_longest(ongoing, by_size))
-    return list({id(one): one for one in turns if one is not None}.values())
+    return list({id(cause): cause for cause in turns if cause is not None}.values())
 
 
-async def merged_errors(conn: Connection, given: JobFilter) -> list[str]:
+async def merged_errors(conn: Connection, job_filter: JobFilter) -> list[str]:
     """Return a warning if the filter selects a cause that merges different errors."""
-    if given.error_fingerprint is None or given.error_contains is not None:
+    if job_filter.error_fingerprint is None or job_filter.error_contains is not None:
         return []
     try:
-        every = await causes(conn, queue=given.queue, kind=given.kind)
+        all_causes = await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
         return ["This cause may merge different errors. Checking it took too long."]
     errors = [
         variant
-        for cause in every
-        if cause["fingerprint"] == given.error_fingerprint
+        for cause in all_causes
+        if cause["fingerprint"] == job_filter.error_fingerprint
         for variant in cause["variants"]
     ]
     return warning(errors, is_one_cause=True)
 
 
-async def example(conn: Connection, given: JobFilter, job_ids: Sequence[int]) -> str | None:
+async def example(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int]) -> str | None:
     """Return an error message with the filter's cause, from these jobs or else from a sample."""
-    params = {"ids": list(job_ids), "fingerprint": given.error_fingerprint}
+    params = {"ids": list(job_ids), "fingerprint": job_filter.error_fingerprint}
     try:
         async with bounded(conn, "reading the errors", "try again in a moment"):
-            found = await run.rows(conn, "finding/example_error", params)
-        found = found or await causes(conn, queue=given.queue, kind=given.kind)
+            errors = await run.rows(conn, "finding/example_error", params)
+        errors = errors or await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
         return None  # the caller shows the fingerprint
-    for one in found:
-        if one["fingerprint"] == given.error_fingerprint:
-            return ": ".join(filter(None, [one["error_kind"], one["error"]]))
+    for error in errors:
+        if error["fingerprint"] == job_filter.error_fingerprint:
+            return ": ".join(filter(None, [error["error_kind"], error["error"]]))
     return None
 
 

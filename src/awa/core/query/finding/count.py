@@ -42,13 +42,17 @@ _KEPT_BY_NAME: Final = {"queue": "queue", "queues": "queue", "kind": "kind", "ki
 
 
 async def counts_by_state(
-    conn: Connection, given: JobFilter, *, at_most: int | None = None, waiting: int | None = None
+    conn: Connection,
+    job_filter: JobFilter,
+    *,
+    at_most: int | None = None,
+    waiting: int | None = None,
 ) -> Counts:
     """Return the number of matching jobs by state, ignoring the filter's own state. Raises TooSlow.
 
     `waiting` is the known number of waiting jobs, if a page has just counted them.
     """
-    anywhere = given.model_copy(update={"state": None})
+    anywhere = job_filter.model_copy(update={"state": None})
     max_ms = ALL_JOBS_MAX_MS if at_most == ALL_JOBS else None
     async with bounded(conn, "this count", NARROW_HINT, max_ms=max_ms):
         anywhere = await suspects.with_ids(conn, anywhere)
@@ -60,8 +64,8 @@ async def counts_by_state(
         queries = counting.elsewhere()
         if waiting is None:
             queries["backlog"] = counting.in_place("backlog")
-        known = {} if waiting is None else {"available": Count(waiting)}
-        counts = merged((known, *(await run_queries(conn, queries)).values()))
+        precounted = {} if waiting is None else {"available": Count(waiting)}
+        counts = merged((precounted, *(await run_queries(conn, queries)).values()))
         counts = await counting.estimated(conn, counts)
         if at_most == ALL_JOBS:
             counts["completed"] = await counting.all_completed(conn)
@@ -71,16 +75,16 @@ async def counts_by_state(
     return {str(state): counts[str(state)] for state in STATES}
 
 
-async def count(conn: Connection, given: JobFilter, *, at_most: int | None = None) -> Count:
+async def count(conn: Connection, job_filter: JobFilter, *, at_most: int | None = None) -> Count:
     """Return the number of matching jobs, estimated beyond `at_most`. Raises TooSlow."""
-    if given.state is None:
-        return total((await counts_by_state(conn, given, at_most=at_most)).values())
-    state = str(given.state)
-    if is_by_id(given):
-        return (await counts_by_state(conn, given, at_most=at_most)).get(state, ZERO)
-    counting = Counting(given.model_copy(update={"state": None}), at_most)
+    if job_filter.state is None:
+        return total((await counts_by_state(conn, job_filter, at_most=at_most)).values())
+    state = str(job_filter.state)
+    if is_by_id(job_filter):
+        return (await counts_by_state(conn, job_filter, at_most=at_most)).get(state, ZERO)
+    counting = Counting(job_filter.model_copy(update={"state": None}), at_most)
     async with bounded(conn, "this count", NARROW_HINT):
-        if given.state is JobState.COMPLETED and (
+        if job_filter.state is JobState.COMPLETED and (
             not counting.has_stats or await _has_kept_jobs(conn)
         ):
             return await counting.sampled_completed(conn)
@@ -90,7 +94,7 @@ async def count(conn: Connection, given: JobFilter, *, at_most: int | None = Non
 async def sample_rest(
     conn: Connection,
     counted: Iterable[Counts],
-    given: JobFilter,
+    job_filter: JobFilter,
     *,
     by: str | None = None,
     at_most: int | None = None,
@@ -103,16 +107,16 @@ async def sample_rest(
     if not states:
         return Sample([])
     at_most = at_most or AT_MOST_JOBS
-    groups = await sample.groups(conn, states, given, jobs=min(at_most, sample.SAMPLE_JOBS))
+    groups = await sample.groups(conn, states, job_filter, jobs=min(at_most, sample.SAMPLE_JOBS))
     # With the usual limit, the total has stopped too, and comes from the same sample.
     if at_most < AT_MOST_JOBS:
-        await fit_to_totals(conn, groups, given)
+        await fit_to_totals(conn, groups, job_filter)
     return Sample(groups, by)
 
 
-async def fit_to_totals(conn: Connection, groups: Sequence[Row], given: JobFilter) -> None:
+async def fit_to_totals(conn: Connection, groups: Sequence[Row], job_filter: JobFilter) -> None:
     """Scale down estimated groups that exceed the total of their state in the filter's queues."""
-    split = Split.of(given)
+    split = Split.of(job_filter)
     everything = Counting(sample.in_queues(split.queues, split.priority))
     by_state: dict[str, list[Row]] = {}
     for row in groups:  # the causes of failures count dead letters separately
@@ -126,8 +130,8 @@ async def _has_kept_jobs(conn: Connection) -> bool:
     return bool(await run.value(conn, "advising/has_kept_jobs"))
 
 
-async def _by_id(conn: Connection, given: JobFilter) -> Counts:
-    predicate = compile_filter(given)
+async def _by_id(conn: Connection, job_filter: JobFilter) -> Counts:
+    predicate = compile_filter(job_filter)
     statement = run.statement("query/count_ids").format(predicate=predicate.sql)
     counts = {
         row["state"]: Count(row["jobs"])
@@ -139,19 +143,19 @@ async def _by_id(conn: Connection, given: JobFilter) -> Counts:
 class Counting:
     """Counts the jobs of one filter, place by place."""
 
-    def __init__(self, given: JobFilter, at_most: int | None = None) -> None:
-        self._given = given
+    def __init__(self, job_filter: JobFilter, at_most: int | None = None) -> None:
+        self._filter = job_filter
         at_most = at_most or AT_MOST_JOBS
-        is_expensive = given.reads_args and at_most != ALL_JOBS
+        is_expensive = job_filter.reads_args and at_most != ALL_JOBS
         self._at_most = min(at_most, AT_MOST_PARSED_JOBS) if is_expensive else at_most
-        self._split = Split.of(given)
+        self._split = Split.of(job_filter)
 
     @property
     def has_stats(self) -> bool:
         """Return whether the leader's statistics cover the filter: whole queues, whole kinds, or
         everything.
         """
-        fields = self._given.given()
+        fields = self._filter.given()
         return len(fields) <= 1 and fields.keys() <= _KEPT_BY_NAME.keys()
 
     async def count(self, conn: Connection, state: str) -> Count:
@@ -161,7 +165,7 @@ class Counting:
 
     async def estimated(self, conn: Connection, counts: Counts) -> Counts:
         """Return the counts, with estimates instead of those that stopped at the limit."""
-        rest = await sample_rest(conn, [counts], self._given, at_most=self._at_most)
+        rest = await sample_rest(conn, [counts], self._filter, at_most=self._at_most)
         better = rest.estimates(counts)
         for state in sample.stopped(better):
             if population := sum(row["population"] for row in rest.groups if row["state"] == state):
@@ -173,43 +177,45 @@ class Counting:
 
         If the sample has too few matches, they are counted as in `_recount`.
         """
-        groups = await sample.completed(conn, self._given)
+        groups = await sample.completed(conn, self._filter)
         if not groups[0]["exact"] and not await _has_kept_jobs(conn):
-            whole = Counting(sample.in_queues(self._split.queues)).from_stats()
-            if (recorded := (await run_query(conn, whole))["completed"]).jobs:
+            total_query = Counting(sample.in_queues(self._split.queues)).from_stats()
+            if (recorded := (await run_query(conn, total_query))["completed"]).jobs:
                 sample.fit(groups, recorded)
         estimate = sample.count_of(groups)
         if estimate.exact or groups[0]["hits"] >= sample.COMPLETED_MIN_HITS:
             return estimate
-        seen = Count(groups[0]["hits"], "at_least")
+        lower_bound = Count(groups[0]["hits"], "at_least")
         if groups[0]["stored"] > self._at_most * RECOUNT_FACTOR:
-            return seen
+            return lower_bound
         try:
             async with bounded(conn, "this count", NARROW_HINT, max_ms=RECOUNT_MAX_MS):
                 return await self.all_completed(conn)
         except TooSlow:
-            return seen
+            return lower_bound
 
     async def all_completed(self, conn: Connection) -> Count:
         """Return the exact number of completed jobs."""
-        completed = self._given.model_copy(update={"state": JobState.COMPLETED})
-        found = await suspects.narrow(conn, completed)
+        completed = self._filter.model_copy(update={"state": JobState.COMPLETED})
+        narrowed = await suspects.narrow(conn, completed)
         statement = run.statement("finding/count_all").format(
-            jobs=found.jobs, filter=found.predicate.sql
+            jobs=narrowed.jobs, filter=narrowed.predicate.sql
         )
-        (row,) = await run.rows_of(conn, statement, found.predicate.params)
+        (row,) = await run.rows_of(conn, statement, narrowed.predicate.params)
         return Count(row["jobs"])
 
-    async def _recount(self, conn: Connection, state: str, seen: Count, population: int) -> Count:
+    async def _recount(
+        self, conn: Connection, state: str, lower_bound: Count, population: int
+    ) -> Count:
         """Count exactly if the sample has too few matches and there aren't too many jobs."""
-        thorough = Counting(self._given)
+        thorough = Counting(self._filter)
         thorough._at_most = self._at_most * RECOUNT_FACTOR
         if population <= thorough._at_most:
             recount = (await run_query(conn, thorough.of_state(state)))[state]
             if recount.exact:
                 return recount
-            return Count(max(seen.jobs, recount.jobs), "at_least")
-        return seen
+            return Count(max(lower_bound.jobs, recount.jobs), "at_least")
+        return lower_bound
 
     def of_state(self, state: str) -> Query[Counts]:
         """Return the query that counts the jobs in a state."""
@@ -223,7 +229,7 @@ class Counting:
 
     def from_stats(self) -> Query[Counts]:
         """Return the query for completed jobs, from the statistics."""
-        name, value = next(iter(self._given.given().items()), ("queue", None))
+        name, value = next(iter(self._filter.given().items()), ("queue", None))
         names = [value] if isinstance(value, str) else value
         params = {"scope": _KEPT_BY_NAME[name], "names": names}
 

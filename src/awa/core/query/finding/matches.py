@@ -37,7 +37,7 @@ class Matches:
     """
 
     statement: str
-    given: JobFilter
+    job_filter: JobFilter
     columns: sql.Composable
     params: Mapping[str, Any] = field(default_factory=dict)
     condition: sql.Composable | None = None
@@ -50,11 +50,11 @@ class Matches:
 
     async def read(self, conn: Connection) -> tuple[list[Row], bool]:
         """Return the rows, and whether they are about all matches. Raises TooSlow."""
-        has_ids = (await with_ids(conn, self.given)).ids is not None
-        if has_ids or self.given.implied_state is JobState.RUNNING:
+        has_ids = (await with_ids(conn, self.job_filter)).ids is not None
+        if has_ids or self.job_filter.implied_state is JobState.RUNNING:
             return await self.of_all(conn, reading.QUERY_MAX_MS), True
         rows = await self.of_sample(conn)
-        most = min(self.exact_max_jobs, RELEASE_MAX_JOBS if self.given.release else ALL_JOBS)
+        most = min(self.exact_max_jobs, RELEASE_MAX_JOBS if self.job_filter.release else ALL_JOBS)
         if rows and rows[0]["population"] > most:
             return rows, False
         try:
@@ -65,25 +65,27 @@ class Matches:
     async def of_all(self, conn: Connection, max_ms: int = ALL_JOBS_MAX_MS) -> list[Row]:
         """Return the rows for all matches. Raises TooSlow."""
         async with _reading(conn, max_ms):
-            if self.given.ids is None and self.given.implied_state is JobState.RUNNING:
-                found = Narrowed(sql.SQL("awa.running_jobs"), compile_filter(self.given))
+            if self.job_filter.ids is None and self.job_filter.implied_state is JobState.RUNNING:
+                narrowed = Narrowed(sql.SQL("awa.running_jobs"), compile_filter(self.job_filter))
             else:
-                found = await narrow(conn, self.given)
-            parts = self._selection(found.predicate)
-            matches = run.statement("finding/every_match").format(place=found.jobs, **parts)
-            return await self._run(conn, matches, found.predicate.params)
+                narrowed = await narrow(conn, self.job_filter)
+            parts = self._selection(narrowed.predicate)
+            matches = run.statement("finding/every_match").format(place=narrowed.jobs, **parts)
+            return await self._run(conn, matches, narrowed.predicate.params)
 
     async def of_sample(self, conn: Connection) -> list[Row]:
         """Return the rows for the matches in a sample. Raises TooSlow."""
-        given = self.given
-        states = list(map(str, [given.state] if given.state else given.states or JobState))
-        is_costly = given.reads_args or any(
-            part.error_fingerprint or part.release for part in (given, *given.exclusions)
+        job_filter = self.job_filter
+        states = list(
+            map(str, [job_filter.state] if job_filter.state else job_filter.states or JobState)
+        )
+        is_costly = job_filter.reads_args or any(
+            part.error_fingerprint or part.release for part in (job_filter, *job_filter.exclusions)
         )
         jobs = min(self.sample_jobs, COSTLY_SAMPLE_JOBS) if is_costly else self.sample_jobs
-        predicate = compile_filter(given)
+        predicate = compile_filter(job_filter)
         parts = self._selection(predicate)
-        matches, sampling = compose("finding/sampled_matches", given, states, jobs, **parts)
+        matches, sampling = compose("finding/sampled_matches", job_filter, states, jobs, **parts)
         async with _reading(conn, None):
             return await self._run(conn, matches, predicate.params | sampling)
 

@@ -80,26 +80,28 @@ def stopped(counts: Counts) -> list[str]:
 
 
 async def groups(
-    conn: Connection, states: Sequence[str], given: JobFilter, *, jobs: int | None = None
+    conn: Connection, states: Sequence[str], job_filter: JobFilter, *, jobs: int | None = None
 ) -> list[Row]:
     """Return the estimated numbers of matching jobs by state, queue, priority and kind.
 
     `jobs` is the size of the sample.
     """
-    return await run.rows_of(conn, *compose("finding/estimate", given, states, jobs or SAMPLE_JOBS))
+    return await run.rows_of(
+        conn, *compose("finding/estimate", job_filter, states, jobs or SAMPLE_JOBS)
+    )
 
 
-async def completed(conn: Connection, given: JobFilter) -> list[Row]:
+async def completed(conn: Connection, job_filter: JobFilter) -> list[Row]:
     """Return the matching completed jobs as one group. It is exact if few jobs have completed."""
-    query = compose("finding/estimate_completed", given, ["completed"], COMPLETED_SAMPLE_JOBS)
+    query = compose("finding/estimate_completed", job_filter, ["completed"], COMPLETED_SAMPLE_JOBS)
     return await run.rows_of(conn, *query)
 
 
 def compose(
-    name: str, given: JobFilter, states: Collection[str], jobs: int, **parts: sql.Composable
+    name: str, job_filter: JobFilter, states: Collection[str], jobs: int, **parts: sql.Composable
 ) -> tuple[sql.Composed, dict[str, Any]]:
     """Return a statement that samples about `jobs` jobs of each state, and its parameters."""
-    split = Split.of(given)
+    split = Split.of(job_filter)
     parts |= {"places": split.places.sql, "rows": split.rows.sql}
     for source in ("sampled_jobs", "sampled_completed"):
         parts[source] = run.statement(f"finding/{source}").format(**parts)
@@ -117,13 +119,13 @@ def in_queues(queues: Iterable[str] | None, priority: int | None = None) -> JobF
     return JobFilter.model_construct(**fields, priority=priority)
 
 
-def fit(rows: Sequence[Row], whole: Count) -> None:
-    """Scale down the estimates among groups of one state, so that no sum of them exceeds `whole`,
+def fit(rows: Sequence[Row], total: Count) -> None:
+    """Scale down the estimates among groups of one state, so that no sum of them exceeds `total`,
     even after rounding.
     """
-    if whole.bound == "at_least":
+    if total.bound == "at_least":
         return
-    room = whole.jobs - (whole.jobs % 10 ** max(0, len(str(whole.jobs)) - 3) if whole.exact else 0)
+    room = total.jobs - (total.jobs % 10 ** max(0, len(str(total.jobs)) - 3) if total.exact else 0)
     sizes = [(row, int(row["population" if "population" in row else "jobs"])) for row in rows]
     room = max(0, room - sum(size for row, size in sizes if row["exact"]))
     estimated = [row for row in rows if not row["exact"]]

@@ -82,12 +82,12 @@ SELECT k.*, 'completed' AS state, NULL::uuid AS runtime_id,
 -- incident doesn't hide a small one.
 WITH failing AS MATERIALIZED (
     SELECT j.id, j.queue, j.kind, j.state, j.lane_id, j.lane_seq, j.weight, j.exact,
-           row_number() OVER (alike ORDER BY hashint8(j.id)) AS place, count(*) OVER alike AS peers
+           row_number() OVER (peer ORDER BY hashint8(j.id)) AS place, count(*) OVER peer AS peers
       FROM awa.job_sample('{available,retryable,failed}', %(queues)b::text[], NULL,
                           %(sample)s::int) j
      WHERE (j.attempt > 0 OR j.state <> 'available')
        AND (%(kind)s::text IS NULL OR j.kind = %(kind)s)
-    WINDOW alike AS (PARTITION BY j.queue, j.kind, j.state)
+    WINDOW peer AS (PARTITION BY j.queue, j.kind, j.state)
 ), share AS MATERIALIZED (
     SELECT %(errors_max)s / greatest(1, count(*)) + 1 AS quota FROM failing WHERE place = 1
 ), picked AS MATERIALIZED (

@@ -68,7 +68,7 @@ async def in_range(
 
 async def narrow(
     conn: Connection,
-    given: JobFilter,
+    job_filter: JobFilter,
     *,
     by_id: sql.Composable = _BY_ID,
     by_walk: sql.Composable = _BY_WALK,
@@ -79,23 +79,23 @@ async def narrow(
     `by_id` and `by_walk` hold the same jobs, for looking up a few and for reading all. Jobs that
     begin to match later are left out. The caller limits the time.
     """
-    if given.operation_id is not None and given.ids is None:
-        predicate = compile_filter(given, whole_rows=True, reads_few=True)
-        return Narrowed(relation_for(given, by_id=by_id, by_walk=by_walk), predicate)
-    predicate = compile_filter(given, whole_rows=True, reads_all=given.ids is None)
-    if given.ids is not None:
+    if job_filter.operation_id is not None and job_filter.ids is None:
+        predicate = compile_filter(job_filter, whole_rows=True, reads_few=True)
+        return Narrowed(relation_for(job_filter, by_id=by_id, by_walk=by_walk), predicate)
+    predicate = compile_filter(job_filter, whole_rows=True, reads_all=job_filter.ids is None)
+    if job_filter.ids is not None:
         return Narrowed(by_id, predicate)
     if predicate.asks_for_places_only:
         return Narrowed(by_walk, predicate)
-    prefilter = compile_prefilter(given, with_unchecked=with_unchecked)
-    lanes = Split.of(given).places
+    prefilter = compile_prefilter(job_filter, with_unchecked=with_unchecked)
+    lanes = Split.of(job_filter).places
     statement = run.statement("finding/all_suspects").format(
         prefilter=prefilter.sql, lanes=lanes.sql
     )
     params = {
         "from_id": None,
         "before_id": None,
-        "places": tables_of(given),
+        "places": tables_of(job_filter),
         "by_lanes": bool(lanes.conditions),
         "max_rows": SUSPECTS_MAX_JOBS + 1,
     }
@@ -104,19 +104,19 @@ async def narrow(
         return Narrowed(by_walk, predicate)
     if row["suspects"] <= max(FEW_JOBS, FEW_SHARE * (row["ring_rows"] or 0)):
         jobs = run.statement("finding/few_suspects").format(jobs=by_id)
-        predicate = compile_filter(given, whole_rows=True, reads_few=True)
+        predicate = compile_filter(job_filter, whole_rows=True, reads_few=True)
     else:
         jobs = run.statement("finding/many_suspects").format(jobs=by_walk)
     return Narrowed(jobs, replace(predicate, params=predicate.params | {"suspects": row["ids"]}))
 
 
 def relation_for(
-    given: JobFilter, *, by_id: sql.Composable = _BY_ID, by_walk: sql.Composable = _BY_WALK
+    job_filter: JobFilter, *, by_id: sql.Composable = _BY_ID, by_walk: sql.Composable = _BY_WALK
 ) -> sql.Composable:
     """Return the relation in which to evaluate a filter. It needs the filter's parameters."""
-    if given.ids is not None:
+    if job_filter.ids is not None:
         return by_id
-    if given.operation_id is None:
+    if job_filter.operation_id is None:
         return by_walk
     is_small = run.statement("finding/is_small_operation").format(
         few_jobs=sql.Literal(OPERATION_FEW_JOBS), few_share=sql.Literal(FEW_SHARE)
@@ -126,21 +126,27 @@ def relation_for(
     )
 
 
-async def with_ids(conn: Connection, given: JobFilter, *, any_number: bool = False) -> JobFilter:
+async def with_ids(
+    conn: Connection, job_filter: JobFilter, *, any_number: bool = False
+) -> JobFilter:
     """Return the filter with the `ids` of its operation's jobs in this database, if they are few.
 
     Lists and counts then look these jobs up, instead of searching or sampling all jobs.
     """
-    if given.operation_id is None or given.ids is not None:
-        return given
+    if job_filter.operation_id is None or job_filter.ids is not None:
+        return job_filter
     most = None if any_number else OPERATION_FEW_JOBS
-    params = {"operation": given.operation_id, "max_jobs": most}
+    params = {"operation": job_filter.operation_id, "max_jobs": most}
     ids = await run.value(conn, "finding/operation_ids", params)
-    return given if ids is None else given.model_copy(update={"ids": ids, "operation_id": None})
+    return (
+        job_filter
+        if ids is None
+        else job_filter.model_copy(update={"ids": ids, "operation_id": None})
+    )
 
 
-def tables_of(given: JobFilter) -> list[str]:
+def tables_of(job_filter: JobFilter) -> list[str]:
     """Return those of `EVERYWHERE` that can hold the jobs of a filter."""
-    states = [given.state] if given.state else given.states or list(JobState)
+    states = [job_filter.state] if job_filter.state else job_filter.states or list(JobState)
     places = {"lanes" if at == "running" else at for state in states for at in PLACES[state]}
     return [place for place in EVERYWHERE if place in places]

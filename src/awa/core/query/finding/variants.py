@@ -38,8 +38,10 @@ def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list
     most = min(VARIANTS_MAX_COUNT, max(2, all_jobs - 1))
     jobs_of: dict[str, float] = defaultdict(float)
     for parts, jobs in split:
-        kept = (ID if len(values[index]) > most else part for index, part in enumerate(parts))
-        jobs_of["".join(kept)] += jobs
+        without_ids = (
+            ID if len(values[index]) > most else part for index, part in enumerate(parts)
+        )
+        jobs_of["".join(without_ids)] += jobs
     if len(jobs_of) < 2:
         return []
     return [
@@ -61,10 +63,13 @@ def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     for cause in causes:
         messages, jobs = cause["messages"], cause["jobs"]
         is_sample = round(sum(weight for _, weight in messages)) < jobs.jobs
-        alike: Variant = {"error": messages[0][0] or "", "contains": None, "jobs": jobs}
-        found = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)
-        errors += [{"fingerprint": cause["fingerprint"], **one} for one in found or [alike]]
-    return sorted(errors, key=lambda one: -one["jobs"].jobs)
+        only_variant: Variant = {"error": messages[0][0] or "", "contains": None, "jobs": jobs}
+        of_cause = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)
+        errors += [
+            {"fingerprint": cause["fingerprint"], **variant}
+            for variant in of_cause or [only_variant]
+        ]
+    return sorted(errors, key=lambda variant: -variant["jobs"].jobs)
 
 
 def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> list[dict[str, Any]]:
@@ -76,16 +81,18 @@ def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> li
     return errors_of(
         {
             "fingerprint": fingerprint,
-            "messages": some,
-            "jobs": Count(round(len(some) * factor), "about") if factor > 1 else Count(len(some)),
+            "messages": group,
+            "jobs": Count(round(len(group) * factor), "about") if factor > 1 else Count(len(group)),
         }
-        for fingerprint, some in messages.items()
+        for fingerprint, group in messages.items()
     )
 
 
 def in_words(errors: Iterable[Mapping[str, Any]]) -> str:
     """Return errors with their numbers of jobs: “HTTP 503” (42 jobs); “HTTP 404” (8 jobs)."""
-    words = [f"“{one['error'] or 'no message'}” ({counted(one['jobs'], 'job')})" for one in errors]
+    words = [
+        f"“{error['error'] or 'no message'}” ({counted(error['jobs'], 'job')})" for error in errors
+    ]
     more = len(words) - VARIANTS_MAX_COUNT
     return "; ".join(words[:VARIANTS_MAX_COUNT]) + (f"; and {more:,} more" if more > 0 else "")
 
@@ -99,5 +106,5 @@ def warning(errors: Sequence[Mapping[str, Any]], *, is_one_cause: bool) -> list[
 
 def _own_part(error: str, errors: Iterable[str]) -> str | None:
     others = [other for other in errors if other != error]
-    own = [part for part in error.split(ID) if not any(part in other for other in others)]
-    return max(own, key=len, default=None)
+    unique_parts = [part for part in error.split(ID) if not any(part in other for other in others)]
+    return max(unique_parts, key=len, default=None)

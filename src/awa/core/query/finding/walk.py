@@ -119,7 +119,7 @@ async def next_range(
     """
     below = JOB_ID_MAX if before_id is None else before_id
     params = {name: name in where for name in EVERYWHERE} | {"before_id": below, "rows": rows}
-    (row,) = await run.rows(conn, "query/next_stretch", params)
+    (row,) = await run.rows(conn, "query/next_range", params)
     newest = int(row["newest"] or 0)
     return newest, int(row["least"] or min(1, newest))
 
@@ -132,33 +132,35 @@ async def newest_passed(conn: Connection, lanes: Predicate) -> int:
 
 
 class Walk:
-    """A search from the id `below` downwards, until `wanted` jobs are found or the time is up."""
+    """A search from the id `below` downwards, until `limit` jobs are found or the time is up."""
 
-    def __init__(self, conn: Connection, given: JobFilter, wanted: int, below: int) -> None:
+    def __init__(self, conn: Connection, job_filter: JobFilter, limit: int, below: int) -> None:
         self.rows: list[Row] = []
         # All jobs with this id or higher have been examined.
         self.below = below
         # The number of matching jobs in lanes, if it became known.
         self.waiting: int | None = None
         self._conn = conn
-        self._given = given
-        self._wanted = wanted
+        self._filter = job_filter
+        self._limit = limit
         self._budget_s = WALK_BUDGET_S * (1 if below == JOB_ID_MAX else CONTINUED_FACTOR)
-        self._split = Split.of(given)
-        self._predicate = compile_filter(given, whole_rows=True, reads_few=given.ids is None)
-        self._where = PLACES.get(given.implied_state, EVERYWHERE)
-        self._has_few_jobs = given.ids is not None or engine.WHOLE.issuperset(self._where)
-        self._is_cheap = given.given().keys() - {"state"} <= _CHEAP_FIELDS
-        needs_prefilter = given.given() and not self._has_few_jobs
-        self._prefilter = compile_prefilter(given) if needs_prefilter else None
+        self._split = Split.of(job_filter)
+        self._predicate = compile_filter(
+            job_filter, whole_rows=True, reads_few=job_filter.ids is None
+        )
+        self._where = PLACES.get(job_filter.implied_state, EVERYWHERE)
+        self._has_few_jobs = job_filter.ids is not None or engine.WHOLE.issuperset(self._where)
+        self._is_cheap = job_filter.given().keys() - {"state"} <= _CHEAP_FIELDS
+        needs_prefilter = job_filter.given() and not self._has_few_jobs
+        self._prefilter = compile_prefilter(job_filter) if needs_prefilter else None
 
     async def go(self) -> None:
         """Search the places where such jobs can be."""
         if self._has_few_jobs:
             await self._read_range(self._where)
-        elif self._given.state is JobState.COMPLETED:
+        elif self._filter.state is JobState.COMPLETED:
             await self._completed()
-        elif self._given.state is None and self._prefilter and self._is_cheap:
+        elif self._filter.state is None and self._prefilter and self._is_cheap:
             await self._in_any_state()
         elif not await self._small_backlog():
             await self._read_ranges(self._where, self._budget_s)
@@ -176,7 +178,7 @@ class Walk:
         """Search jobs in any state: the newest, then down to the waiting ones, then by id."""
         until_s = monotonic() + self._budget_s
         await self._read_range(EVERYWHERE, await self._skip_gap(EVERYWHERE, NEWEST_FEW_ROWS) or 1)
-        if len(self.rows) >= self._wanted or self.below == 1:
+        if len(self.rows) >= self._limit or self.below == 1:
             return
         if not await self.down_to_waiting() or monotonic() < until_s:
             await self._read_ranges(EVERYWHERE, until_s - monotonic())
@@ -193,7 +195,7 @@ class Walk:
 
     async def _small_backlog(self) -> bool:
         """Search all jobs in lanes. Returns False if they are too many, or others are wanted."""
-        if self._given.state is not JobState.AVAILABLE:
+        if self._filter.state is not JobState.AVAILABLE:
             return False
         rows = await self._read_waiting("query/waiting_page", jobs=FEW_WAITING_JOBS)
         (looked,) = {row.pop("looked") for row in rows}
@@ -203,9 +205,9 @@ class Walk:
         return True
 
     async def _read_waiting(self, name: str, **limits: int) -> list[Row]:
-        split, predicate = self._split, compile_filter(self._given, whole_rows=True)
+        split, predicate = self._split, compile_filter(self._filter, whole_rows=True)
         statement = _page(name, predicate=predicate.sql, places=split.places.sql, raw=split.raw.sql)
-        page = {"before_id": self.below, "max_rows": self._wanted - len(self.rows), **limits}
+        page = {"before_id": self.below, "max_rows": self._limit - len(self.rows), **limits}
         return await run.rows_of(self._conn, statement, predicate.params | split.params | page)
 
     def _take(self, rows: list[Row], to_id: int) -> None:
@@ -227,7 +229,7 @@ class Walk:
         """
         pace = Pace(budget_s, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX)
         until_s = monotonic() + budget_s
-        while len(self.rows) < self._wanted and self.below > down_to:
+        while len(self.rows) < self._limit and self.below > down_to:
             began_s, rows = monotonic(), pace.next_rows()
             least = await self._skip_gap(where, rows)
             if self.below <= down_to:
@@ -241,7 +243,7 @@ class Walk:
             extra_s = math.inf if pace.wants_first_probe else FIXED_COST_RANGES * pace.fixed_s
             if now_s > until_s + min(extra_s, CONTINUED_FACTOR * WALK_BUDGET_S):
                 break  # never before the first range, so that each page makes progress
-        return len(self.rows) >= self._wanted or self.below <= down_to
+        return len(self.rows) >= self._limit or self.below <= down_to
 
     async def _skip_gap(self, where: tuple[str, ...], rows: int) -> int:
         """Continue at the next existing id. Returns how far down `rows` rows reach, or 0 without
@@ -258,7 +260,7 @@ class Walk:
             where,
             self._predicate,
             self._prefilter,
-            limit=self._wanted - len(self.rows),
+            limit=self._limit - len(self.rows),
             before_id=self.below,
             from_id=from_id,
         )
@@ -266,19 +268,19 @@ class Walk:
 
 
 async def read_jobs(
-    conn: Connection, given: JobFilter, limit: int, before_id: int | None
+    conn: Connection, job_filter: JobFilter, limit: int, before_id: int | None
 ) -> list[Row]:
     """Return a page of jobs, newest first. Pass the last id as `before_id` for the next page."""
     below = JOB_ID_MAX if before_id is None else check_job_id(before_id, field="before_id")
-    walk = Walk(conn, await suspects.with_ids(conn, given), check_page(limit), below)
+    walk = Walk(conn, await suspects.with_ids(conn, job_filter), check_page(limit), below)
     await walk.go_to_the_end()
     return walk.rows
 
 
 async def list_jobs(
-    conn: Connection, given: JobFilter, *, limit: int, before_id: int | None = None
+    conn: Connection, job_filter: JobFilter, *, limit: int, before_id: int | None = None
 ) -> list[Job[Any]]:
     """As `read_jobs`, with a `Job` for each row."""
-    rows = await read_jobs(conn, given, limit, before_id)
+    rows = await read_jobs(conn, job_filter, limit, before_id)
     await copies.hide_omitted(conn, rows)
     return [job_from_row(row) for row in rows]

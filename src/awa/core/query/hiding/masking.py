@@ -204,17 +204,17 @@ class Mask:
         """As `text`, for all texts of a JSON value."""
         return with_texts(part, self.text)
 
-    def value(self, given: Any) -> tuple[Any, bool]:
+    def value(self, document: Any) -> tuple[Any, bool]:
         """Return a JSON value with hidden secrets, and whether there were any."""
-        if isinstance(given, MaskedObject) and not self.renamed:
-            return given, given.has_secrets
-        if isinstance(given, str):
+        if isinstance(document, MaskedObject) and not self.renamed:
+            return document, document.has_secrets
+        if isinstance(document, str):
             # A document that is too deep to parse is given as text, and may contain anything.
-            shown = MASKED if self.names and given[:1] in ("{", "[") else self.text(given)
-            return shown, shown is not given
-        if not isinstance(given, dict | list):
-            return given, False
-        return self._container(given)
+            masked = MASKED if self.names and document[:1] in ("{", "[") else self.text(document)
+            return masked, masked is not document
+        if not isinstance(document, dict | list):
+            return document, False
+        return self._container(document)
 
     def row(self, row: R) -> tuple[R, bool]:
         """Return a row with hidden secrets in its data, and whether there were any."""
@@ -307,7 +307,7 @@ class Mask:
             elif is_hidden and isinstance(part, int) and part >= QUOTED_NUMBER_MIN:
                 yield str(part)
 
-    def _container(self, given: dict[str, Any] | list[Any]) -> tuple[Any, bool]:
+    def _container(self, document: dict[str, Any] | list[Any]) -> tuple[Any, bool]:
         hidden = False
 
         def copy(part: Any, depth: int) -> Any:
@@ -321,20 +321,20 @@ class Mask:
             if depth == DEPTH_MAX:
                 return CUT
             if isinstance(part, list):
-                return [copy(one, depth + 1) for one in part]
+                return [copy(child, depth + 1) for child in part]
             shown = {}
-            for name, one in part.items():
+            for name, child in part.items():
                 if self.hides_field(name, part):
                     shown[copy(name, depth)], hidden = MASKED, True
                 else:
-                    shown[copy(name, depth)] = copy(one, depth + 1)
+                    shown[copy(name, depth)] = copy(child, depth + 1)
             return shown
 
-        whole = copy(given, 0)
-        if self.names and isinstance(whole, dict):
-            whole = MaskedObject(whole)
-            whole.has_secrets = hidden
-        return whole, hidden
+        masked = copy(document, 0)
+        if self.names and isinstance(masked, dict):
+            masked = MaskedObject(masked)
+            masked.has_secrets = hidden
+        return masked, hidden
 
 
 def hide_in_error(error: Any, hide: Callable[[str], str]) -> Any:

@@ -37,7 +37,7 @@ def _part(part: Any, mask: Mask, levels: int) -> Any:
     if not levels or isinstance(part, MaskedObject):
         return part
     if isinstance(part, list):
-        items = [_part(one, mask, levels - 1) for one in part]
+        items = [_part(item, mask, levels - 1) for item in part]
         return part if all(new is old for new, old in zip(items, part, strict=True)) else items
     if not isinstance(part, dict):
         return part
@@ -92,4 +92,8 @@ def _may_have_had_secrets(job: Mapping[str, Any], mask: Mask) -> bool:
     operations = job["operations"] if isinstance(job.get("operations"), list) else ()
     # The edit of a single job doesn't keep the old arguments.
     is_edited = job.get("was_edited") is True
-    return is_omitted or is_edited or any(_masked_old_args(one, mask)[1] for one in operations)
+    return (
+        is_omitted
+        or is_edited
+        or any(_masked_old_args(operation, mask)[1] for operation in operations)
+    )

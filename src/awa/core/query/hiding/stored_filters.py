@@ -23,25 +23,25 @@ def mask_filters(operations: list[Row]) -> list[Row]:
     return operations
 
 
-def masked_filter(given: Any, mask: Mask) -> Any:
+def masked_filter(stored: Any, mask: Mask) -> Any:
     """Return a stored filter with hidden secrets."""
-    if not isinstance(given, dict):  # submitted with SQL, and too deep to parse
-        return {"args_contains": MASKED} if isinstance(given, str) else given
-    shown = dict(given)
-    if isinstance(excluded := shown.get("exclude"), list):
-        shown["exclude"] = [masked_filter(part, mask) for part in excluded]
+    if not isinstance(stored, dict):  # submitted with SQL, and too deep to parse
+        return {"args_contains": MASKED} if isinstance(stored, str) else stored
+    masked = dict(stored)
+    if isinstance(excluded := masked.get("exclude"), list):
+        masked["exclude"] = [masked_filter(part, mask) for part in excluded]
     elif excluded is not None:  # invalid, and submitted with SQL
-        shown["exclude"] = MASKED
-    if "args_contains" in shown:
-        shown["args_contains"] = mask.value(shown["args_contains"])[0]
-    if "anywhere" in shown and not may_search_anywhere.get():
-        shown["anywhere"] = MASKED
-    if names_hidden_key(mask, shown.get("args_match")):
-        shown["args_match"] = f'"{MASKED}"'
-    listed = shown.get("args_in")
+        masked["exclude"] = MASKED
+    if "args_contains" in masked:
+        masked["args_contains"] = mask.value(masked["args_contains"])[0]
+    if "anywhere" in masked and not may_search_anywhere.get():
+        masked["anywhere"] = MASKED
+    if names_hidden_key(mask, masked.get("args_match")):
+        masked["args_match"] = f'"{MASKED}"'
+    listed = masked.get("args_in")
     if isinstance(listed, dict) and mask.may_hide(str(listed.get("path"))):
-        shown["args_in"] = {"path": listed.get("path"), "values": [MASKED]}
-    cleaned: dict[str, Any] = mask.urls(shown)
+        masked["args_in"] = {"path": listed.get("path"), "values": [MASKED]}
+    cleaned: dict[str, Any] = mask.urls(masked)
     return cleaned
 
 

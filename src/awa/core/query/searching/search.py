@@ -104,8 +104,8 @@ class Search:
 
     def having(self, name: str, term: str | None) -> str:
         """Return the search with `term` instead of all terms with that name. None removes them."""
-        kept = [chip.text for chip in self.chips if chip.name != name]
-        return " ".join([*kept, term] if term else kept)
+        other_terms = [chip.text for chip in self.chips if chip.name != name]
+        return " ".join([*other_terms, term] if term else other_terms)
 
 
 def parse(text: str, *, now: datetime) -> Search:
@@ -115,20 +115,20 @@ def parse(text: str, *, now: datetime) -> Search:
     position (`start`, `end`) and, if possible, a `suggestion`: the corrected search.
     """
     if len(text) > SEARCH_MAX_CHARS:
-        seen = f"the search has {len(text)} characters; at most {SEARCH_MAX_CHARS} are allowed"
-        raise _refused(text, [Problem(0, len(text), "", seen)])
+        message = f"the search has {len(text)} characters; at most {SEARCH_MAX_CHARS} are allowed"
+        raise _refused(text, [Problem(0, len(text), "", message)])
     if pasted := _NUMBERS.search(text):
         raise _refused(text, [Problem(pasted.start(), pasted.end(), pasted[0], _LIST_ADVICE)])
     meaning = _Meaning(now.astimezone(UTC))
-    for found in words_of(text):
-        if isinstance(found, Problem):
-            meaning.problems.append(found)
+    for term in words_of(text):
+        if isinstance(term, Problem):
+            meaning.problems.append(term)
         else:
-            meaning.take(found)
-    given = meaning.filter()
-    if given is None:
+            meaning.take(term)
+    job_filter = meaning.filter()
+    if job_filter is None:
         raise _refused(text, meaning.problems)
-    return Search(text, given, tuple(map(meaning.chip, meaning.taken)))
+    return Search(text, job_filter, tuple(map(meaning.chip, meaning.taken)))
 
 
 class _Wrong(Exception):
@@ -151,12 +151,14 @@ class _Meaning:
 
     def take(self, term: SearchTerm) -> None:
         try:
-            given = _fields_of(term, self.now)
-            for name, value in given.items():
+            term_fields = _fields_of(term, self.now)
+            for name, value in term_fields.items():
                 self._put(name, value, term)
             self.taken.append(term)
         except _Wrong as wrong:
-            instead = wrong.instead and "-" * term.is_negated + wrong.instead
+            instead = wrong.instead
+            if instead and term.is_negated:
+                instead = f"-{instead}"
             self._add_problem(term, wrong.message, instead)
 
     def _put(self, name: str, value: Any, term: SearchTerm) -> None:
@@ -199,7 +201,7 @@ class _Meaning:
         if fields != _fields_of(term, self.now + timedelta(days=1)):  # it depends on the time
             frozen = write(fields)
         text = ", ".join(phrases(JobFilter.model_construct(**fields)))
-        name = "-" * term.is_negated + term.word.name
+        name = f"-{term.word.name}" if term.is_negated else term.word.name
         is_age = not term.is_negated and name != "run"
         if frozen != term.text and is_age and duration(_only(term)) is not None:
             side = "more" if term.operator.startswith(">") else "less"
@@ -334,11 +336,11 @@ def _state(term: SearchTerm) -> dict[str, Any]:
         instead = f"state:{','.join(state for state in JobState if state in WAITING_STATES)}"
         raise _Wrong(f"state: unknown state 'waiting'; for waiting jobs, write {instead}", instead)
     meant = nearest(value, JobState)
-    known = f"expected one of {', '.join(JobState)}"
+    choices = f"expected one of {', '.join(JobState)}"
     if meant is None:
-        raise _Wrong(f"state: unknown state {value!r}; {known}")
+        raise _Wrong(f"state: unknown state {value!r}; {choices}")
     raise _Wrong(
-        f"state: unknown state {value!r}; did you mean {meant!r}? ({known})",
+        f"state: unknown state {value!r}; did you mean {meant!r}? ({choices})",
         f"state:{meant}",
     )
 

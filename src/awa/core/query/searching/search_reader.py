@@ -94,12 +94,12 @@ def words_of(text: str) -> Iterator[SearchTerm | Problem]:
     at, before = _end_of(_BLANK, text, 0), None
     while at < len(text):
         try:
-            found: SearchTerm | Problem = _apart_from(before, _word(text, at))
+            term: SearchTerm | Problem = _apart_from(before, _word(text, at))
         except Unreadable as problem:
             written = text[at : problem.end]
-            found = Problem(at, problem.end, written, problem.message, problem.instead)
-        yield found
-        at, before = _end_of(_BLANK, text, found.end), found
+            term = Problem(at, problem.end, written, problem.message, problem.instead)
+        yield term
+        at, before = _end_of(_BLANK, text, term.end), term
 
 
 def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> SearchTerm:
@@ -138,13 +138,13 @@ def _word(text: str, start: int) -> SearchTerm:
         if not word.compared:
             raise _cannot_compare(word, operator[0], text, at)
     if word.takes == "json":
-        found, end = _json(text, at)
-        return SearchTerm(start, end, text[start:end], word, json=found)
+        document, end = _json(text, at)
+        return SearchTerm(start, end, text[start:end], word, json=document)
     if word.takes == "values" and (argument := _BEFORE_QUOTES.match(text, at)):
         (first, *others), end = _values(word, text, argument.end())
         values = (replace(first, text=argument[0] + first.text), *others)
-    elif word.takes == "moment" and (shown := _SHOWN_TIME.match(text, at)):
-        values, end = (Value(shown[0]),), shown.end()
+    elif word.takes == "moment" and (pasted_time := _SHOWN_TIME.match(text, at)):
+        values, end = (Value(pasted_time[0]),), pasted_time.end()
     else:
         values, end = _values(word, text, at)
     if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):
@@ -243,9 +243,9 @@ def _check_values(word: Word, values: tuple[Value, ...], end: int) -> None:
 
 def _known(name: str, text: str, start: int, at: int) -> Word:
     """Return the term with this name, or raise an error with the most similar name."""
-    found = _find(name)
-    if found is not None:
-        return found
+    definition = _find(name)
+    if definition is not None:
+        return definition
     end = _end_of_word(text, at)
     rest = text[at:end]
     plain = name.removeprefix("-")
@@ -258,8 +258,8 @@ def _known(name: str, text: str, start: int, at: int) -> Word:
         advice = f"to search for a tag, write {tag[:100]}; otherwise use" if tag else "expected"
         if tag and rest.isdecimal():
             advice = f"for an argument, write in:{name}={rest[:40]}; {advice}"
-        known = ", ".join(word.name for word in WORDS)
-        raise Unreadable(end, f"unknown search field {name!r}; {advice} one of {known}", tag)
+        choices = ", ".join(word.name for word in WORDS)
+        raise Unreadable(end, f"unknown search field {name!r}; {advice} one of {choices}", tag)
     meant = name.removesuffix(plain) + meant
     message = f"unknown search field {name!r}; did you mean {meant!r}?"
     raise Unreadable(end, message, f"{meant}:{rest}")
@@ -311,7 +311,8 @@ def _values(word: Word, text: str, at: int) -> tuple[tuple[Value, ...], int]:
         if text.startswith('"', at):
             content, at = _string(text, at)
             starred = text.startswith("*", at)
-            at += starred
+            if starred:
+                at += 1
             values.append(Value(content, quoted=True, starred=starred))
         else:
             end = _end_of(_ITEM if word.listed else _VALUE, text, at)
@@ -342,10 +343,10 @@ def _string(text: str, at: int) -> tuple[str, int]:
     try:
         content, end = STRICT.raw_decode(text, at)
     except ValueError as problem:
-        why = f'quoted values follow the rules of JSON strings (\\" and \\\\): {problem}'
+        message = f'quoted values follow the rules of JSON strings (\\" and \\\\): {problem}'
         if '"' not in text[at + 1 :]:
-            why = "the closing quotation mark is missing"
-        raise Unreadable(len(text), why) from None
+            message = "the closing quotation mark is missing"
+        raise Unreadable(len(text), message) from None
     return str(content), end
 
 
@@ -356,17 +357,17 @@ def _json(text: str, at: int) -> tuple[Any, int]:
             'args: expected a JSON object or list, such as args:{"customer":"acme"}',
         )
     try:
-        found, end = STRICT.raw_decode(text, at)
+        document, end = STRICT.raw_decode(text, at)
     except (ValueError, RecursionError) as problem:
-        why = (
+        reason = (
             str(problem)
             if isinstance(problem, json.JSONDecodeError | Unfaithful)
             else "too large or nested too deeply"
         )
-        raise Unreadable(len(text), f"args: this is not valid JSON: {why}") from None
+        raise Unreadable(len(text), f"args: this is not valid JSON: {reason}") from None
     if end < len(text) and not text[end].isspace():
         raise Unreadable(_end_of_word(text, end), "args: a space is missing after the JSON value")
-    return found, end
+    return document, end
 
 
 def _end_of_word(text: str, at: int) -> int:
@@ -380,4 +381,4 @@ def _end_of_word(text: str, at: int) -> int:
 
 
 def _end_of(pattern: re.Pattern[str], text: str, at: int) -> int:
-    return found.end() if (found := pattern.match(text, at)) else at
+    return match.end() if (match := pattern.match(text, at)) else at

@@ -9,7 +9,9 @@ from awa.core.query.field import Word
 from awa.core.query.fields import FIELDS
 from awa.core.query.searching.search_operators import advice_for_error, advice_for_name
 
-_OWN_TERMS: Final = {name: one.term for name, one in FIELDS.items() if isinstance(one.term, Word)}
+_OWN_TERMS: Final = {
+    name: field.term for name, field in FIELDS.items() if isinstance(field.term, Word)
+}
 _OF_FIELDS: Final = {term.name: term for term in _OWN_TERMS.values()}
 FIELD_OF: Final = {term.name: name for name, term in _OWN_TERMS.items()}
 """The filter field of each term that sets only that field."""
