@@ -171,7 +171,7 @@ def test_a_path_chooses_among_the_lists_of_a_document() -> None:
 
 def test_an_id_with_punctuation_is_shown_and_can_be_accepted() -> None:
     content = 'id\n"1,001"\n(17)\n'
-    assert "'1,001' is no job id, but would be 1001" in refusal(content, None)
+    assert "'1,001' is not a job id, but would be 1001" in refusal(content, None)
     assert read(content, None, near_matches="accept") == ["1001", "17"]
     assert "expected a job id" in refusal('id\n"17, 18"\n', None, near_matches="accept")
 

@@ -252,6 +252,5 @@ def _not_configured(variable: str) -> ValidationError:
     return ValidationError(
         f"signed callback URLs require {variable}, which isn't set",
         hint="set AWA_CALLBACK_SECRET (`openssl rand -hex 32`) and AWA_CALLBACK_URL where "
-        "handlers run, and the same secret "
-        "where `awa serve` does",
+        "handlers run, and the same secret where `awa serve` runs",
     )

@@ -41,7 +41,7 @@ def before_enqueue(hook: H) -> H:
         ValidationError: If the hook is async or isn't callable.
     """
     if inspect.iscoroutinefunction(hook) or not callable(cast("object", hook)):
-        raise invalid_field("hook", f"expected a plain function, got {hook!r}")
+        raise invalid_field("hook", f"expected a synchronous function, got {hook!r}")
     if hook not in hooks:
         hooks.append(hook)
     return hook

@@ -67,7 +67,7 @@ class Settings:
 
     database_url: str | None = field(
         default=None,
-        metadata={"env": ("AWA_DATABASE_URL", "DATABASE_URL"), "about": "where PostgreSQL is"},
+        metadata={"env": ("AWA_DATABASE_URL", "DATABASE_URL"), "about": "URL of the database"},
     )
     pool_max_size: int = _setting(10, 2, 1000, about="database connections of one client")
     max_connections: int = _setting(
@@ -75,7 +75,7 @@ class Settings:
         0,
         10_000,
         about="connections that one `awa worker run` or `awa serve` opens to a database for "
-        "itself; at least 4, or 0 for no such bound",
+        "itself; at least 4, or 0 for no limit",
     )
     pool_timeout_s: float = _setting(
         30.0, 0.1, 3600, about="how long to wait for a free connection"
@@ -151,22 +151,22 @@ class Settings:
         250.0,
         0,
         60_000,
-        about="wait of other queues' jobs for a worker above which operations slow down",
+        about="operations slow down if jobs in other queues wait longer than this for a worker",
     )
     guard_lock_wait_ms: float = _setting(
         250.0,
         0,
         60_000,
-        about="wait of another session for locked jobs above which operations slow down",
+        about="operations slow down if another session waits longer than this for locked jobs",
     )
     guard_replication_lag_s: float = _setting(
-        30.0, 0, 86_400, about="lag of a replica above which operations are held"
+        30.0, 0, 86_400, about="operations are held while a replica lags by more than this"
     )
     guard_wal_mb_per_s: float = _setting(
         128.0,
         0,
         100_000,
-        about="rate of the server's write-ahead log above which operations slow down",
+        about="operations slow down if the server writes WAL faster than this",
     )
     plan_minutes: float = _setting(60.0, 0.01, 10_080, about="how long a plan token is valid")
     plan_drift_percent: float = _setting(
@@ -176,7 +176,7 @@ class Settings:
         10,
         0,
         1_000_000,
-        about="the same as a number of jobs, for small plans; at most a tenth of the plan",
+        about="by how many jobs a small plan may be exceeded; at most a tenth of the plan",
     )
     lease_ttl_s: float = _setting(
         15.0, 0.5, 300, about="time after which a dead maintenance leader is replaced"
@@ -202,10 +202,11 @@ class Settings:
         "`{job_id}`, `{kind}`, `{queue}`, `{from}`, `{to}`, `{from_ms}` and `{to_ms}`"
     )
     operation_webhook_url: str | None = _text(
-        is_secret=True, about="is called when operations end, and when findings begin and end"
+        is_secret=True,
+        about="URL that is called when operations end, and when findings begin and end",
     )
     operation_webhook_secret: str | None = _text(
-        is_secret=True, about="signs the requests of webhooks"
+        is_secret=True, about="secret that signs webhook requests"
     )
     allowed_hosts: str | None = _text(
         about="host names of the console and the API, besides localhost and IP addresses"
@@ -214,9 +215,7 @@ class Settings:
 
     @property
     def stale_after_s(self) -> float:
-        """Seconds without a heartbeat after which a runtime is reported as stale, before it counts
-        as dead.
-        """
+        """The seconds without a heartbeat after which a process is stale, but not yet dead."""
         return self.runtime_stale_s / 2
 
     @property
@@ -266,7 +265,7 @@ class Settings:
                 FieldProblem(
                     "runtime_stale_s",
                     f"AWA_RUNTIME_STALE_S is {self.runtime_stale_s:g}, less than two heartbeats "
-                    f"of {self.heartbeat_interval_s:g} s: healthy runtimes would count as dead",
+                    f"of {self.heartbeat_interval_s:g} s: healthy processes would count as dead",
                 )
             )
         if problems:

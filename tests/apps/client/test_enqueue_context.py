@@ -80,5 +80,5 @@ async def test_invalid_context_enqueues_nothing(database_url, value):
 def test_async_hook_is_refused():
     async def hook(): ...
 
-    with pytest.raises(awa.ValidationError, match="plain function"):
+    with pytest.raises(awa.ValidationError, match="synchronous function"):
         awa.before_enqueue(hook)

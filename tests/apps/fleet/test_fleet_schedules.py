@@ -1,4 +1,4 @@
-"""A created schedule lives in one database of a fleet."""
+"""A dynamic schedule lives in one database of a fleet."""
 
 import pytest
 
@@ -90,7 +90,7 @@ async def test_doctor_reports_a_schedule_in_two_databases_until_it_is_set_with_i
 async def test_draining_warns_that_created_schedules_stay(fleet):
     await fleet.set_cron_job("r", "@daily", JOB, database="us")
     (warning,) = await leaving.drain(fleet._databases, "us", preview=True)
-    assert "1 created schedule" in warning
+    assert "1 dynamic schedule" in warning
 
 
 @pytest.mark.parametrize("names", [["eu"], ["eu", "us"]])

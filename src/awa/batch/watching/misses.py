@@ -12,7 +12,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
 
-TITLE: Final = "Not everything on the list was changed"
+TITLE: Final = "Not all requested jobs were changed"
 _LIST_FIELDS: Final = frozenset({"args_in", "ids", "ids_in"})
 
 

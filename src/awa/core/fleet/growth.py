@@ -93,7 +93,7 @@ def key_effects(rows: Sequence[Row]) -> Iterator[Effect]:
                 count=jobs,
                 names=list(kinds),
                 title=f"{quantity(jobs, 'open job')} {'has' if jobs == 1 else 'have'} {words} "
-                f"({by_count(kinds)}). If its key= moves, such a job stays behind and {result}.",
+                f"({by_count(kinds)}). If a job's key= moves, the job stays behind and {result}.",
                 next_step="Wait until these jobs have ended, or keep their keys in place with "
                 "Fleet(placement=…). Jobs that were enqueued without key= aren't affected.",
             )
@@ -107,10 +107,10 @@ def created_effects(rows: Sequence[Row]) -> Iterator[Effect]:
             code="created_schedules",
             count=count,
             names=list(kinds),
-            title=f"{quantity(count, 'created schedule')} won't move ({by_count(kinds)}). If its "
-            "key= moves, such a schedule goes on enqueueing jobs in its old database.",
-            next_step="Afterwards, move each with set_cron_job(…, key=). With connection=, it "
-            "would run in both databases.",
+            title=f"{quantity(count, 'dynamic schedule')} won't move ({by_count(kinds)}). If a "
+            "schedule's key= moves, the schedule keeps enqueueing jobs in its old database.",
+            next_step="Afterwards, move each schedule with set_cron_job(…, key=). Don't pass "
+            "connection=, or the schedule will run in both databases.",
         )
 
 

@@ -96,18 +96,20 @@ def left_behind(removal: Removal) -> list[str]:
     name, warnings = removal["removed"], []
     if letters := removal["dead_letters"]:
         warnings.append(
-            f"It keeps {quantity(sum(letters.values()), 'dead letter')} ({by_count(letters)}). "
-            f"While it is listed, you can see them with: awa dlq list --database {name}"
+            f"The database keeps {quantity(sum(letters.values()), 'dead letter')} "
+            f"({by_count(letters)}). While it is still listed, you can see its dead letters "
+            f"with: awa dlq list --database {name}"
         )
     if schedules := removal["schedules"]:
         warnings.append(
-            f"It keeps {quantity(schedules, 'schedule')} that no worker declares. Create them "
-            f"again in another database. To see them, run: awa cron list --database {name}"
+            f"The database keeps {quantity(schedules, 'schedule')} that no worker declares. "
+            "Create such schedules again in another database. "
+            f"To see them, run: awa cron list --database {name}"
         )
     if pinned := removal["pinned_schedules"]:
         warnings.append(
             f"Workers declare {quantity(len(pinned), 'schedule')} only there ({some(pinned)}). "
-            f'Change periodic(…, database="{name}"), or they won\'t start without {name}.'
+            f'Change periodic(…, database="{name}"), or the workers won\'t start without {name}.'
         )
     return warnings
 

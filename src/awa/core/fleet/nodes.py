@@ -151,7 +151,7 @@ async def _join(databases: Databases, numbers: dict[str, int | None], *, is_upgr
             if not free:
                 raise Conflict(
                     "all node numbers have been used",
-                    hint="reuse that of a removed database: SELECT awa.set_node_number(…)",
+                    hint="reuse the number of a removed database: SELECT awa.set_node_number(…)",
                 )
             async with responsive(databases[name]) as conn:
                 numbers[name] = await run.value(conn, "fleet/join", {"node": min(free)})
@@ -212,7 +212,7 @@ def misnamed(name: str, joined_as: str | None, names: Container[str]) -> Conflic
     if joined_as is None or joined_as == name:
         return None
     return swapped(name, joined_as, names) or Conflict(
-        f"the database {name} joined the fleet as {joined_as}, and another name moves keys",
+        f"the database {name} joined the fleet as {joined_as}, and renaming it would move keys",
         hint=f"call it {joined_as}; to rename it anyway, run there: "
         "DELETE FROM awa.fleet_members WHERE node = awa.node_number()",
     )

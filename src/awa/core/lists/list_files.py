@@ -184,7 +184,9 @@ class ListReader:
         numbers = [n for n, row in reading.head if n < line and number_of(text_at(row, at))]
         is_preamble = at > 0 and reading.head[0][0] in numbers  # such as "Year,2026"
         if len(numbers) > 1 and not is_preamble and not number_of(self.column or ""):
-            hint = f"keep only the table that is meant, or skip all above with --column {at + 1}"
+            hint = (
+                f"keep only one table, or skip the lines above this header with --column {at + 1}"
+            )
             raise self.file.error("it is the header of another table", line=line, hint=hint)
         below = next((text_at(row, at) for n, row in reading.head if n > line), "")
         are_words = " " in below or not _VALUE.search(below)
@@ -253,8 +255,8 @@ class ListReader:
             hint = "if this line is the header, pass its name with --column"
             raise self.file.error("expected a job id, which is a number", line=line, hint=hint)
         if self.near_matches != "accept":
-            problem = f"{text[:40]!r} is no job id, but would be {job_id} if only digits counted"
-            hint = "to read it so, add near:accept to the search (or --accept-near)"
+            problem = f"{text[:40]!r} is not a job id, but would be {job_id} without punctuation"
+            hint = "to accept such ids, add near:accept to the search (or --accept-near)"
             raise self.file.error(problem, line=line, hint=hint)
         return str(job_id)
 

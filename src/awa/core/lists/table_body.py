@@ -159,7 +159,7 @@ class Body:
         return adds_up and table.count > 1 and ((has_column and is_far) or not row[0].strip())
 
     def _second_table(self, line: int) -> ValidationError:
-        hint = "keep only the table that is meant, without headings or empty lines in it"
+        hint = "keep only the table that you need, without headings or empty lines in it"
         if self.reading.width < 2:
             hint += "; if this line is a value, pass --column line"
         return self.file.error("another table seems to begin here", line=line, hint=hint)

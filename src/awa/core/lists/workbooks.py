@@ -29,7 +29,7 @@ _ROW_OR_STRING: Final = re.compile(rb"<(?:\w+:)?(?:row|si)[\s>/]")
 _FORMULA: Final = re.compile(rb"<(?:\w+:)?f[\s>/]")
 _NEVER_CALCULATED: Final = re.compile(rb"""fullCalcOnLoad=["'](?:1|true)""")
 _STRUCK: Final = (
-    "it is struck through, so it may or may not be meant; delete the row, or clear its format"
+    "it is struck through, so it may not belong in the list; delete the row, or clear its format"
 )
 _NO_RESULT: Final = (
     "it has a formula without a stored result; open the file in a spreadsheet program, and save it"
@@ -94,7 +94,7 @@ def _rows(file: File, data: bytes, archive: ZipFile, sheet: Any) -> Iterator[Row
     with _as_errors_of(file):
         xml = archive.read(sheet._worksheet_path)
         if _HIDDEN_ROW.search(xml):
-            problem = f"the hidden rows of the sheet {sheet.title!r} may or may not be meant"
+            problem = f"the hidden rows of the sheet {sheet.title!r} may not belong in the list"
             raise file.error(problem, hint="show all rows, or copy the visible ones to a new file")
         formulas: Iterator[Any] = repeat(())
         no_results: tuple[object, ...] = (None,)
@@ -154,5 +154,5 @@ def _as_errors_of(file: File) -> Iterator[None]:
     except ValidationError:
         raise
     except Exception as error:  # openpyxl has no base class for the errors of a damaged file
-        problem = f"it is a zip archive, but no valid .xlsx spreadsheet ({type(error).__name__})"
+        problem = f"it is a zip archive, but not a valid .xlsx spreadsheet ({type(error).__name__})"
         raise file.error(problem, hint="save it as .xlsx or CSV") from error

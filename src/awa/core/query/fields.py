@@ -43,9 +43,9 @@ _TIES: Final = f"awa.ties_among($value::text[], {columns_of('j')})"
 _ONLY_EXISTING: Final = "selects only jobs that exist now"
 _WHEN_DUE: Final = "has no meaning in a rule, which applies to each job when it is about to start"
 _ENDED: Final = "selects jobs that have ended"
-_READS_ERRORS: Final = "reads the errors of each row that the other fields leave"
+_READS_ERRORS: Final = "reads the errors of each job that matches the other fields"
 _PARSES: Final = (
-    "parses the arguments of each row that the other fields leave, unless they are large"
+    "parses the arguments of each job that matches the other fields, unless they are large"
 )
 
 _KIND: Final = Trait.PUBLIC | Trait.SCOPE | Trait.SCHEDULES | Trait.RAW
@@ -121,7 +121,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         term="state:{}",
         traits=Trait.PUBLIC | Trait.OWN_MATCH | Trait.IN_URL,
         refusal=_WHEN_DUE,
-        index="reads the place of this state",
+        index="reads only the tables for this state",
         parameter=str,
     ),
     "states": FilterField(
@@ -130,7 +130,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         traits=Trait.PUBLIC | Trait.OWN_MATCH,
         rule_type="text[]",
         refusal=_WHEN_DUE,
-        index="reads their places",
+        index="reads only the tables for these states",
     ),
     "priority": FilterField(
         "j.priority = $value::smallint",
@@ -313,7 +313,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         Trait.PUBLIC | Trait.IN_URL,
         refusal="describes past attempts; to stop the workers of a release, "
         "use `awa release pause`",
-        scan="looks up the last attempt of each row that the other fields leave",
+        scan="looks up the last attempt of each job that matches the other fields",
     ),
     "tag_prefix": _tag(
         "EXISTS (SELECT FROM unnest(j.tags) t(tag) WHERE starts_with(t.tag, $value))",
@@ -347,7 +347,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         Trait.PERSONAL | Trait.ARGS | Trait.SCHEDULES | Trait.IN_URL,
         refusal="reads every value of a job, which would slow down each claim",
         topic="a value",
-        scan="reads the arguments, result and errors of each row that the other fields leave",
+        scan="reads the arguments, result and errors of each job that matches the other fields",
     ),
     "text": FilterField(
         "array_to_string(ARRAY[j.kind, j.queue] || j.tags, ' ') ILIKE ALL ($value::text[])",

@@ -29,8 +29,14 @@ _EFFECTS: Final = {
     "rule.opened": ("attempts fail for {}, so the jobs are held", "it would hold {}"),
     "rule.recovering": ("a probe succeeded for {}, so jobs start in waves", "it would release {}"),
     "rule.reopened": ("a wave failed for {}, so the jobs are held", "it would hold {} again"),
-    "rule.overdue": ("one job a second uses its attempts for {}", "it would give up on {}"),
-    "rule.flood_began": ("other jobs pass those of {}", "other jobs would pass those of {}"),
+    "rule.overdue": (
+        "the outage continues for {}, so one job per second runs and uses up attempts",
+        "it would give up on {}",
+    ),
+    "rule.flood_began": (
+        "other jobs start before the jobs of {}",
+        "other jobs would start before the jobs of {}",
+    ),
     "rule.limit_exceeded": ("", "it would hold jobs of {}"),
 }
 _LOSSES: Final = ("expired", "cancelled", "deleted")

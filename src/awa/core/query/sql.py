@@ -107,8 +107,10 @@ def compile_filter(
     if (
         job_filter.near_matches == "accept" and job_filter.args_in is not None
     ):  # see `near_matches.settle`
-        hint = "write the values as the jobs have them"
-        raise invalid_field("near_matches", "accept works in job lists and operations", hint=hint)
+        hint = "spell the values exactly as they appear in the jobs"
+        raise invalid_field(
+            "near_matches", "accept works only in job lists and operations", hint=hint
+        )
     if job_filter.matches_nothing():
         nothing = FilterField("false", index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})

@@ -325,7 +325,7 @@ class Tasks:
         elif is_async(inspect.unwrap(function)):
             raise invalid_field(
                 "middleware",
-                f"{function!r} is async, but its decorator returns a plain function",
+                f"{function!r} is async, but its decorator returns a synchronous function",
                 hint="define the decorator's wrapper with `async def`",
             )
         else:
@@ -452,7 +452,9 @@ def _callable(function: Any, field: str) -> Any:
     if function is None:
         return None
     if not callable(function) or inspect.iscoroutinefunction(function):
-        raise invalid_field(field, f"expected a plain function of the job, got {function!r}")
+        raise invalid_field(
+            field, f"expected a synchronous function that takes the job, got {function!r}"
+        )
     return function
 
 

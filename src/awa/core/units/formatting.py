@@ -70,7 +70,7 @@ def outlook_words(queue: Mapping[str, Any]) -> str:
     return {
         "empty": "has no jobs that could start",
         "failing": "is not shrinking, because most attempts fail",
-        "unknown": "has no known rate, which needs a maintenance leader",
+        "unknown": "has no known rate, because only a maintenance leader measures rates",
     }.get(queue["trend"], "has started no job in the last minute")
 
 

@@ -33,8 +33,8 @@ SHOWN_MAX_CHARS: Final = 60
 _ACCEPT: Final = 'add near:accept to the search (or --accept-near, or "near_matches": "accept")'
 _IGNORE: Final = "to leave them out, add near:ignore"
 UNFINISHED: Final = (
-    "The search for near matches stopped at its time limit. Older jobs may have a value of the "
-    "list in another spelling."
+    "The search for near matches stopped at its time limit. Older jobs may contain a "
+    "different spelling of a value that you searched for."
 )
 
 Similar = Mapping[str, Sequence[str]]
@@ -237,15 +237,23 @@ def _near(similar: Similar) -> dict[str, list[str]]:
 def _sentences(job_filter: JobFilter, similar: Similar) -> list[str]:
     near = _near(similar)
     by_word = {value: keys for value, keys in similar.items() if value not in near}
-    return [
-        f"{quantity(len(pairs), 'value')} {'matches' if len(pairs) == 1 else 'match'} "
-        f"no job, but {condition}: {_pairs(job_filter, pairs)}"
-        for pairs, condition in (
-            (near, "would if only letters and digits counted, in any case"),
-            (by_word, "a word in the value does"),
+    sentences = []
+    if near:
+        sentences.append(
+            f"{_without_job(near)}, but would if case and punctuation were ignored: "
+            f"{_pairs(job_filter, near)}"
         )
-        if pairs
-    ]
+    if by_word:
+        sentences.append(
+            f"{_without_job(by_word)}, but a word in the value does: {_pairs(job_filter, by_word)}"
+        )
+    return sentences
+
+
+def _without_job(values: Similar) -> str:
+    if len(values) == 1:
+        return "1 value matches no job"
+    return f"{len(values):,} values match no job"
 
 
 def _misses(job_filter: JobFilter, compared: Comparison) -> list[str]:
@@ -253,8 +261,10 @@ def _misses(job_filter: JobFilter, compared: Comparison) -> list[str]:
         return []
     noun = "id" if job_filter.args_in is None else "value"
     shown = _some([_shown(job_filter, value) for value in missing[:SHOWN_MAX_VALUES]], len(missing))
-    words = "No job" if compared.is_complete else "Not all jobs were searched, and none was found"
-    return [f"{words} for {quantity(len(missing), noun)}: {shown}."]
+    count = quantity(len(missing), noun)
+    if compared.is_complete:
+        return [f"No job for {count}: {shown}."]
+    return [f"Not all jobs were searched, and none was found for {count}: {shown}."]
 
 
 def _pairs(job_filter: JobFilter, similar: Similar) -> str:

@@ -21,6 +21,7 @@ from awa.core.query.advising import exclusions
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
+from awa.core.units.formatting import quantity
 
 KNOWN_MAX_ROWS: Final = 5_000
 NAMES_MAX_MS: Final = 2_000
@@ -201,7 +202,7 @@ async def _about_release(
     )
     if release in releases:
         return []
-    latest = f"The latest are {', '.join(releases[:RELEASES_SHOWN_COUNT])}."
+    latest = f"Latest releases: {', '.join(releases[:RELEASES_SHOWN_COUNT])}."
     unset = "Workers report their release if AWA_RELEASE is set."
     return [f"No worker has reported the release {release!r}. {latest if releases else unset}"]
 
@@ -419,7 +420,9 @@ def _id_remarks(unknown: _Unknown, total: int) -> list[str]:
     if not ids:
         return []
     if not unknown.is_sure:
-        return [f"Checking that all {total:,} ids exist took too long. Compare the number of jobs."]
+        return [
+            f"Looking up {quantity(total, 'id')} took too long. Check the number of matching jobs."
+        ]
     if len(ids) == 1:
         return [f"There is no job with the id {ids[0]}."]
     more = f" and {len(ids) - SHOWN_MAX_COUNT:,} more" if len(ids) > SHOWN_MAX_COUNT else ""
