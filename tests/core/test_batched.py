@@ -160,7 +160,7 @@ def test_invalid_options_are_refused(wrong):
         awa.batched(**{"size": 2, "seconds": 1} | wrong)
 
 
-def test_plain_function_is_refused():
+def test_synchronous_function_is_refused():
     with pytest.raises(awa.ValidationError, match="async def"):
         awa.batched(size=2, seconds=1)(lambda values: values)
 

@@ -74,7 +74,7 @@ async def test_workflow_is_retried_without_running_if_frames_are_unreadable(monk
     assert "can't replay workflows on this version of Python" in str(ran.exception)
 
 
-async def test_discarded_result_is_told_from_one_that_is_used():
+async def test_discarded_result_is_distinguished_from_a_used_result():
     answers = []
 
     async def call():

@@ -1,4 +1,4 @@
-"""Tell a handler's checkpoint from the metadata with which its job was enqueued.
+"""Separate a handler's checkpoint from the metadata with which its job was enqueued.
 
 The metadata keeps a note with the keys that handlers have `added`, and with the first values of
 those that they have `replaced`. So a copy of the job can start from the beginning.
@@ -12,7 +12,7 @@ from awa.core.job import CHECKPOINT_KEY
 
 
 def noted(metadata: Mapping[str, Any], changed: Iterable[str]) -> dict[str, Any]:
-    """Return what to add to a change of these keys. That is nothing if they have changed before."""
+    """Return the updated note as a metadata entry, or {} if it already covers these keys."""
     added, replaced = _note_in(metadata)
     if not (new := set(changed).difference(added, replaced)):
         return {}

@@ -64,7 +64,7 @@ def current() -> Mapping[str, Any]:
 
 
 def call_with(context: Mapping[str, Any], function: Callable[..., T], /, *args: Any) -> T:
-    """Call a function whose jobs get this context instead of that of the hooks."""
+    """Call a function whose jobs get this context instead of the hooks' context."""
     token = _fixed.set(context)
     try:
         return function(*args)

@@ -197,7 +197,7 @@ def invalid_fields(subject: str, problems: Iterable[FieldProblem]) -> Validation
 
 
 def install_hint(extra: str) -> str:
-    """Return how to get an extra. A package index doesn't have it, or has somebody else's."""
+    """Return how to install an extra from a checkout, because Awa isn't on a package index."""
     return f"add the extra awa-jobs[{extra}] from your checkout, as in docs/guide/install.md"
 
 
@@ -212,7 +212,7 @@ def text_of(value: object) -> str:
 
 
 def nearest(misspelt: object, candidates: Iterable[str]) -> str | None:
-    """Return the known name that is most similar to the given one, or None if none is similar."""
+    """Return the candidate that is most similar to a misspelt name, or None if none is similar."""
     names = {str(name).lower(): str(name) for name in candidates}
     close = get_close_matches(str(misspelt)[:200].lower(), names, n=1)
     return names[close[0]] if close else None

@@ -38,7 +38,7 @@ _OPTIONS = orjson.OPT_UTC_Z | orjson.OPT_NON_STR_KEYS | orjson.OPT_PASSTHROUGH_D
 _WALKED_TOGETHER: Final = 32  # their parts stay in the processor's cache
 _OWN_TYPES: Final = frozenset({str, int, float, bool, type(None), list, dict})
 _DEPTH_MAX_LEVELS: Final = 300
-# From this length on, methods pay that have a higher fixed cost but no loop in Python.
+# From this size on, avoiding a loop in Python is worth a higher fixed cost.
 LARGE_MIN_BYTES: Final = 1_000
 _DATE: Final = ("year", "month", "day")
 _TIME: Final = ("hour", "minute", "second", "microsecond", "tzinfo", "fold")

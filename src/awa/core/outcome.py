@@ -115,7 +115,7 @@ Outcome: TypeAlias = RetryAfter | Snooze | Cancel | WaitForCallback
 def decision_in(result: object) -> Decision | None:
     """Return the decision that a handler has returned or raised, or None.
 
-    A `TaskGroup` wraps it in a group. Of several, the first counts, but none hides an error.
+    A `TaskGroup` wraps it in a group. The first decision counts, unless the group has an error.
     """
     waiting, first = [result], None
     while waiting:

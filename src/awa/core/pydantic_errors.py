@@ -56,7 +56,7 @@ def field_problems(
     *,
     show_values: bool = True,
 ) -> list[FieldProblem]:
-    """Return a `FieldProblem` for the first errors, in order. `valid_names` are the valid names.
+    """Return a `FieldProblem` for the first errors, in order. `valid_names` are for hints.
 
     Without `show_values`, messages omit the received values, which may be secrets.
     """
@@ -91,7 +91,7 @@ def _similar_name(name: str, valid_names: list[str]) -> str | None:
 
 
 def _stem(bound: str) -> str:
-    """Return the name without its comparison suffix: created_at for created_at_lt."""
+    """Return the name without its comparison suffix: created for created_at_lt."""
     for ending in (*_SUFFIXES, "_at"):
         bound = bound.removesuffix(ending)
     return bound

@@ -43,7 +43,7 @@ def test_reader_without_hidden_values_cannot_spell_out_a_key():
         hidden_from_filters.reset(token)
 
 
-def test_search_that_finds_only_other_states_says_so(awa, rows):
+def test_search_that_finds_only_other_states_reports_them(awa, rows):
     rows("SELECT awa.enqueue('apply', '{}', concurrency_key => 'a-1', concurrency_limit => 1)")
     listed = awa("job", "list", "key:a-1 state:failed").out
     assert "only jobs in other states: 1 available. To list them: awa job list key:a-1" in listed

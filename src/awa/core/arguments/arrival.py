@@ -1,4 +1,4 @@
-"""Find the arguments that would reach a handler with another value than the caller has passed.
+"""Find the arguments that would reach a handler with a different value than the caller passed.
 
 Most arguments are plain JSON values, which `is_plain` recognises quickly. Others are compared with
 what a worker will read. Warnings name types and parameters, but no values, which may be secret.
@@ -43,7 +43,7 @@ _LOSSY_CONVERSIONS: Final = frozenset(
 )
 _COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
 _LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
-_DEPTH_MAX_LEVELS: Final = 300  # more than JSON is written with
+_DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
 _AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
@@ -51,7 +51,7 @@ _ANNOTATE: Final = "annotate it with its type, or pass JSON values"
 
 
 class ArgumentWarning(UserWarning):
-    """An argument will reach the handler with another value than it was enqueued with."""
+    """An argument will reach the handler with a different value than it was enqueued with."""
 
 
 class Change(NamedTuple):
@@ -123,7 +123,7 @@ def follows_rules(moment: datetime | time) -> bool:
 
 
 def confusions(original: Any, read: Any) -> Iterator[tuple[str, str]]:
-    """Yield the changes that are too grave for a warning, each with a hint."""
+    """Yield the changes that are too serious for a warning, each with a hint."""
     name = type(original).__name__
     pairs: list[tuple[object, object]] = []
     if isinstance(read, pydantic.BaseModel) or dataclasses.is_dataclass(read):
@@ -269,7 +269,10 @@ def losses(original: Any, converted: Any, place: str = "") -> Iterator[Change]:
 
 
 def _lost_class(original: object, converted: object, place: str) -> Iterator[Change]:
-    """Such as a Counter for `dict`, or an enum for `str`. `True` for `int` is a conversion."""
+    """Yield the loss of a subclass, such as a Counter passed for `dict` or an enum for `str`.
+
+    Passing `True` for an `int` counts as a conversion, not as a loss.
+    """
     if type(original) is type(converted) or type(_as_base(original)) is type(
         plain_value(converted)
     ):

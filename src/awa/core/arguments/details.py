@@ -71,7 +71,7 @@ def parts_of(value: Any) -> dict[Any, Any]:
 
 
 def details_of(original: Any, read: Any, rebuild: Rebuild | None = None) -> Details:
-    """Return what `restore` needs to make a value that was read more like the given one."""
+    """Return what `restore` needs to make a value that was read more like the original."""
     if type(original) in _SCALARS:
         return {}
     if type(original) is type(read) and _is_flat_model(

@@ -1,6 +1,6 @@
-"""Tell the default factories that return a constant from those that compute a value.
+"""Distinguish default factories that return a constant from factories that compute a value.
 
-Reading a stored value must not call the second kind, which may count, or need a request.
+Reading a stored value must not call the second kind, which may have side effects or need a request.
 """
 
 from collections import Counter, OrderedDict, deque

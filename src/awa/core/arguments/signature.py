@@ -178,7 +178,7 @@ class Signature:
         return {**(shape or {}), **added} if added else shape
 
     def keyed_form(self, arguments: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
-        """Return how a unique call is stored, and an addition to its shape. None if as `text`.
+        """Return the JSON and the extra shape of a unique call, or None if `text` can be stored.
 
         In unique keys, text for `bytes` inside a collection counts as Base64 if it is valid.
         """
@@ -394,7 +394,7 @@ class Signature:
 
     @cached_property
     def _usual_shape(self) -> Shape:
-        """The shape of a job without one: keywords, unless a wrapper expects a position."""
+        """The default shape: arguments go by keyword, unless a wrapper expects a position."""
         expected = self._wrapping.positional
         places = [n for n, name in enumerate(self._positional, 1) if name in expected]
         return {"positional": max(places, default=0), "keywords": []}
@@ -459,7 +459,7 @@ class Signature:
 
     @cached_property
     def _altered(self) -> dict[str, Any]:
-        """The values that a worker reads for stored defaults that aren't those of a direct call."""
+        """The stored defaults, as a worker reads them, that differ from a direct call's."""
         altered = {}
         for name, default in self._defaults.items():
             read, _, changes, *_ = self._read_back(name, default)

@@ -118,7 +118,7 @@ def _has_fixed_offset(moment: datetime) -> bool:
 
 
 def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
-    """Return the types of the fields, or None if the class has a say in how they are stored."""
+    """Return the types of the fields, or None if the class customizes how they are stored."""
     if issubclass(kind, BaseModel):
         if (
             kind.model_config.keys() - _HARMLESS_CONFIG

@@ -63,7 +63,7 @@ def _call_method(layer: object) -> MethodType | None:
 
 @dataclass(slots=True)
 class Wrapping:
-    """The use that the wrappers of a function make of its arguments."""
+    """How the wrappers of a function use its arguments."""
 
     signature: Signature
     """The parameters that a caller of the outermost wrapper can pass."""
@@ -202,7 +202,7 @@ def _is_wrapped(layer: Any, callee: str) -> bool:
 
 @dataclass(slots=True)
 class _Use:
-    """The use that the code of a wrapper makes of its `*args` and `**kwargs`."""
+    """How a wrapper's code uses its `*args` and `**kwargs`."""
 
     only_passes_on: bool = False
     indexed: int = 0  # how many of `args` it reads by position

@@ -109,7 +109,7 @@ def _parsed(path: Path, text: str) -> dict[str, Any]:
 
 
 def context_file() -> Path | None:
-    """Return the file of AWA_CONTEXT, the nearest .awa/context.toml, or that of the user."""
+    """Return the file of AWA_CONTEXT, the nearest .awa/context.toml, or the user's own file."""
     named = os.environ.get(CONTEXT_VARIABLE)
     if named:
         return Path(named)

@@ -1,6 +1,6 @@
-"""Keep the controls of a fleet alike: rules, pauses, limits, holds and the approval policy.
+"""Keep a fleet's controls in sync: rules, pauses, limits, holds and the approval policy.
 
-Each database stores its own. One that joins gets those of the members before it takes a job.
+Each database stores its own controls. A new database gets the members' controls before any job.
 """
 
 from collections.abc import Container, Iterator, Mapping

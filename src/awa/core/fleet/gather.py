@@ -1,7 +1,7 @@
-"""Ask several databases at once. One that is down holds up no other.
+"""Query several databases concurrently, so that an unreachable database doesn't block the others.
 
 A single database is a set of one with the name `SOLE`, and its errors are raised as they are. Other
-modules tell it from a fleet with `is_fleet` and `is_member`.
+modules distinguish it from a fleet with `is_fleet` and `is_member`.
 `Gathered.check` is the one rule for partial results.
 """
 
@@ -127,7 +127,7 @@ def as_only(value: T) -> dict[str, T]:
 
 
 def is_fleet(target: Target | Mapping[str, object]) -> bool:
-    """Return whether a target, or a mapping with a value for each database, is that of a fleet."""
+    """Return whether a target, or a mapping with a value for each database, stands for a fleet."""
     return isinstance(target, Mapping) and SOLE not in target
 
 
@@ -243,7 +243,7 @@ def named_errors(name: str) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class TimedBorrow:
-    """Lends connections of a database whose time limit isn't that of the environment."""
+    """Lends connections of a database with its own timeout, instead of AWA_FLEET_TIMEOUT_S."""
 
     borrow: Borrow
     timeout_s: float

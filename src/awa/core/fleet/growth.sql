@@ -36,7 +36,7 @@ SELECT (SELECT coalesce(jsonb_object_agg(d.queue, d.letters), '{}')
 
 
 -- name: created_schedules
--- Returns how many created schedules of each kind have ticks left.
+-- Returns how many dynamic schedules of each kind have ticks left.
 -- bound: the schedules
 SELECT c.options ->> 'kind' AS kind, count(*) AS schedules FROM awa.cron_jobs c
  WHERE c.app = '' AND (c.next_fire_at IS NOT NULL OR c.end_at IS NULL) GROUP BY 1

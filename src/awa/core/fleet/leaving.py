@@ -27,7 +27,7 @@ async def drain(
 ) -> list[str]:
     """Give the keys of a member to the others, or back to it. Raises NotFound and Conflict.
 
-    Returns warnings about the open jobs and the created schedules whose keys may move.
+    Returns warnings about the open jobs and the dynamic schedules whose keys may move.
     """
     entries = [e for e in await _entries(databases, name) if not e.is_removed]
     if all(entry.name != name for entry in entries):
@@ -92,7 +92,7 @@ async def jobs_after_removal(conn: Connection) -> int | None:
 
 
 def left_behind(removal: Removal) -> list[str]:
-    """Describe what nobody will see once the database is off the lists."""
+    """Return warnings about the dead letters and schedules that stay in a removed database."""
     name, warnings = removal["removed"], []
     if letters := removal["dead_letters"]:
         warnings.append(

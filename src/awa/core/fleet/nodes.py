@@ -252,7 +252,7 @@ async def locate(
     job: Job[Any] | int,
     hint: str = "name the job's database with database= or --database",
 ) -> str:
-    """Search all databases for a job, and return the name of its own.
+    """Search all databases for a job, and return the name of the database that has it.
 
     Raises NotFound, Conflict if several have the id, and DatabaseError if an unreachable one may.
     """

@@ -58,7 +58,7 @@ class Roster:
         return [entry.name for entry in self.entries if not entry.is_removed]
 
     def applies_to(self, listed: Collection[str]) -> bool:
-        """Return whether it overrules a list. The record of an older release doesn't."""
+        """Return whether the roster overrides a program's list. An older release's never does."""
         return any(e.generation is not None and e.name in listed for e in self.entries)
 
     def takers(self, listed: Collection[str]) -> list[str]:
@@ -137,7 +137,7 @@ class Lease:
             self.takers = roster.takers(self._databases)
 
     async def renew_on(self, conn: Connection) -> Roster:
-        """Return the roster. An expired one is read from this database, and kept if a member's."""
+        """Return the roster, read from this database if expired. Only a member's copy is cached."""
         if not self.has_expired:
             return self.roster
         asked_s = monotonic()

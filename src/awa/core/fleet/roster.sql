@@ -32,8 +32,8 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_proc p
 
 
 -- name: fingerprint
--- Returns a text that tells this database from all others until its server restarts, even from its
--- copies. It needs neither Awa's schema nor any right.
+-- Returns a text that identifies this database until its server restarts, even among its copies.
+-- It needs neither Awa's schema nor any privilege.
 SELECT pg_catalog.concat(extract(epoch FROM pg_catalog.pg_postmaster_start_time()), ' ',
                          pg_catalog.current_database()) AS fingerprint,
        pg_catalog.current_database()::text AS name,

@@ -216,12 +216,12 @@ def with_known_names(fields: Mapping[str, Any], valid_names: Collection[str]) ->
 
 
 def letters(name: str) -> str:
-    """Return a name without what its spellings differ in: `orderid` for `Order ID`."""
+    """Return a name in lower case and without separators: `orderid` for `Order ID`."""
     return "".join(name.lower().replace("_", " ").replace("-", " ").split())
 
 
 def _encoding(head: bytes) -> str:
-    """Return the encoding of the mark. Without one, the first character is taken to be ASCII."""
+    """Detect the encoding from the byte order mark, or assume that the first character is ASCII."""
     for encoding in _MARKED:
         if head.startswith(MARK.encode(encoding)):
             return encoding

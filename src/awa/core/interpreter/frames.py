@@ -104,7 +104,7 @@ def take_over(future: Any) -> None:
 
 @cache
 def can_read_frames() -> bool:
-    """Try this module on waits whose answers are known. Call it in an asyncio task."""
+    """Test this module on waits with known results. Call it in an asyncio task."""
     blocks = [asyncio.timeout(None) for _ in range(3)]
     bare, watched = asyncio.Future[None](), asyncio.Future[None]()
     watched.add_done_callback(id)

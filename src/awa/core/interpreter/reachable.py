@@ -1,7 +1,7 @@
 """Find the objects that a function can reach without creating them.
 
 Only the garbage collector knows the contents of some objects, such as the cache of a function. If
-it stops reporting them, the search gives no answer.
+it stops reporting them, the search returns None or marks its result as partial.
 """
 
 from __future__ import annotations

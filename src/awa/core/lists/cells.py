@@ -53,7 +53,7 @@ def width(row: list[str]) -> int:
 
 
 def name_of(text: str) -> str:
-    """Return what the spellings of a column's name have in common."""
+    """Normalize a column name, so that its different spellings are equal."""
     return letters(trimmed(text).strip("*`'").replace(".", " "))
 
 

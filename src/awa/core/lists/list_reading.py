@@ -1,4 +1,4 @@
-"""The report of a list file's reading, for previews."""
+"""Describe how a list file was read, for previews."""
 
 import re
 from collections import Counter
@@ -17,7 +17,7 @@ _NAME: Final = re.compile(r"[^@\d][^@]*$")  # errors list these, but never value
 
 @dataclass(slots=True)
 class Reading:
-    """The values of a list, where they came from, and every line that gave none."""
+    """The values of a list, where they came from, and the lines that were skipped."""
 
     noun: str
     values: dict[str, None] = field(default_factory=dict)

@@ -32,7 +32,7 @@ def documents(file: File, text: str, line: int = 1) -> Items:
 def items_of(file: File, parsed: Items, has_key: Callable[[Items], bool]) -> Items:
     """Return the values or records of documents. Raises ValidationError.
 
-    Only if no record has the wanted key, it is an envelope such as `{"items": […]}`.
+    If no record has the wanted key, the document counts as an envelope such as `{"items": […]}`.
     """
     items = [(line, item) for line, value in parsed for item in _listed(value)]
     if has_key(items) or not any(isinstance(value, dict) for _, value in parsed):

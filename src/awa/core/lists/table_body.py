@@ -1,4 +1,4 @@
-"""Tell the values of a table from a total, and from the rows of a second table."""
+"""Distinguish the values of a table from a total, and from the rows of a second table."""
 
 import re
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from awa.core.formats.files import File
 from awa.core.lists.cells import Row, has_digit, name_of, number_of, text_at, width
 from awa.core.lists.list_reading import Reading
 
-NEAR: Final = 100  # a number so near to the others is no total: 1, 2, 3
+NEAR: Final = 100  # a number this close to the others isn't a total, like the 3 in 1, 2, 3
 
 _TOTAL: Final = (
     r"(?:sub|ins|gesamt|zwischen)?"

@@ -53,7 +53,7 @@ _QUEUE: Final = Trait.PUBLIC | Trait.SCOPE | Trait.SCHEDULES | Trait.OWN_MATCH
 _TAG: Final = Trait.PERSONAL | Trait.SCOPE | Trait.SCHEDULES | Trait.RAW
 _ARGS: Final = _TAG | Trait.ARGS | Trait.OWN_MATCH
 
-# What related fields have in common.
+# Shared defaults of related fields.
 _kind = partial(FilterField, traits=_KIND | Trait.IN_URL, rule_type="text")
 _tag = partial(FilterField, traits=_TAG | Trait.IN_URL, rule_type="text", topic="tag")
 _tags = partial(FilterField, traits=_TAG, rule_type="text[]", topic="tag")

@@ -221,7 +221,8 @@ SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
                   JOIN awa.lanes l ON l.lane_id = r.lane_id)
                UNION ALL
                (SELECT j.*
-                  FROM (SELECT DISTINCT p.id FROM claimed_jobs p WHERE p.matches ORDER BY p.id DESC) p
+                  FROM (SELECT DISTINCT p.id FROM claimed_jobs p
+                         WHERE p.matches ORDER BY p.id DESC) p
                  CROSS JOIN LATERAL (SELECT * FROM awa.lane_places j WHERE j.id = p.id
                                         AND j.state <> 'available' AND {predicate} OFFSET 0) j
                  LIMIT %(max_rows)s)

@@ -24,7 +24,7 @@ PER_EXAMPLES: Final = "kind, tag:tenant or arg:customer.id"
 # As `awa.is_spec_value`.
 _PER: Final = re.compile(r"kind|tag:[^*]*[^*:\s]|arg:(?!\$\.)[^].=[*]+(\.[^].=[*]+)*")
 
-# What a change of a value's state means for its jobs, and what it would mean without `observe`.
+# What a change of a value's state means for its jobs, and the wording for a rule that observes.
 _EFFECTS: Final = {
     "rule.opened": ("attempts fail for {}, so the jobs are held", "it would hold {}"),
     "rule.recovering": ("a probe succeeded for {}, so jobs start in waves", "it would release {}"),
@@ -79,7 +79,7 @@ def hide_with_prefix(per: str, value: str, hide: Callable[[str], str]) -> str:
 
 
 async def hide_values(conn: Connection, rows: Iterable[tuple[UUID | str, Row]]) -> None:
-    """Hide the secrets in the `value` of rows that have a `spec`, each after the id of its rule.
+    """Hide the secrets in each row's `value`. Takes pairs of a rule id and a row with a `spec`.
 
     The rule's creator may hide less than the reader does.
     """
@@ -146,7 +146,7 @@ def effect_words(action: str, spec: Mapping[str, Any], subject: str) -> str:
 
 
 def value_event_words(action: str, details: Mapping[str, Any]) -> str:
-    """Describe an event of a value. That of a breaker which has closed sums up the outage."""
+    """Describe an event of a value. If a breaker has closed, summarize the outage."""
     subject = subject_of(details["spec"], details["filter"], details["value"])
     if action != "rule.closed":
         return effect_words(action, details["spec"], subject)
@@ -154,7 +154,7 @@ def value_event_words(action: str, details: Mapping[str, Any]) -> str:
 
 
 def outage_words(details: Mapping[str, Any], subject: str) -> str:
-    """Say what had become of the jobs of an outage when its breaker closed."""
+    """Describe the state of an outage's jobs when its breaker closed."""
     began, ended = (
         datetime.fromisoformat(details[name]).astimezone(UTC) for name in ("opened_at", "closed_at")
     )

@@ -1,4 +1,4 @@
-"""Ties: what other features have made of a job, beyond its kind and arguments.
+"""Ties: relationships between a job and other features, such as a rule that holds the job.
 
 Each tie is a value of the search terms `is:` and `-is:`. `batch/consequences` says what each effect
 of an operation means for it. After a change, `make schema` renews `rules/sql/ties.sql`.
@@ -26,7 +26,7 @@ COLUMNS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Tie:
-    """Something that makes a job more than a call."""
+    """A relationship between a job and another feature."""
 
     phrase: str
     """The tie in words, after "jobs that are"."""

@@ -93,7 +93,10 @@ async def end_tasks(tasks: Iterable[asyncio.Future[Any]], timeout_s: float) -> N
 
 
 async def in_daemon_thread(function: Callable[..., Any], /, *args: Any, **named: Any) -> Any:
-    """As `asyncio.to_thread`, whose threads end with the main one and block uWSGI's shutdown."""
+    """Call a function in a daemon thread.
+
+    The threads of `asyncio.to_thread` end with the main thread, and block uWSGI's shutdown.
+    """
     outcome: Future[Any] = Future()
     outcome.set_running_or_notify_cancel()
 

@@ -61,7 +61,7 @@ def store_order(options: Options) -> None:
 
 
 def filled(key: KeyOf, args: object, field: str) -> object:
-    """Return what a template or a function makes of these arguments. Raises ValidationError."""
+    """Apply a key's template or function to these arguments. Raises ValidationError."""
     if not isinstance(key, str):
         return key(args)
     try:

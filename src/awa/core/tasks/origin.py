@@ -96,7 +96,7 @@ class Origin:
 
 
 class Portable:
-    """A lifespan or a plain middleware, which processes of the pool need too, if there are any."""
+    """A lifespan or synchronous middleware that the process pool may need to import."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function = function

@@ -37,7 +37,7 @@ class Event(StrEnum):
     STARTED = "started"
     COMPLETED = "completed"
     RETRIED = "retried"  # failed, with another attempt to come
-    FAILED = "failed"  # for good
+    FAILED = "failed"  # permanently
     CANCELLED = "cancelled"  # by its handler
     SNOOZED = "snoozed"
     WAITING = "waiting"  # for a callback
@@ -85,7 +85,7 @@ A = TypeVar("A")
 # A function that returns the jobs to insert after a job has ended: arguments, Drafts, or nothing.
 FollowUps: TypeAlias = Callable[[Job[A]], object]
 
-# Async handlers run on the event loop, plain ones in a thread.
+# Async handlers run on the event loop, synchronous handlers in a thread.
 Handler: TypeAlias = Callable[[Job[A]], object]
 
 CallNext: TypeAlias = Callable[[Job[Any]], Awaitable[object]]
@@ -193,7 +193,7 @@ class Task(Generic[A]):
     signature: Signature | None = None  # of a function task
     origin: Origin | None = None  # of a task that runs in the process pool
     timeout_s: float | None = None
-    is_wrapped: bool = False  # so a plain call may return a coroutine
+    is_wrapped: bool = False  # so a synchronous call may return a coroutine
     aliases: tuple[str, ...] = ()
     is_workflow: bool = False
     autoretry_for: tuple[type[BaseException], ...] | None = None
@@ -316,7 +316,7 @@ class Tasks:
         return task
 
     def add_middleware(self, function: Callable[..., Any]) -> None:
-        """Register async or plain middleware. Raises ValidationError."""
+        """Register async or synchronous middleware. Raises ValidationError."""
         if is_async(function):
             self.middleware.append(function)
         elif not _takes(function, 2) or _yields(function):
@@ -332,7 +332,7 @@ class Tasks:
             self.plain_middleware.append(Portable(function))
 
     def call_plain(self, handler: Handler[Any], job: Job[Any]) -> object:
-        """Call a plain handler or step in this thread, through the plain middleware."""
+        """Call a synchronous handler or step in this thread, through the synchronous middleware."""
         return call_through([layer.function for layer in self.plain_middleware], handler, job)
 
     def add_lifespan(self, function: Lifespan) -> None:
@@ -461,7 +461,7 @@ def _callable(function: Any, field: str) -> Any:
 def call_through(
     middleware: Sequence[PlainMiddleware], handler: Handler[Any], job: Job[Any]
 ) -> object:
-    """Call the first plain middleware, or the handler if there is none left."""
+    """Call the first synchronous middleware, or the handler if there is none left."""
     if middleware:
         return middleware[0](job, partial(call_through, middleware[1:], handler))
     return handler(job)

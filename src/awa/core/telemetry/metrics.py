@@ -25,7 +25,7 @@ _meter = otel.get_meter("awa")
 
 # In seconds. A claim takes about 1 ms, a chunk of a batch operation about 100 ms.
 DURATION_BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10)
-# OpenTelemetry no longer gets older values of a database: another process has become the leader.
+# Older readings aren't sent to OpenTelemetry, because another process has become the leader.
 READING_MAX_AGE_S = 60.0
 
 

@@ -39,7 +39,7 @@ def rate_words(jobs: int, period_s: float) -> str:
 
 
 def limit_words(limits: Mapping[str, Any]) -> str:
-    """Describe a queue's limits: "runs at most 5 jobs at once and starts at most 100 jobs/s"."""
+    """Describe a queue's limits: "runs at most 5 jobs at once and starts at most 100/s"."""
     phrases = []
     if limits["max_running"] is not None:
         phrases.append(f"runs at most {quantity(limits['max_running'])} at once")

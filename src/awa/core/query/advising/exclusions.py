@@ -1,6 +1,6 @@
 """Find the exclusions of a filter that exclude nothing, such as `-tag:VIP` for the tag vip.
 
-Other misspelt names select too few jobs. This one selects too many.
+Other misspelt names select too few jobs. A misspelt exclusion selects too many.
 """
 
 from collections.abc import Iterator, Sequence

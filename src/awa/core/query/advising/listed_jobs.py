@@ -53,7 +53,7 @@ class Comparison:
 
     missing: list[str]
     similar: dict[str, list[str]] = field(default_factory=dict)
-    """For a missing value: those of jobs with the letters and digits of it, or of a word in it."""
+    """The jobs' values that resemble each missing value, or one of its words."""
     is_complete: bool = True
     """False if jobs that weren't searched may have a missing value."""
     has_all_similar: bool = True

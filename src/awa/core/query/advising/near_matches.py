@@ -153,7 +153,7 @@ async def _checked(
 
 
 async def check_to_the_end(target: Connection | Databases, job_filter: JobFilter) -> Comparison:
-    """Decide about a list whose unfinished search has found similar values. Raises as `refuse`."""
+    """Repeat a search that found similar values, without its time limit. Raises as `refuse`."""
     _, compared = await _compare(target, job_filter, must_complete=True)
     refuse(job_filter, compared.similar)
     return compared

@@ -116,7 +116,7 @@ SELECT bool_and(has_table_privilege('awa.' || name, 'SELECT')) AS allowed
 SELECT coalesce(m.paused, false) AS paused, m.paused_by,
        (SELECT bool_or(r.queues ? %(queue)s) FROM awa.runtimes r
          WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
-           -- As in queues/servers: without a leader, nobody declares a silent worker dead.
+           -- As in queues/servers: without a leader, nobody marks an unresponsive worker dead.
            AND (r.heartbeat_at > now() - interval '1 minute'
                 OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()))) AS served
   FROM (SELECT) single_row LEFT JOIN awa.queue_meta m ON m.queue = %(queue)s

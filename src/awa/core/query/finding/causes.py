@@ -55,7 +55,7 @@ def merged(rows: Iterable[Row]) -> list[Row]:
 
 
 def ranked(unordered: Iterable[Row]) -> list[Row]:
-    """Sort causes by size, with the ongoing ones at every second place or before."""
+    """Sort causes by size, alternating between the largest ongoing cause and the largest of all."""
     by_size = sorted(unordered, key=lambda cause: (-cause["jobs"].jobs, cause["fingerprint"]))
     ongoing = [cause for cause in by_size if cause["ongoing"]]
     turns = chain.from_iterable(zip_longest(ongoing, by_size))

@@ -41,7 +41,7 @@ class Matches:
     columns: sql.Composable
     params: Mapping[str, Any] = field(default_factory=dict)
     condition: sql.Composable | None = None
-    """More that the jobs must satisfy. Like `columns`, it is SQL for the alias `j`."""
+    """An additional condition for the jobs. Like `columns`, it is SQL for the alias `j`."""
     parts: Mapping[str, sql.Composable] = field(default_factory=dict)
     sample_jobs: int = SAMPLE_JOBS
     exact_max_jobs: int = AT_MOST_JOBS

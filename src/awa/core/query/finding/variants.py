@@ -1,7 +1,7 @@
 """The variants of a cause: errors with one fingerprint that may need different treatment.
 
-A fingerprint ignores all numbers and quoted values, so `HTTP 503` and `HTTP 404` have the same. A
-word that takes few values among many jobs is a code or a name, and one that takes many is an id.
+A fingerprint ignores all numbers and quoted values, so `HTTP 503` and `HTTP 404` share one. A
+word with few distinct values among many jobs is a code or a name. A word with many is an id.
 """
 
 import re

@@ -194,7 +194,7 @@ class Walk:
         return to_id is not None
 
     async def _small_backlog(self) -> bool:
-        """Search all jobs in lanes. Returns False if they are too many, or others are wanted."""
+        """Search all jobs in lanes. Returns False if there are too many, or for another state."""
         if self._filter.state is not JobState.AVAILABLE:
             return False
         rows = await self._read_waiting("query/waiting_page", jobs=FEW_WAITING_JOBS)

@@ -1,6 +1,6 @@
 """Hide a job's secrets in a tag or an argument that is shown without the rest of the job.
 
-Only the job can tell that `account:k3y` repeats its `api_key`. So a statement that groups, counts
+Only the job shows that `account:k3y` repeats its `api_key`. So a statement that groups, counts
 or suggests values returns the id of one job with each value. One is enough: if that job doesn't
 hide the value, the reader can see it there anyway.
 """

@@ -29,7 +29,7 @@ class JobSecrets:
 
     def __init__(self, mask: Mask, job: StoredValues) -> None:
         self.mask, self._job = mask, job
-        self.of_steps: list[str] = []  # spellings of values that a workflow has got while it ran
+        self.of_steps: list[str] = []  # spellings of values that a workflow received while it ran
 
     def note(self, values: Iterable[Any]) -> None:
         """Also hide the secrets among these JSON values."""
