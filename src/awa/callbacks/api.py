@@ -141,12 +141,12 @@ async def respond(  # noqa: PLR0917 -- each is a parameter of the request
     """
     checked_action = _action(action)
     await _select(request, callback_id)
-    given = body.model_dump(exclude_unset=True)
-    for name in given.keys() - _FIELDS[checked_action]:
+    fields = body.model_dump(exclude_unset=True)
+    for name in fields.keys() - _FIELDS[checked_action]:
         raise invalid_field(name, f"is not for {checked_action}")
     async with changing(request) as conn:
         return await service.respond(
-            conn, callback_id, checked_action, by=actor_of(request).name, **given
+            conn, callback_id, checked_action, by=actor_of(request).name, **fields
         )
 
 

@@ -191,16 +191,18 @@ async def read_response(conn: Connection, callback_id: UUID) -> Row:
 
 
 async def keep_follow_ups(
-    conn: Connection, kept: Mapping[UUID, tuple[Sequence[NewJob], Sequence[NewJob]]]
+    conn: Connection, follow_ups: Mapping[UUID, tuple[Sequence[NewJob], Sequence[NewJob]]]
 ) -> None:
     """Store the follow-ups of the waiting jobs, for completion and for failure."""
     await run.count(
         conn,
         "callbacks/keep_follow_ups",
         {
-            "callback_ids": list(kept),
-            "if_completed": documents([_as_document(completed) for completed, _ in kept.values()]),
-            "if_failed": documents([_as_document(failed) for _, failed in kept.values()]),
+            "callback_ids": list(follow_ups),
+            "if_completed": documents(
+                [_as_document(completed) for completed, _ in follow_ups.values()]
+            ),
+            "if_failed": documents([_as_document(failed) for _, failed in follow_ups.values()]),
         },
     )
 
@@ -271,12 +273,12 @@ def check_error(error: object) -> dict[str, Any] | None:
     """Return an error, given as text or as an object with `error`. None for an empty one."""
     if error is None:
         return None
-    given = {"error": error} if isinstance(error, str) else error
-    if not isinstance(given, Mapping) or not isinstance(given.get("error"), str):
+    document = {"error": error} if isinstance(error, str) else error
+    if not isinstance(document, Mapping) or not isinstance(document.get("error"), str):
         raise invalid_field(
             "error", f"expected a string, or an object with a string `error`, got {error!r}"
         )
-    detail: dict[str, Any] = check_payload(dict(given), field="error")
+    detail: dict[str, Any] = check_payload(dict(document), field="error")
     detail["error"] = detail["error"][:ERROR_MAX_CHARS]
     return detail
 

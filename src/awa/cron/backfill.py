@@ -76,8 +76,8 @@ async def preview(
             f"the schedule {name!r} is retired, so no running program declares it",
             hint="start a worker that declares it, and then backfill it",
         )
-    wanted, end = _range(schedule, since, until)
-    start = max(wanted, schedule["recorded_since"])
+    requested_start, end = _range(schedule, since, until)
+    start = max(requested_start, schedule["recorded_since"])
     times = schedule["cron_expr"], schedule["timezone"]
     ticks = await history.off_loop(
         lambda: ticks_between(*times, start, end, RANGE_MAX_TICKS + 1, bounds=Bounds.of(schedule))
@@ -89,21 +89,21 @@ async def preview(
             hint=f"end it at {local_time(ticks[-2], schedule['timezone'])}, and backfill the rest "
             "afterwards",
         )
-    known = await history.recorded(conn, name, start, end)
-    missed = [tick for tick in ticks if tick not in known]
+    recorded = await history.recorded(conn, name, start, end)
+    missed = [tick for tick in ticks if tick not in recorded]
     plan: Backfill = {
         "name": name,
         "timezone": schedule["timezone"],
         "kind": str(schedule["kind"]),
         "queue": str(schedule["queue"]),
-        "since": start if start <= end else wanted,
+        "since": start if start <= end else requested_start,
         "until": end,
         "ticks": missed,
         "recorded": len(ticks) - len(missed),
         "job_ids": [],
         "queued": 0,
     }
-    if warnings := _warnings(schedule, wanted, missed):
+    if warnings := _warnings(schedule, requested_start, missed):
         plan["warnings"] = warnings
     return plan
 
@@ -123,19 +123,19 @@ async def backfill(
     name = await service.own_name(conn, name, app)
     async with conn.transaction(), because(conn, reason):
         await run.rows(conn, "cron/lock", {"name": check_schedule_name(name)})
-        done = await preview(conn, name, since, until)
-        if not (ticks := done["ticks"]):
-            return done
-        params = {"name": name, "ticks": ticks, "queue": done["queue"]}
+        result = await preview(conn, name, since, until)
+        if not (ticks := result["ticks"]):
+            return result
+        params = {"name": name, "ticks": ticks, "queue": result["queue"]}
         await run.rows(conn, "cron/queue_ticks", params)
         # In this transaction, so that a schedule whose jobs are invalid keeps its missed ticks.
-        done["job_ids"], more = await _enqueue(conn, name)
+        result["job_ids"], more = await _enqueue(conn, name)
     while more:
         ids, more = await _enqueue(conn, name)
-        done["job_ids"] += ids
+        result["job_ids"] += ids
     states = await history.recorded(conn, name, ticks[0], ticks[-1])
-    done["queued"] = sum(states.get(tick) == "queued" for tick in ticks)
-    return done
+    result["queued"] = sum(states.get(tick) == "queued" for tick in ticks)
+    return result
 
 
 async def continue_backfills(conn: Connection, now: datetime | None = None) -> int:
@@ -183,16 +183,16 @@ def _range(schedule: CronJob, since: object, until: object) -> tuple[datetime, d
     return start, min(end, now)
 
 
-def _warnings(schedule: CronJob, wanted: datetime, missed: list[datetime]) -> list[str]:
+def _warnings(schedule: CronJob, requested_start: datetime, missed: list[datetime]) -> list[str]:
     warnings = []
-    if wanted < (since := schedule["recorded_since"]):
-        why = (
+    if requested_start < (since := schedule["recorded_since"]):
+        reason = (
             "the schedule was created then"
             if since == schedule["created_at"]
             else "the schedule's times changed then, or its earlier ticks aren't recorded"
         )
-        shown = local_time(since, schedule["timezone"])
-        warnings.append(f"Ticks before {shown} are left out, because {why}.")
+        local_since = local_time(since, schedule["timezone"])
+        warnings.append(f"Ticks before {local_since} are left out, because {reason}.")
     if missed and schedule["unique_opts"] is not None:
         warnings.append(
             f"The schedule's jobs are unique, so each of the {quantity(len(missed), 'tick')} is "

@@ -121,10 +121,10 @@ def set_schedule(
     end: Annotated[str | None, typer.Option(metavar="TIME", help="No tick is later.")] = None,
 ) -> None:
     """Create or replace a schedule that no program declares. It stays until you remove it."""
-    given = json_object(options, "--options")
-    if twice := sorted(given.keys() & {"kind", "queue"}):
+    job_options = json_object(options, "--options")
+    if twice := sorted(job_options.keys() & {"kind", "queue"}):
         raise wrong("--options", f"--options can't contain {twice[0]}", f"use --{twice[0]}")
-    given |= {"kind": kind} | ({} if queue is None else {"queue": queue})
+    job_options |= {"kind": kind} | ({} if queue is None else {"queue": queue})
     values = with_long_integers(json_object(args, "--args"))
     schedule = make_schedule(
         name,
@@ -135,12 +135,12 @@ def set_schedule(
         jitter=jitter,
         start=start,
         end=end,
-        options=given,
+        options=job_options,
     )
     require_choice(context, allow_all=False)
 
     async def work(session: Session) -> None:
-        for out, row in await session.parts(created.store_by_kind, schedule, given):
+        for out, row in await session.parts(created.store_by_kind, schedule, job_options):
             out.result(row, wording.schedule_words(row)[0])
 
     run(context, work)
@@ -225,12 +225,12 @@ def backfill(
             )
         session.if_interrupted = "Interrupted. Run the command again to see what is left."
         # The previewed range, so that ticks that were missed since aren't included unseen.
-        done = await session.call(
+        result = await session.call(
             backfills.backfill, name, plan["since"], plan["until"], reason=reason
         )
         if out.as_json:
-            out.json(done | {"warnings": plan["warnings"]} if "warnings" in plan else done)
-        out.say(wording.backfill_words(done))
+            out.json(result | {"warnings": plan["warnings"]} if "warnings" in plan else result)
+        out.say(wording.backfill_words(result))
 
     run_in_turn(context, work)
 
@@ -270,14 +270,14 @@ def pause(
     yes: Yes = False,
 ) -> None:
     """Pause a schedule, or many after a preview. Jobs that they have enqueued still run."""
-    if (one := _one_name(name, kind, search, only_preview)) is None:
+    if (schedule := _one_name(name, kind, search, only_preview)) is None:
         return _change_many(
             context, "pause", kind, search, by=by, reason=reason, only_preview=only_preview, yes=yes
         )
 
     async def work(session: Session) -> None:
-        for out, row in await session.parts(service.pause, one, by, reason=reason):
-            out.result(row, f"The schedule {one} is paused.")
+        for out, row in await session.parts(service.pause, schedule, by, reason=reason):
+            out.result(row, f"The schedule {schedule} is paused.")
 
     return run(context, work)
 
@@ -300,7 +300,10 @@ def resume(
     """Resume a schedule, or many after a preview. Backfill the ticks of the pause to run them."""
     if name is not None and paused_since is not None:
         raise wrong("NAME", "NAME can't be combined with --paused-since", "leave out one of them")
-    if paused_since is not None or (one := _one_name(name, kind, search, only_preview)) is None:
+    if (
+        paused_since is not None
+        or (schedule := _one_name(name, kind, search, only_preview)) is None
+    ):
         return _change_many(
             context,
             "resume",
@@ -313,8 +316,8 @@ def resume(
         )
 
     async def work(session: Session) -> None:
-        for out, (row, missed) in await session.parts(history.resume, one, reason=reason):
-            out.result(row, f"The schedule {one} is not paused.")
+        for out, (row, missed) in await session.parts(history.resume, schedule, reason=reason):
+            out.result(row, f"The schedule {schedule} is not paused.")
             _offer_backfill(out, missed)
 
     return run(context, work)
@@ -332,14 +335,14 @@ def remove(
     yes: Yes = False,
 ) -> None:
     """Delete a created or a retired schedule, or many created ones after a preview. Jobs stay."""
-    if (one := _one_name(name, kind, search, only_preview)) is None:
+    if (schedule := _one_name(name, kind, search, only_preview)) is None:
         return _change_many(
             context, "remove", kind, search, reason=reason, only_preview=only_preview, yes=yes
         )
 
     async def work(session: Session) -> None:
-        for out, row in await session.parts(service.remove, one, reason=reason):
-            out.result(row, f"Removed the schedule {one}.")
+        for out, row in await session.parts(service.remove, schedule, reason=reason):
+            out.result(row, f"Removed the schedule {schedule}.")
 
     return run(context, work)
 
@@ -413,8 +416,8 @@ def _change_many(
         plan = await session.call(many.apply, change, reason=reason, preview=True)
         out.say(wording.selected_words(change, plan))
         if plan["sample"] and not out.as_json:
-            place = [Column("database", "DATABASE", plain=True)] * session.is_fleet
-            out.listing(plan["sample"], [*place, *_SAMPLE_COLUMNS], empty="")
+            database = [Column("database", "DATABASE", plain=True)] if session.is_fleet else []
+            out.listing(plan["sample"], [*database, *_SAMPLE_COLUMNS], empty="")
             if more := plan["count"] - len(plan["sample"]):
                 out.say(f"… and {more:,} more.")
         warned = plan.get("warnings", ())
@@ -434,16 +437,16 @@ def _change_many(
     run(context, work)
 
 
-def _offer_resume(out: Output, change: Change, done: CronChange) -> None:
+def _offer_resume(out: Output, change: Change, result: CronChange) -> None:
     """Print the command that ends this pause and later ones, but no earlier pause."""
-    if "paused_since" not in done:
+    if "paused_since" not in result:
         return
     words = ["cron", "resume"]
     for option, value in ("--kind", change.kind), ("--search", change.search):
         if value is not None:
             words += [option, value]
     out.say("To resume them, and any matching schedules that are paused later:")
-    out.literally(f"  {command(*words, '--paused-since', instant(done['paused_since']))}")
+    out.literally(f"  {command(*words, '--paused-since', instant(result['paused_since']))}")
 
 
 def _offer_backfill(out: Output, row: CronHistory) -> None:

@@ -211,7 +211,7 @@ class CronMethods(ClientBase):
         async with self.connection() as conn:
             return await created.store(conn, schedule)
 
-    def _callers_connection(self, given: object) -> AbstractAsyncContextManager[Connection]:
+    def _callers_connection(self, connection: object) -> AbstractAsyncContextManager[Connection]:
         """Use the argument `connection`. `AsyncClient` knows the libraries that it may be from."""
         raise NotImplementedError
 

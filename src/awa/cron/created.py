@@ -37,14 +37,14 @@ async def store(conn: Connection, schedule: Schedule) -> CronJob:
         "options": orjson.dumps(schedule.job.options).decode(),
     }
     for repeats in range(STORE_MAX_ROUNDS):
-        seen = await _stored_times(conn, schedule.name)
-        has_new_times = any(seen[n] != columns[n] for n in ("cron_expr", "every_s", "timezone"))
+        current = await _stored_times(conn, schedule.name)
+        has_new_times = any(current[n] != columns[n] for n in ("cron_expr", "every_s", "timezone"))
         params = columns | {
-            "next": schedule.first_tick(seen["now"]),
-            "seen_next": seen["next_fire_at"],
-            "seen_declared": seen["declared_at"],
+            "next": schedule.first_tick(current["now"]),
+            "seen_next": current["next_fire_at"],
+            "seen_declared": current["declared_at"],
             # Only the database compares the start, and asks for a repeat if it has changed.
-            "due": _due_ticks(schedule.name, seen) if has_new_times or repeats else None,
+            "due": _due_ticks(schedule.name, current) if has_new_times or repeats else None,
         }
         if (stored := await run.value(conn, "awa.set_schedule", params)) is not None:
             return service.from_json(stored)
@@ -52,10 +52,12 @@ async def store(conn: Connection, schedule: Schedule) -> CronJob:
 
 
 @takes_target()
-async def store_by_kind(conn: Connection, schedule: Schedule, given: Mapping[str, Any]) -> CronJob:
-    """Do the same with the options that workers publish for its task, except the `given` ones."""
+async def store_by_kind(
+    conn: Connection, schedule: Schedule, overrides: Mapping[str, Any]
+) -> CronJob:
+    """Do the same with the options that workers publish for its task, except the `overrides` ones."""
     published = PublishedOptions()
-    (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(given))])
+    (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(overrides))])
     warnings = published.warnings + await remarks.NewNames().about(conn, [job.options])
     schedule = replace(schedule, job=job)
     warnings += [f"Check the schedule: {pitfall}." for pitfall in schedule.pitfalls()]
@@ -89,10 +91,10 @@ async def store_in_fleet(
 
 
 async def _stored_times(conn: Connection, name: str) -> Row:
-    (seen,) = await run.rows(conn, "awa.schedule_times", {"name": name})
-    if seen["app"] not in (None, CREATED):
-        raise declared_in_code(name, seen["app"])
-    return seen
+    (times,) = await run.rows(conn, "awa.schedule_times", {"name": name})
+    if times["app"] not in (None, CREATED):
+        raise declared_in_code(name, times["app"])
+    return times
 
 
 def declared_in_code(name: str, app: str) -> Conflict:
@@ -103,14 +105,14 @@ def declared_in_code(name: str, app: str) -> Conflict:
     )
 
 
-def _due_ticks(name: str, seen: Row) -> list[datetime]:
+def _due_ticks(name: str, stored: Row) -> list[datetime]:
     """Return the ticks of the stored times that the leader has yet to enqueue."""
-    first, now = seen["next_fire_at"], seen["now"]
-    if first is None or first > now or seen["is_paused"]:
+    first, now = stored["next_fire_at"], stored["now"]
+    if first is None or first > now or stored["is_paused"]:
         return []
-    when, bounds = (expression_of(seen), seen["timezone"]), Bounds(first.astimezone(UTC))
+    when, bounds = (expression_of(stored), stored["timezone"]), Bounds(first.astimezone(UTC))
     try:
-        if seen["missed"] == Missed.COALESCE:
+        if stored["missed"] == Missed.COALESCE:
             return [max(first, latest_tick(*when, now, bounds) or first)]
         ticks = sorted({first, *ticks_between(*when, first, now, DUE_MAX_TICKS + 1, bounds=bounds)})
     except ValidationError:  # the new times repair it, and only this tick is known

@@ -41,7 +41,7 @@ def tick_after(row: Mapping[str, Any], moment: datetime) -> datetime | None:
 
 def name_with_app(name: str, app: str) -> str | None:
     """Return a schedule's name if another application has the plain one. None if it is too long."""
-    return own if len(own := f"{name}@{app}") <= QUEUE_NAME_MAX_CHARS else None
+    return qualified if len(qualified := f"{name}@{app}") <= QUEUE_NAME_MAX_CHARS else None
 
 
 async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> list[str]:

@@ -74,13 +74,15 @@ class Expression(NamedTuple):
     timezone: str | None = None
 
 
-def read_expression(given: object) -> Expression:
+def read_expression(expression: object) -> Expression:
     """Read an expression or a timedelta. Raises ValidationError with the remedy."""
-    if isinstance(given, timedelta):
-        return Expression(interval_text(_checked_seconds(given.total_seconds())))
-    if not isinstance(given, str):
-        raise _invalid(f"expected a string such as '0 9 * * 1-5' or a timedelta, got {given!r}")
-    text = " ".join(given.split())
+    if isinstance(expression, timedelta):
+        return Expression(interval_text(_checked_seconds(expression.total_seconds())))
+    if not isinstance(expression, str):
+        raise _invalid(
+            f"expected a string such as '0 9 * * 1-5' or a timedelta, got {expression!r}"
+        )
+    text = " ".join(expression.split())
     if len(text) > EXPRESSION_MAX_CHARS:
         raise _invalid(f"at most {EXPRESSION_MAX_CHARS} characters, got {len(text)}")
     text, zone = _without_zone(text)

@@ -107,13 +107,13 @@ async def get(
     if before is not None:
         end = min(end, past_time(before, "before", schedule))
         recent = await _expected(schedule, end, limit + 1)
-    shown = {tick: _without_record(schedule, tick) for tick in recent[: limit + 1]}
+    by_time = {tick: _without_record(schedule, tick) for tick in recent[: limit + 1]}
     params = {"name": name, "before": end, "max_rows": limit + 1}
-    shown |= {row["tick"]: _recorded(row) for row in await run.rows(conn, "cron/ticks", params)}
+    by_time |= {row["tick"]: _recorded(row) for row in await run.rows(conn, "cron/ticks", params)}
     return {
         **schedule,
-        "ticks": [shown[tick] for tick in sorted(shown, reverse=True)[:limit]],
-        "has_older_ticks": len(shown) > limit,
+        "ticks": [by_time[tick] for tick in sorted(by_time, reverse=True)[:limit]],
+        "has_older_ticks": len(by_time) > limit,
         "counted_ticks": len(counted),
         "missed_ticks": len(missed),
         "first_missed_at": first,
@@ -151,8 +151,8 @@ async def _expected(schedule: CronJob, before: datetime, limit: int) -> list[dat
 
 
 async def _missed(conn: Connection, schedule: CronJob, ticks: list[datetime]) -> list[datetime]:
-    known = await recorded(conn, schedule["name"], ticks[-1], ticks[0]) if ticks else {}
-    return [tick for tick in ticks if tick not in known and not _is_due(schedule, tick)]
+    states = await recorded(conn, schedule["name"], ticks[-1], ticks[0]) if ticks else {}
+    return [tick for tick in ticks if tick not in states and not _is_due(schedule, tick)]
 
 
 async def _start_of_gap(conn: Connection, schedule: CronJob, missed: datetime) -> datetime | None:

@@ -29,7 +29,7 @@ WITH crowded AS MATERIALIZED (
                           ORDER BY t.tick DESC OFFSET %(keep)s LIMIT 1) k
      WHERE c.name = ANY (%(names)s::text[]) AND c.fired_count + c.skipped_count > %(keep)s
        AND mod(c.fired_count + c.skipped_count + hashtext(c.name), %(keep)s) = 0
-), noted AS (
+), updated_schedule AS (
     UPDATE awa.cron_jobs c
        SET recorded_since = greatest(c.recorded_since, k.tick + interval '1 second')
       FROM crowded k WHERE c.name = k.name

@@ -105,7 +105,7 @@ class _Selection(NamedTuple):
     """What a change would do in one database, and the parameters of its statements."""
 
     result: CronChange
-    found: plan.Plan
+    current_plan: plan.Plan
     params: Row
     pauses: list[Row]
     """The pauses that a resume ends, the latest first."""
@@ -132,21 +132,23 @@ async def apply(
             databases, lambda name, conn: _select(conn, change, plans.get(name), preview=preview)
         )
         selections = selected.check().results
-        outcome = Gathered({name: one.result for name, one in selections.items()}, selected.errors)
+        outcome = Gathered(
+            {name: selection.result for name, selection in selections.items()}, selected.errors
+        )
         if not preview:
-            done = await gather(
+            applied = await gather(
                 only(databases, selections),
                 lambda name, conn: _carry_out(conn, selections[name], event),
             )
-            outcome = Gathered(done.results, selected.errors | done.errors)
+            outcome = Gathered(applied.results, selected.errors | applied.errors)
     log_gaps(target, outcome)
     result = outcome.check().merged(_of_fleet)
     if change.paused_since:
         later = _about_later_pauses([selections[name].pauses for name in outcome.results])
         result = remarks.added(result, [*result.get("warnings", ()), *later])
     if preview:
-        found = {name: one.found for name, one in selections.items()}
-        result["plan_token"] = plan.write(change.subject, found)
+        current_plans = {name: selection.current_plan for name, selection in selections.items()}
+        result["plan_token"] = plan.write(change.subject, current_plans)
     return result
 
 
@@ -161,12 +163,12 @@ async def _select(
     for group in groups:
         counts[group["outcome"]] += group["schedules"]
     changed = [group for group in groups if group["outcome"] == "changed"]
-    found = plan.Plan(
+    current_plan = plan.Plan(
         max((group["last_at"] for group in changed), default=plan.EMPTY.last_at),
         sum(int(group["checksum"]) for group in changed),
     )
     # A database with nothing left to change accepts the token, so that a call can be repeated.
-    if planned and changed and found.checksum != planned.checksum:
+    if planned and changed and current_plan.checksum != planned.checksum:
         raise _drifted()
     result: CronChange = {
         "action": change.action,
@@ -185,7 +187,7 @@ async def _select(
         pauses = await run.rows(conn, "cron/selected_pauses", params)
     if preview:
         warnings += _about_pauses(change, pauses)
-    return _Selection(remarks.added(result, warnings), found, params, pauses)
+    return _Selection(remarks.added(result, warnings), current_plan, params, pauses)
 
 
 async def _carry_out(conn: Connection, selection: _Selection, event: Row) -> CronChange:
@@ -293,8 +295,10 @@ def _schedules(pauses: list[Row]) -> str:
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:
     """Warn about what stays, a selection that is merged, and targets that no worker runs."""
-    kept = "arguments and options" if change.to_queue else "arguments, options and queue"
-    warnings = [f"They keep their {kept}, whatever the new task declares."] * bool(change.to_kind)
+    warnings = []
+    if change.to_kind:
+        kept = "arguments and options" if change.to_queue else "arguments, options and queue"
+        warnings.append(f"Schedules keep their {kept}, whatever the new task declares.")
     for noun, new in ("kind", change.to_kind), ("queue", change.to_queue):
         if new and len(old := sorted({group[noun] for group in groups})) > 1:
             warnings.append(f"Schedules with {len(old):,} {noun}s get the same one: {some(old)}.")
@@ -309,7 +313,7 @@ async def _about_targets(conn: Connection, change: Change, groups: list[Row]) ->
 
 
 def _spelling(name: str | None, workers: list[Row], column: str) -> str:
-    known = {one for worker in workers for one in worker[column] or ()}
+    known = {candidate for worker in workers for candidate in worker[column] or ()}
     close = name and name not in known and nearest(name, known)
     return f" Did you mean {close!r}?" if close else ""
 

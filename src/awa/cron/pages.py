@@ -66,31 +66,31 @@ async def preview_change(
 ) -> Response:
     """Show the form for many schedules, and the preview once some are selected."""
     values = action, kind, search, to_kind, to_queue, paused_since
-    given = dict(zip(CHANGE_FIELDS, values, strict=True))
-    seen: dict[str, Any] = {"given": given, "problems": {}, "plan": None}
+    fields = dict(zip(CHANGE_FIELDS, values, strict=True))
+    context: dict[str, Any] = {"fields": fields, "problems": {}, "plan": None}
     # The link of a finding names no target, which is no mistake of the reader.
     is_filled = action != "change" or {"to_kind", "to_queue"} & request.query_params.keys()
     try:
-        change = _read_change(given) if is_filled and (kind or search or paused_since) else None
+        change = _read_change(fields) if is_filled and (kind or search or paused_since) else None
     except ValidationError as error:
-        seen["problems"] = {problem.field: problem.message for problem in error.fields}
-        return render(request, "cron/change.html", status=422, **seen)
+        context["problems"] = {problem.field: problem.message for problem in error.fields}
+        return render(request, "cron/change.html", status=422, **context)
     if change:
-        return await _preview(request, given, change)
-    return render(request, "cron/change.html", **seen)
+        return await _preview(request, fields, change)
+    return render(request, "cron/change.html", **context)
 
 
 async def _preview(
-    request: Request, given: dict[str, str], change: Change, *, has_drifted: bool = False
+    request: Request, fields: dict[str, str], change: Change, *, has_drifted: bool = False
 ) -> Response:
     plan = await many.apply(target_of(request), change, preview=True)
     if change.paused_since:  # an age would be a later time at the confirmation
-        given = given | {"paused_since": instant(change.paused_since)}
+        fields = fields | {"paused_since": instant(change.paused_since)}
     return render(
         request,
         "cron/change.html",
         status=409 if has_drifted else 200,
-        given=given,
+        fields=fields,
         problems={},
         plan=plan,
         has_drifted=has_drifted,
@@ -104,30 +104,30 @@ async def _preview(
 async def confirm_change(request: Request) -> Response:
     """Change the schedules of the selection that was previewed."""
     form = await read_form(request)
-    given = {field: form.get(field) for field in CHANGE_FIELDS}
-    change, token = _read_change(given), form.get("plan_token") or None
+    fields = {field: form.get(field) for field in CHANGE_FIELDS}
+    change, token = _read_change(fields), form.get("plan_token") or None
     try:
-        done = await api.apply_change(request, change, form.get("reason") or None, token)
+        result = await api.apply_change(request, change, form.get("reason") or None, token)
     except batch.PlanDrifted:
-        return await _preview(request, given, change, has_drifted=True)
-    notice = wording.changed_words(change, done)
-    if missing := done.get("unreachable"):
+        return await _preview(request, fields, change, has_drifted=True)
+    notice = wording.changed_words(change, result)
+    if missing := result.get("unreachable"):
         notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
     kind = change.to_kind or change.kind
     path, query = "/cron", {"search": change.search, "kind": kind}
-    if "paused_since" in done:
+    if "paused_since" in result:
         notice += (
             " To resume them, and any matching schedules that are paused later, keep the address"
             " of this page."
         )
         path = "/cron/change"
-        query |= {"action": "resume", "paused_since": instant(done["paused_since"])}
-    return go(request, path, notice="\n".join([notice, *done.get("warnings", ())]), **query)
+        query |= {"action": "resume", "paused_since": instant(result["paused_since"])}
+    return go(request, path, notice="\n".join([notice, *result.get("warnings", ())]), **query)
 
 
-def _read_change(given: dict[str, str]) -> Change:
+def _read_change(fields: dict[str, str]) -> Change:
     action, kind, search, to_kind, to_queue, since = (
-        given[field].strip() or None for field in CHANGE_FIELDS
+        fields[field].strip() or None for field in CHANGE_FIELDS
     )
     if action not in get_args(Action):
         raise invalid_field("action", f"expected one of {', '.join(get_args(Action))}")
@@ -194,8 +194,8 @@ async def confirm_backfill(request: Request) -> Response:
     form = await read_form(request)
     name, since, until = (form.one(field) for field in ("name", "since", "until"))
     async with changing(request) as conn:
-        done = await backfill.backfill(conn, name, since, until, reason=form.get("reason"))
-    return go(request, "/cron/schedule", name=name, notice=wording.backfill_words(done))
+        result = await backfill.backfill(conn, name, since, until, reason=form.get("reason"))
+    return go(request, "/cron/schedule", name=name, notice=wording.backfill_words(result))
 
 
 @router.post("/cron/trigger")

@@ -33,8 +33,8 @@ def pitfalls(expression: str) -> Iterator[str]:
 def _about_days(day: str, weekday: str) -> Iterator[str]:
     """Yield the pitfalls of restricting both the day and the weekday."""
     starred = [
-        f"{part.replace('*', whole, 1)} as the {unit}"
-        for unit, part, whole in (("day", day, "1-31"), ("weekday", weekday, "0-6"))
+        f"{part.replace('*', full_range, 1)} as the {unit}"
+        for unit, part, full_range in (("day", day, "1-31"), ("weekday", weekday, "0-6"))
         if part.startswith("*")
     ]
     if starred:

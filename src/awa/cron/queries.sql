@@ -63,8 +63,8 @@ UPDATE awa.cron_jobs c
 -- bound: max_rows
 -- params: keep_s, max_rows
 -- Ended runtimes count too, because a worker that was declared dead may register again.
-DELETE FROM awa.cron_declarations gone
- WHERE (gone.name, gone.app, gone.version) IN (
+DELETE FROM awa.cron_declarations unused
+ WHERE (unused.name, unused.app, unused.version) IN (
        SELECT d.name, d.app, d.version FROM awa.cron_declarations d
         WHERE d.last_declared_at < now() - make_interval(secs => %(keep_s)s)
           AND (d.app, rtrim(d.name || E'\t' || d.version, E'\t')) NOT IN (

@@ -126,12 +126,12 @@ class CronJob(JobOptions, Result):
 async def enqueue_ticks(
     conn: Connection,
     name: str,
-    seen: datetime,
+    due_at: datetime,
     ticks: Sequence[datetime],
     following: datetime | None,
 ) -> list[int]:
     """Enqueue a job for each tick and advance the schedule. Returns [] if another leader did."""
-    params = {"name": name, "seen": seen, "ticks": list(ticks), "next": following}
+    params = {"name": name, "seen": due_at, "ticks": list(ticks), "next": following}
     ids: list[int] = await run.value(conn, "awa.fire_cron", params)
     return ids
 
@@ -145,12 +145,12 @@ async def fire_due(conn: Connection, now: datetime | None = None) -> int:
     # A schedule must not run as a worker declared it that has stopped since the last check.
     if due and await declarations.follow_workers(conn, now):
         due = await run.rows(conn, "cron/due", params)
-    left = False
+    is_behind = False
     for row in due:
-        left = await _fire(conn, row) or left
+        is_behind = await _fire(conn, row) or is_behind
     async with conn.transaction():
-        created = await _fire_created(conn, now)
-    return DUE_MAX_SCHEDULES if left else min(len(due) + created, DUE_MAX_SCHEDULES)
+        dynamic_count = await _fire_created(conn, now)
+    return DUE_MAX_SCHEDULES if is_behind else min(len(due) + dynamic_count, DUE_MAX_SCHEDULES)
 
 
 class _Firing(NamedTuple):
@@ -240,11 +240,11 @@ def _ticks_of(row: Row) -> tuple[list[datetime], datetime | None]:
 
 async def _fire(conn: Connection, row: Row) -> bool:
     """Run a schedule. Returns whether it is still behind. After a permanent error, it stops."""
-    name, seen = row["name"], row["next_fire_at"]
+    name, due_at = row["name"], row["next_fire_at"]
     try:
         ticks, following = _ticks_of(row)
         async with conn.transaction():
-            ids = await enqueue_ticks(conn, name, seen, ticks, following)
+            ids = await enqueue_ticks(conn, name, due_at, ticks, following)
     except AwaError as problem:
         if not _is_of_one_schedule(problem):
             raise
@@ -256,8 +256,8 @@ async def _fire(conn: Connection, row: Row) -> bool:
 
 
 def _is_of_one_schedule(problem: AwaError) -> bool:
-    own = Failure.TRY_AGAIN, Failure.BAD_ROW
-    return isinstance(problem, ValidationError) or classify(problem) in own
+    local_failures = Failure.TRY_AGAIN, Failure.BAD_ROW
+    return isinstance(problem, ValidationError) or classify(problem) in local_failures
 
 
 async def _handle_error(conn: Connection, row: Row, problem: AwaError) -> None:
@@ -290,14 +290,14 @@ async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
     """
     changed = 0
     for row in await run.rows(conn, "cron/ahead", {"now": now, "max_rows": BATCH_MAX_SCHEDULES}):
-        seen = row["next_fire_at"]
+        due_at = row["next_fire_at"]
         try:
-            following = min(seen, tick_after(row, row["now"]) or seen)
+            following = min(due_at, tick_after(row, row["now"]) or due_at)
         except ValidationError as problem:
             await _handle_error(conn, row, problem)
             continue
-        if following < seen or row["app"] == CREATED:
-            tick = {"name": row["name"], "seen": seen, "next": following, "now": row["now"]}
+        if following < due_at or row["app"] == CREATED:
+            tick = {"name": row["name"], "seen": due_at, "next": following, "now": row["now"]}
             changed += await run.count(conn, "cron/follow_clock", tick)
     return changed
 
@@ -336,8 +336,8 @@ async def own_name(conn: Connection, name: str, app: str | None) -> str:
     """
     if app is None:
         return name
-    own = declarations.name_with_app(check_schedule_name(name), app)
-    return own if own and await app_of(conn, own) == app else name
+    qualified = declarations.name_with_app(check_schedule_name(name), app)
+    return qualified if qualified and await app_of(conn, qualified) == app else name
 
 
 async def app_of(conn: Connection, name: str) -> str | None:

@@ -75,14 +75,16 @@ def preview_lines(plan: Backfill) -> list[str]:
     return [*lines[:half], f"… and {len(ticks) - len(lines):,} more …", *lines[half:]]
 
 
-def backfill_words(done: Backfill) -> str:
+def backfill_words(result: Backfill) -> str:
     """Describe what a backfill has done."""
-    if not done["ticks"]:
-        return f"No job was enqueued, because the schedule {done['name']} has no missed ticks here."
-    words = f"Backfilled {quantity(len(done['ticks']), 'tick')} of the schedule {done['name']}"
-    words += f": enqueued {quantity(len(done['job_ids']))} into the queue {done['queue']}."
-    if done["queued"]:
-        words += f" The maintenance leader enqueues {done['queued']:,} more, in order."
+    if not result["ticks"]:
+        return (
+            f"No job was enqueued, because the schedule {result['name']} has no missed ticks here."
+        )
+    words = f"Backfilled {quantity(len(result['ticks']), 'tick')} of the schedule {result['name']}"
+    words += f": enqueued {quantity(len(result['job_ids']))} into the queue {result['queue']}."
+    if result["queued"]:
+        words += f" The maintenance leader enqueues {result['queued']:,} more, in order."
     return words
 
 
@@ -116,7 +118,7 @@ def _object_of(change: Change, count: int) -> str:
 def _left_out(change: Change, result: CronChange) -> str:
     already = {"pause": "already paused", "resume": "not paused"}.get(change.action, "already so")
     others = (result["unchanged"], already), (result["declared"], "declared in code")
-    words = ", ".join(f"{count:,} {why}" for count, why in others if count)
+    words = ", ".join(f"{count:,} {reason}" for count, reason in others if count)
     return f" Left out: {words}." if words else ""
 
 
@@ -139,21 +141,29 @@ def _state(row: CronJob) -> Iterator[str]:
         yield f"An error has stopped it: {row['last_error']}"
     if row["start_at"]:
         yield f"Its start is {at(row['start_at'])}."
-    if row["end_at"]:
-        yield f"Its end is {at(row['end_at'])}{', so no tick is left' * has_ended(row)}."
+    if row["end_at"] and has_ended(row):
+        yield f"Its end is {at(row['end_at'])}, so no tick is left."
+    elif row["end_at"]:
+        yield f"Its end is {at(row['end_at'])}."
     if row["next_fires"]:
         yield f"Its next tick is at {at(row['next_fires'][0])}."
     if row["versions"] > 1:
         yield f"Running workers declare it in {row['versions']} ways. The newest is in force."
-    skipped = f", and skipped {quantity(row['skipped_count'], 'tick')}" * bool(row["skipped_count"])
-    last = "" if row["fired_at"] is None else f" Its last job is {row['last_job_id']}."
     if row["app"]:
         yield f"The application {row['app']} declares it."
     else:
         yield "No code declares it, so it stays until it is removed."
     if row["offset_s"]:
         yield f"Its jitter delays each tick by {quantity(row['offset_s'], 'second')}."
-    yield f"It has enqueued {quantity(row['fired_count'])}{skipped}.{last}"
+    yield _totals(row)
+
+
+def _totals(row: CronJob) -> str:
+    jobs = quantity(row["fired_count"])
+    last = "" if row["fired_at"] is None else f" Its last job is {row['last_job_id']}."
+    if skipped := row["skipped_count"]:
+        return f"It has enqueued {jobs}, and skipped {quantity(skipped, 'tick')}.{last}"
+    return f"It has enqueued {jobs}.{last}"
 
 
 def _jobs(row: CronJob) -> Iterator[str]:

@@ -162,9 +162,9 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
     chosen = _chosen(body, "retry")
     spec = {"queue": body.to_queue, "priority": body.to_priority, "run_at": body.run_at}
     async with bulk_of(request) as bulk:
-        done = await bulk.run("retry_from_dlq", chosen.for_jobs(), spec)
-    result = {"jobs": done.changed, "more": done.more, "kept": done.operation["errored"]}
-    return remarks.added(result, done.warnings)
+        outcome = await bulk.run("retry_from_dlq", chosen.for_jobs(), spec)
+    result = {"jobs": outcome.changed, "more": outcome.more, "kept": outcome.operation["errored"]}
+    return remarks.added(result, outcome.warnings)
 
 
 @router.post("/purge", summary="Purge all that match", **like({"jobs": 47, "more": False}))
@@ -172,8 +172,8 @@ async def retry_all(request: Request, body: RetryChoice) -> dict[str, Any]:
 async def purge_all(request: Request, body: Choice) -> dict[str, Any]:
     """Delete matching dead letters permanently. If `more` is true, repeat the request."""
     async with bulk_of(request) as bulk:
-        done = await bulk.run("purge_dlq", _chosen(body, "purge").for_jobs(), {})
-    return remarks.added({"jobs": done.changed, "more": done.more}, done.warnings)
+        result = await bulk.run("purge_dlq", _chosen(body, "purge").for_jobs(), {})
+    return remarks.added({"jobs": result.changed, "more": result.more}, result.warnings)
 
 
 @router.post(

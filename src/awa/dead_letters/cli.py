@@ -139,8 +139,11 @@ async def depth(session: Session, queue: Queue = None) -> None:
 
 
 def _lines(cause: service.Group) -> list[dict[str, object]]:
-    own = [{"depth": one["jobs"].words(), "error": one["error"]} for one in cause["variants"]]
-    return [{**cause, **variant} for variant in own or [{}]]
+    variants = [
+        {"depth": message["jobs"].words(), "error": message["error"]}
+        for message in cause["variants"]
+    ]
+    return [{**cause, **variant} for variant in variants or [{}]]
 
 
 @app.command("keep")
@@ -202,12 +205,12 @@ def retry(
 
     async def retry_many(session: Session) -> None:
         chosen.check_scope("retry", allow_all=everything, hint=ALL_HINT)
-        done = await _confirm_and_run(session, chosen, "Retry", yes, "retry_from_dlq", **target)
-        kept = done.operation["errored"]
+        outcome = await _confirm_and_run(session, chosen, "Retry", yes, "retry_from_dlq", **target)
+        kept = outcome.operation["errored"]
         note = f" Not retried, because other jobs hold their unique keys: {kept:,}." if kept else ""
         session.out.result(
-            remarks.added({"retried": done.changed, "kept": kept}, done.warnings),
-            f"Retried {quantity(done.changed, 'dead letter')}.{note}",
+            remarks.added({"retried": outcome.changed, "kept": kept}, outcome.warnings),
+            f"Retried {quantity(outcome.changed, 'dead letter')}.{note}",
         )
 
     if job_id is None:
@@ -226,10 +229,10 @@ def purge(
 
     async def work(session: Session) -> None:
         chosen.check_scope("purge", allow_all=everything, hint=ALL_HINT)
-        done = await _confirm_and_run(session, chosen, "Permanently delete", yes, "purge_dlq")
+        outcome = await _confirm_and_run(session, chosen, "Permanently delete", yes, "purge_dlq")
         session.out.result(
-            remarks.added({"purged": done.changed}, done.warnings),
-            f"Deleted {quantity(done.changed, 'dead letter')}.",
+            remarks.added({"purged": outcome.changed}, outcome.warnings),
+            f"Deleted {quantity(outcome.changed, 'dead letter')}.",
         )
 
     run_in_turn(context, work)
@@ -246,8 +249,8 @@ async def _confirm_and_run(
     """Ask for confirmation, then change the dead letters that were counted."""
     session.if_interrupted = "Interrupted. Nothing was changed."
     async with session.connection() as conn:
-        seen = await service.frozen(conn, chosen)
-        total = await service.count_to_change(conn, seen)
+        frozen = await service.frozen(conn, chosen)
+        total = await service.count_to_change(conn, frozen)
         warnings = await remarks.about(conn, None, {"queue": spec.get("queue")})
     if not yes and total:
         session.out.warn(warnings)
@@ -258,7 +261,7 @@ async def _confirm_and_run(
     settings = session.client.settings
     with progress(session.out, action, total=total, unit="dead letter") as bar:
         bulk = batch.Bulk(session.databases, settings, on_progress=bar.at, fleet=session.fleet)
-        return await bulk.run(op_kind, seen.for_jobs(), spec)
+        return await bulk.run(op_kind, frozen.for_jobs(), spec)
 
 
 def _line(row: service.DeadLetter) -> Mapping[str, Any]:

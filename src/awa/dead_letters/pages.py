@@ -76,8 +76,8 @@ async def ask_purge(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def retry_one(request: Request) -> Response:
     """Retry one dead letter."""
-    given = (await read_form(request)).one("id")
-    job_id = int(given) if given.isascii() and given.isdecimal() else 0
+    text = (await read_form(request)).one("id")
+    job_id = int(text) if text.isascii() and text.isdecimal() else 0
     async with changing(request) as conn:
         job = await service.retry_one(conn, job_id, actor=actor_of(request).name)
     return go(request, "/jobs/{}", job.id, notice="The job runs again, with all its attempts.")
@@ -102,17 +102,17 @@ async def purge(request: Request) -> Response:
     """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
     chosen = _chosen({name: form.get(name) for name in NAMES}, form.get("before"))
-    seen = int(form.one("seen")) if form.one("seen").isdecimal() else -1
+    previewed = int(form.one("seen")) if form.one("seen").isdecimal() else -1
     async with reading(request, search=True) as conn:
-        now = await service.count_to_change(conn, chosen)
-    if now > seen:
+        current = await service.count_to_change(conn, chosen)
+    if current > previewed:
         changed = (
-            f"There are now {formatting.quantity(now, 'dead letter')}, not {seen:,}. Nothing was "
+            f"There are now {formatting.quantity(current, 'dead letter')}, not {previewed:,}. Nothing was "
             "changed. Check the new number."
         )
         return await _ask(request, chosen, status=409, refusal=changed)
-    if not is_typed(form, seen):
-        return await _ask(request, chosen, status=422, problem=f"Type {seen:,} to continue")
+    if not is_typed(form, previewed):
+        return await _ask(request, chosen, status=422, problem=f"Type {previewed:,} to continue")
     async with bulk_of(request) as bulk:
         result = await bulk.run("purge_dlq", chosen.for_jobs(), {})
     if result.more:
@@ -149,6 +149,6 @@ async def _ask(
     )
 
 
-def _chosen(given: Mapping[str, str], before: str = "") -> DeadLetterFilter:
+def _chosen(fields: Mapping[str, str], before: str = "") -> DeadLetterFilter:
     moment = check_run_at(before, field="before") if before else None
-    return DeadLetterFilter(**{name: given.get(name) or None for name in NAMES}, before=moment)
+    return DeadLetterFilter(**{name: fields.get(name) or None for name in NAMES}, before=moment)

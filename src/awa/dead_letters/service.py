@@ -144,10 +144,10 @@ class DeadLetterFilter:
         return {names.get(name, name): value for name, value in asdict(self).items() if value}
 
 
-async def count(conn: Connection, which: DeadLetterFilter) -> int:
+async def count(conn: Connection, chosen: DeadLetterFilter) -> int:
     """Return the number of matching dead letters."""
     statement = run.statement("dead_letters/count").format(selected=run.statement(_SELECTED))
-    (row,) = await run.rows_of(conn, statement, asdict(which))
+    (row,) = await run.rows_of(conn, statement, asdict(chosen))
     return int(row["letters"])
 
 
@@ -182,10 +182,10 @@ async def sampled_groups(conn: Connection, queue: str | None) -> list[Row]:
 
 def merged(rows: Iterable[Row]) -> list[Group]:
     """Return the groups of one database or of several, with one for each kind and cause."""
-    alike: dict[tuple[str, str], list[Row]] = {}
+    by_cause: dict[tuple[str, str], list[Row]] = {}
     for row in rows:
-        alike.setdefault((row["kind"], row["fingerprint"]), []).append(row)
-    return sorted(map(_group, alike.values()), key=lambda group: -group["depth"])
+        by_cause.setdefault((row["kind"], row["fingerprint"]), []).append(row)
+    return sorted(map(_group, by_cause.values()), key=lambda group: -group["depth"])
 
 
 def _group(rows: list[Row]) -> Group:
@@ -315,10 +315,10 @@ async def retry_one(
     spec = {"queue": queue, "priority": priority, "run_at": run_at}
     warnings += await batch.consequences_of_job(conn, "retry_from_dlq", spec, job_id)
     async with conn.transaction():
-        done = await retry_letters(conn, [job_id], queue=queue, priority=priority, run_at=run_at)
+        retried = await retry_letters(conn, [job_id], queue=queue, priority=priority, run_at=run_at)
         job = await get_job(conn, job_id)
-        check_retried(job_id, done)
-        if not done:
+        check_retried(job_id, retried)
+        if not retried:
             raise Conflict(
                 f"job {job_id} is {job.state}, not a dead letter", details={"state": str(job.state)}
             )

@@ -307,7 +307,7 @@ async def watch_stats(request: Request) -> Response:
     """Send the overview as `overview` events, every two seconds."""
     context = served(request)
     topic: Topic[dict[str, Any]] = Topic("stats", lambda _: overview(context), POLL_INTERVAL_S)
-    return EventStream(request, topic, lambda seen: [Event("overview", seen)])
+    return EventStream(request, topic, lambda stats: [Event("overview", stats)])
 
 
 ROUTERS = (router, kinds_router, runtime_router, stats_router)

@@ -71,20 +71,20 @@ def doctor(
 
 
 def _problem(error: AwaError, name: str = "") -> Finding:
-    seen = describe(error)
-    title = without_name(seen.message, name)
-    return Finding(error.code, Severity.PROBLEM, title, next_step=seen.hint or "")
+    description = describe(error)
+    title = without_name(description.message, name)
+    return Finding(error.code, Severity.PROBLEM, title, next_step=description.hint or "")
 
 
 def _show(out: Output, findings: list[Finding]) -> None:
-    seen = report(findings if out.as_json else joined(findings))
-    findings = seen["findings"]
+    diagnosis = report(findings if out.as_json else joined(findings))
+    findings = diagnosis["findings"]
     if out.as_json:
-        out.json({**seen, "findings": [asdict(finding) for finding in findings]})
+        out.json({**diagnosis, "findings": [asdict(finding) for finding in findings]})
         return
     for finding in findings:
         out.show(_lines(finding))
-    out.say(f"\n{seen['summary']}.")
+    out.say(f"\n{diagnosis['summary']}.")
 
 
 def _lines(finding: Finding) -> Group:

@@ -64,8 +64,8 @@ async def _examine(conn: Connection) -> tuple[list[Finding], list[Finding]]:
     settings = Settings.from_env()
     installed += await about_connections(conn, settings.stale_after_s)
     running = await diagnosis.examine(conn, stale_after_s=settings.stale_after_s)
-    if any(one.code == "read_only" for one in installed):
-        running = [_while_read_only(one) for one in running]
+    if any(finding.code == "read_only" for finding in installed):
+        running = [_while_read_only(finding) for finding in running]
     return installed, running + await about_space(conn, settings.completed_retention_hours * 3600)
 
 

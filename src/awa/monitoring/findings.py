@@ -75,27 +75,27 @@ class Finding:
         )
 
 
-def by_severity(found: Collection[Finding]) -> list[Finding]:
+def by_severity(findings: Collection[Finding]) -> list[Finding]:
     """Sort findings, the most severe first."""
-    return sorted(found, key=lambda finding: -list(Severity).index(finding.severity))
+    return sorted(findings, key=lambda finding: -list(Severity).index(finding.severity))
 
 
-def report(found: list[Finding]) -> dict[str, Any]:
+def report(findings: list[Finding]) -> dict[str, Any]:
     """Return sorted findings as the API and `awa doctor --json` show them."""
-    is_urgent = bool(found) and found[0].severity in (Severity.PROBLEM, Severity.WARNING)
-    listed = folded(found)
+    is_urgent = bool(findings) and findings[0].severity in (Severity.PROBLEM, Severity.WARNING)
+    listed = folded(findings)
     counts = in_numbers(listed)
     return {
-        "severity": found[0].severity if is_urgent else Severity.OK,
+        "severity": findings[0].severity if is_urgent else Severity.OK,
         "summary": counts if is_urgent else ", ".join(filter(None, ("No problems found", counts))),
         "findings": listed,
     }
 
 
-def folded(found: list[Finding]) -> list[Finding]:
+def folded(findings: list[Finding]) -> list[Finding]:
     """Replace the end of each long series of similar findings by one that sums it up."""
     series: dict[tuple[str, Severity, str | None], list[Finding]] = defaultdict(list)
-    for finding in found:
+    for finding in findings:
         series[finding.code, finding.severity, finding.database].append(finding)
     listed = []
     for similar in series.values():
@@ -106,7 +106,7 @@ def folded(found: list[Finding]) -> list[Finding]:
 
 def _summed_up(rest: list[Finding]) -> Finding:
     first, *others = rest
-    is_same_step = all(one.next_step == first.next_step for one in others)
+    is_same_step = all(other.next_step == first.next_step for other in others)
     return Finding(
         first.code,
         first.severity,
@@ -123,9 +123,9 @@ def and_more(title: str, others: int) -> str:
     return f"{title}, and {others:,} more like it" if others else title
 
 
-def in_numbers(found: Collection[Finding]) -> str:
+def in_numbers(findings: Collection[Finding]) -> str:
     """Return a text such as "1 problem, 2 warnings and 1 note"."""
-    numbers = Counter(finding.severity for finding in found)
+    numbers = Counter(finding.severity for finding in findings)
     ranks = (Severity.PROBLEM, Severity.WARNING, Severity.NOTE)
     parts = [quantity(numbers[rank], rank) for rank in ranks if numbers[rank]]
     return " and ".join(filter(None, (", ".join(parts[:-1]), *parts[-1:])))

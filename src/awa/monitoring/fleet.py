@@ -79,18 +79,18 @@ async def _read(
     stale_after_s: float,
     finished: FinishedCounts | None = None,
 ) -> Row:
-    seen: Row = dict(await service.overview(conn, stale_after_s=stale_after_s, finished=finished))
+    stats: Row = dict(await service.overview(conn, stale_after_s=stale_after_s, finished=finished))
     if name is not None:
-        seen |= await identity(conn)
-        diagnosis = seen["diagnosis"]
+        stats |= await identity(conn)
+        diagnosis = stats["diagnosis"]
         diagnosis["findings"] = [finding.of(name) for finding in diagnosis["findings"]]
-    return seen
+    return stats
 
 
 def _totals(databases: Mapping[str, Row], unreachable: Mapping[str, str]) -> Row:
     """Return the totals and the diagnosis of a fleet, from the overviews of its databases."""
     parts = list(databases.values())
-    findings = [_unreachable(name, why) for name, why in unreachable.items()]
+    findings = [_unreachable(name, reason) for name, reason in unreachable.items()]
     findings += node_findings(databases, {*databases, *unreachable})
     findings += [finding for part in parts for finding in part["diagnosis"]["findings"]]
     return {
@@ -112,24 +112,32 @@ def joined(findings: Sequence[Finding]) -> list[Finding]:
     Its command covers all databases, and its detail has the figures of each. So a finding whose
     repair changes jobs stays separate, unless every database has it.
     """
-    alike: dict[object, list[Finding]] = {}
-    for one in findings:
-        is_shared = one.database and one.code in _SHARED_CAUSES
-        key = (one.code, one.severity, one.title, _for_all(one).command) if is_shared else object()
-        alike.setdefault(key, []).append(one)
-    databases = {one.database for one in findings if one.database}
+    by_cause: dict[object, list[Finding]] = {}
+    for finding in findings:
+        is_shared = finding.database and finding.code in _SHARED_CAUSES
+        key = (
+            (finding.code, finding.severity, finding.title, _for_all(finding).command)
+            if is_shared
+            else object()
+        )
+        by_cause.setdefault(key, []).append(finding)
+    databases = {finding.database for finding in findings if finding.database}
     groups: list[list[Finding]] = []
-    for group in alike.values():
+    for group in by_cause.values():
         if group[0].code in _REPAIRED_BY_CHANGE and len(group) < len(databases):
-            groups += [[one] for one in group]
+            groups += [[finding] for finding in group]
         else:
             groups.append(group)
     return [
         replace(
             _for_all(first),
-            title=f"{', '.join(str(one.database) for one in (first, *others))}: {first.title}",
-            detail=" ".join(f"{one.database}: {one.detail}" for one in (first, *others)),
-            queues=tuple(dict.fromkeys(name for one in (first, *others) for name in one.queues)),
+            title=f"{', '.join(str(finding.database) for finding in (first, *others))}: {first.title}",
+            detail=" ".join(
+                f"{finding.database}: {finding.detail}" for finding in (first, *others)
+            ),
+            queues=tuple(
+                dict.fromkeys(name for finding in (first, *others) for name in finding.queues)
+            ),
             database=None,
             job_id=None,
         )
@@ -193,8 +201,14 @@ def _removed(name: str, jobs: int) -> Finding:
 
 async def without_workers(databases: Databases) -> list[str]:
     """Return the databases that have no workers, although others do."""
-    found = (await gather(databases, lambda _, conn: run.value(conn, "fleet/has_workers"))).results
-    return [name for name, has in found.items() if not has] if any(found.values()) else []
+    by_database = (
+        await gather(databases, lambda _, conn: run.value(conn, "fleet/has_workers"))
+    ).results
+    return (
+        [name for name, has_workers in by_database.items() if not has_workers]
+        if any(by_database.values())
+        else []
+    )
 
 
 async def citus_findings(databases: Databases) -> list[Finding]:
@@ -223,11 +237,11 @@ async def citus_findings(databases: Databases) -> list[Finding]:
     ]
 
 
-def _unreachable(name: str, why: str) -> Finding:
+def _unreachable(name: str, reason: str) -> Finding:
     return Finding(
         "unreachable",
         Severity.PROBLEM,
-        why[:1].upper() + why[1:],
+        reason[:1].upper() + reason[1:],
         "Its jobs are missing from all figures, searches and operations.",
         "Find the cause in the server's log, or run:",
         f"awa --database {name} doctor",

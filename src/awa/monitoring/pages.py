@@ -35,16 +35,16 @@ async def kinds_page(request: Request, search: str = "", cursor: str | None = No
     """Show the kinds. `search` is a part of the name."""
     search = search.strip()
     async with reading(request) as conn:
-        found = await kinds.listing(
+        listing = await kinds.listing(
             conn, limit=page_rows(request), cursor=cursor, search=search or None
         )
         breaker_fits = await rules.breaker_fits(conn)
     return render(
         request,
         "monitoring/kinds.html",
-        rows=found.rows,
-        next_cursor=found.next_cursor,
-        sampled=found.sampled,
+        rows=listing.rows,
+        next_cursor=listing.next_cursor,
+        sampled=listing.sampled,
         cursor=cursor,
         search_text=search,
         breaker_fits=breaker_fits,
@@ -79,14 +79,14 @@ async def kind_page(request: Request, name: str) -> Response:
 @needs(Right.READ)
 async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
-    seen = await overview(served(request))
-    series = charts.since_known(seen["series"], "started_per_s", least=5)
+    stats = await overview(served(request))
+    series = charts.since_known(stats["series"], "started_per_s", least=5)
     marks = await timeline.marks(target_of(request))
     if served(request).members:
         return render(
             request,
             "monitoring/fleet.html",
-            seen=seen | {"diagnosis": report(joined(seen["diagnosis"]["findings"]))},
+            seen=stats | {"diagnosis": report(joined(stats["diagnosis"]["findings"]))},
             in_numbers=in_numbers,
             throughput=failures.attempts_chart(series, marks),
             failed_attempts=failures.failed_attempts,
@@ -102,18 +102,18 @@ async def overview_page(request: Request) -> Response:
     return render(
         request,
         "monitoring/overview.html",
-        seen=seen,
+        seen=stats,
         in_numbers=in_numbers,
         breaker_fits=breaker_fits,
         crashes=crashes,
         similar_queues=lambda name: get_close_matches(name, workers["served"]),
-        severity_of={finding.code: finding.severity for finding in seen["diagnosis"]["findings"]},
+        severity_of={finding.code: finding.severity for finding in stats["diagnosis"]["findings"]},
         operation_headline=batch.headline,
-        waiting=seen["totals"]["available"],
-        fullest=max((row["available"].jobs for row in seen["backlog"]), default=0),
+        waiting=stats["totals"]["available"],
+        fullest=max((row["available"].jobs for row in stats["backlog"]), default=0),
         sparks={name: _spark(series, name) for name in ("started", "completed", "failed")},
         throughput=failures.attempts_chart(series, marks),
-        failing_per_s=failures.failed_attempts(seen["throughput"]),
+        failing_per_s=failures.failed_attempts(stats["throughput"]),
         causes=await failures.recent_causes(request, keep_s=causes_keep_s),
         pickup=_pickup(series, marks),
         minutes=len(series),

@@ -91,7 +91,7 @@ async def overview(
     finished = finished or FinishedCounts()
     counting = Counting(JobFilter())
     places = counting.elsewhere()
-    if kept := finished.current():
+    if cached := finished.current():
         del places["finished"]
     else:
         places["finished"] = finished.query()
@@ -100,10 +100,10 @@ async def overview(
         waiting = await queues.whole_backlog(conn, None, results["lanes"])
         results |= await queue_findings.sample_backlogs(conn, results, waiting)
         counts = await counting.estimated(conn, merged(results[place] for place in places))
-    if not kept:
+    if not cached:
         finished.keep(counts)
-    results["counts"] = counts | (kept or {})
-    return _seen(results, waiting)
+    results["counts"] = counts | (cached or {})
+    return _build_overview(results, waiting)
 
 
 def _queries() -> dict[str, Query[Any]]:
@@ -116,7 +116,7 @@ def _queries() -> dict[str, Query[Any]]:
     }
 
 
-def _seen(results: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
+def _build_overview(results: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
     now, fresh = results["now"], results["statistics"]
     counts = {
         "available": total(backlog.total for backlog in waiting.values()),
@@ -148,8 +148,8 @@ def _seen(results: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> 
     }
 
 
-def _throughput(done: Mapping[str, int], fresh: statistics.Freshness) -> dict[str, float | None]:
-    return {f"{name}_per_s": fresh.rate(done.get(column, 0)) for name, column in THROUGHPUT.items()}
+def _throughput(sums: Mapping[str, int], fresh: statistics.Freshness) -> dict[str, float | None]:
+    return {f"{name}_per_s": fresh.rate(sums.get(column, 0)) for name, column in THROUGHPUT.items()}
 
 
 def _backlog(

@@ -37,54 +37,54 @@ def status(context: typer.Context) -> None:
     if not (urls := whole_fleet(options, quiet=True)):
         run(context, _show_one, must_fit=False)
         return
-    seen, errors = asyncio.run(_status(connections(urls), None))
-    parts, down = seen["databases"], seen["unreachable"]
+    overview, errors = asyncio.run(_status(connections(urls), None))
+    parts, down = overview["databases"], overview["unreachable"]
     rows = [
         (_EMPTY | {"health": "unavailable"} if name in down else _line(parts[name]))
         | {"database": name}
         for name in urls
     ]
-    without = f"without {', '.join(down)}" if down else seen["diagnosis"]["severity"]
-    rows.append(_figures(seen) | {"database": "total", "health": without})
+    without = f"without {', '.join(down)}" if down else overview["diagnosis"]["severity"]
+    rows.append(_figures(overview) | {"database": "total", "health": without})
     if parts:
-        _show(Output(as_json=options.as_json), seen, rows, DATABASE_COLUMN)
+        _show(Output(as_json=options.as_json), overview, rows, DATABASE_COLUMN)
     check_all_done(list(urls), errors)
 
 
 async def _show_one(session: Session) -> None:
-    seen, _ = await session.call(_status, session.out.database)
-    _show(session.out, seen, [_line(seen)])
+    overview, _ = await session.call(_status, session.out.database)
+    _show(session.out, overview, [_line(overview)])
 
 
 async def _status(target: Target, name: str | None) -> tuple[Row, dict[str, AwaError]]:
     return await fleet.status(target, name, stale_after_s=Settings.from_env().stale_after_s)
 
 
-def _show(out: Output, seen: Row, rows: list[Row], *first: Column) -> None:
+def _show(out: Output, overview: Row, rows: list[Row], *first: Column) -> None:
     if out.as_json:
-        out.json(seen)
+        out.json(overview)
         return
     out.listing(rows, (*first, *_COLUMNS), empty="")
-    for queue in seen.get("backlog", ()):
+    for queue in overview.get("backlog", ()):
         out.say(f"{queue['queue']} ({queue['available'].words()} waiting) {outlook_words(queue)}.")
-    findings = seen["diagnosis"]["findings"]
+    findings = overview["diagnosis"]["findings"]
     titles = (f"{finding.title}." for finding in findings if finding.code in _OF_RULES)
     out.warn(dict.fromkeys(titles))
     # The jobs of such a kind are scheduled, so no column counts them.
-    out.warn(f"{one.title}. {one.detail}" for one in findings if one.code == "kind_crashes")
-    if seen["diagnosis"]["severity"] != Severity.OK:
-        out.say(f"\n{seen['diagnosis']['summary']}. For details, run: awa doctor")
+    out.warn(f"{crash.title}. {crash.detail}" for crash in findings if crash.code == "kind_crashes")
+    if overview["diagnosis"]["severity"] != Severity.OK:
+        out.say(f"\n{overview['diagnosis']['summary']}. For details, run: awa doctor")
 
 
-def _line(seen: Row) -> dict[str, Any]:
-    oldest = seen["oldest_waiting"]
-    return _figures(seen) | {
-        "health": seen["diagnosis"]["severity"],
+def _line(overview: Row) -> dict[str, Any]:
+    oldest = overview["oldest_waiting"]
+    return _figures(overview) | {
+        "health": overview["diagnosis"]["severity"],
         "oldest": oldest and format_span(oldest["age_s"]),
-        "workers": seen["runtimes"]["workers"],
+        "workers": overview["runtimes"]["workers"],
     }
 
 
-def _figures(seen: Row) -> dict[str, Any]:
-    counts = {state: count.words() for state, count in seen["totals"].items()}
-    return _EMPTY | counts | {"rate": seen["throughput"]["completed_per_s"]}
+def _figures(overview: Row) -> dict[str, Any]:
+    counts = {state: count.words() for state, count in overview["totals"].items()}
+    return _EMPTY | counts | {"rate": overview["throughput"]["completed_per_s"]}

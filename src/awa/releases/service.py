@@ -71,7 +71,7 @@ async def pause(
 
     outcome = (await gather(target, work)).check()
     row = _combined(
-        Gathered({name: own for name, (own, _) in outcome.results.items()}, outcome.errors)
+        Gathered({name: part for name, (part, _) in outcome.results.items()}, outcome.errors)
     )
     warnings = remarks.by_database({name: texts for name, (_, texts) in outcome.results.items()})
     return remarks.added(cast("Release", row), warnings)

@@ -96,9 +96,9 @@ class RuleChange(BaseModel):
 @needs(Right.PREVIEW)
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
     """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     databases, settings = target_of(request, Use.SEARCH), served(request).settings
-    return await service.preview(databases, body.action, body.spec, wanted, settings=settings)
+    return await service.preview(databases, body.action, body.spec, job_filter, settings=settings)
 
 
 @router.post(
@@ -113,12 +113,12 @@ async def create_rule(request: Request, body: RuleRequest) -> StoredRule:
     """Create a rule. After the response, no matching job starts against it, except on the workers
     in `unconfirmed`. Returns 409 if 50 rules are active.
     """
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     return await service.create(
         target_of(request, Use.URGENT),
         body.action,
         body.spec,
-        wanted,
+        job_filter,
         actor=actor_of(request).name,
         reason=body.reason,
         expires_at=body.expires_at,

@@ -92,13 +92,13 @@ class NewRule:
 def add_command(action: Action) -> None:
     """Add the command of an action, with an option for each of its inputs."""
 
-    def create(context: typer.Context, text: Search = "", *, flags: NewRule, **given: Any) -> None:
-        given["reason"] = flags.reason if "reason" in action.fields else None
-        spec = action.spec.parse_form(_given(**given)).to_json()
+    def create(context: typer.Context, text: Search = "", *, flags: NewRule, **inputs: Any) -> None:
+        inputs["reason"] = flags.reason if "reason" in action.fields else None
+        spec = action.spec.parse_form(_given(**inputs)).to_json()
         _create(context, action.spec.name, spec, text, flags)
 
     context, text, flags, _ = signature(create).parameters.values()
-    options = [_option(*one) for one in action.inputs if one[0] != "reason"]
+    options = [_option(*field) for field in action.inputs if field[0] != "reason"]
     add = app.command(action.spec.name.replace("_", "-"), help=action.command_help)
     add(with_flags(with_parameters(create, [context, text, *options, flags])))
 
@@ -315,8 +315,8 @@ def _create(
         session.if_interrupted = "Interrupted. No rule was created."
         if flags.only_preview or not flags.yes:
             async with activity(session.out, "Counting jobs"):
-                seen = await service.preview(session.databases, action, spec, rule.filter)
-            _show_preview(session.out, seen)
+                preview = await service.preview(session.databases, action, spec, rule.filter)
+            _show_preview(session.out, preview)
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
@@ -345,17 +345,17 @@ def _given(**fields: object) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _show_preview(out: Output, seen: service.RulePreview) -> None:
+def _show_preview(out: Output, preview: service.RulePreview) -> None:
     if out.as_json:
-        out.json(seen)
+        out.json(preview)
         return
-    out.show(Text(f"{seen['description']}.", style="bold"))
-    lead = preview_outline(seen)
-    out.say(f"Applies to {quantity(lead.jobs, 'waiting job')}, and to later ones.")
-    out.show(Group(*outline_lines(lead)))
-    if seen["running"]:
-        out.say(f"Running jobs continue: {seen['running']:,}. To cancel them afterwards:")
-        running = search_text.write(seen["filter"] | {"state": "running"})
+    out.show(Text(f"{preview['description']}.", style="bold"))
+    outline = preview_outline(preview)
+    out.say(f"Applies to {quantity(outline.jobs, 'waiting job')}, and to later ones.")
+    out.show(Group(*outline_lines(outline)))
+    if preview["running"]:
+        out.say(f"Running jobs continue: {preview['running']:,}. To cancel them afterwards:")
+        running = search_text.write(preview["filter"] | {"state": "running"})
         out.literally(f"  {command('bulk', 'cancel', running, '--running')}")
 
 
@@ -364,4 +364,6 @@ def _report(session: Session, row: StoredRule, words: str, then: str = "") -> No
     session.out.result(row, words)
     if then:
         session.out.literally(then)
-    session.errors = {name: DatabaseError(why) for name, why in row.get("unreachable", {}).items()}
+    session.errors = {
+        name: DatabaseError(reason) for name, reason in row.get("unreachable", {}).items()
+    }

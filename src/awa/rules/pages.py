@@ -51,8 +51,8 @@ async def rules(request: Request, cursor: str | None = None) -> Response:
     databases = target_of(request)
     active = [] if cursor else (await service.page(databases, limit=100))[0]
     rows, more = await service.page(databases, ended=True, limit=page_rows(request), cursor=cursor)
-    shown = {row["id"] for row in active}
-    ended = [row for row in rows if row["state"] != "active" and row["id"] not in shown]
+    active_ids = {row["id"] for row in active}
+    ended = [row for row in rows if row["state"] != "active" and row["id"] not in active_ids]
     return render(
         request, "rules/rules.html", active=active, ended=ended, cursor=cursor, next_cursor=more
     )
@@ -72,9 +72,9 @@ async def new_rule(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def create(request: Request) -> Response:
     """Create the rule that was previewed."""
-    given = await read_form(request)
-    form = _read(request, {name: given.get(name) for name in given})
-    entered = {"reason": given.get("reason"), "expires_at": given.get("expires_at")}
+    posted = await read_form(request)
+    form = _read(request, {name: posted.get(name) for name in posted})
+    entered = {"reason": posted.get("reason"), "expires_at": posted.get("expires_at")}
     if form.rule is None:
         return await _form_page(request, form, 422, **entered)
     try:
@@ -86,7 +86,7 @@ async def create(request: Request) -> Response:
             actor=actor_of(request).name,
             reason=entered["reason"] or None,
             expires_at=entered["expires_at"] or None,
-            allow_all="all" in given,
+            allow_all="all" in posted,
             settings=served(request).settings,
         )
     except ValidationError as error:
@@ -127,17 +127,17 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
 @needs(Right.CHANGE)
 async def change(request: Request, id: str) -> Response:
     """Change its expiry or its numbers."""
-    given = await read_form(request)
+    posted = await read_form(request)
     stored = await service.get(target_of(request), id)
     names = [name for name, _, _ in _changeable(stored["action"])]
-    texts = {name: text for name in names if (text := given.get(name).strip())}
+    texts = {name: text for name in names if (text := posted.get(name).strip())}
     texts |= {"per": stored["spec"]["per"]} if "per" in stored["spec"] else {}
-    has_spec = names and any(name in given for name in ("spec", *names))
+    has_spec = names and any(name in posted for name in ("spec", *names))
     rule = await service.change(
         target_of(request, Use.URGENT),
         id,
         spec=_spec(stored["action"], texts) if has_spec else None,
-        expires_at=given.get("expires_at").strip() or None,
+        expires_at=posted.get("expires_at").strip() or None,
         actor=actor_of(request).name,
     )
     return go(request, "/rules/{}", id, notice="\n".join(["Saved.", *rule["warnings"]]))
@@ -147,8 +147,8 @@ async def change(request: Request, id: str) -> Response:
 @needs(Right.CHANGE)
 async def end(request: Request, id: str) -> Response:
     """End it."""
-    given = await read_form(request)
-    text = given.get("spread").strip()
+    posted = await read_form(request)
+    text = posted.get("spread").strip()
     spread = duration(text) if text else None
     if text and spread is None:
         hint = f"write it like {DURATION_EXAMPLES}"
@@ -158,33 +158,33 @@ async def end(request: Request, id: str) -> Response:
         id,
         spread_seconds=spread,
         actor=actor_of(request).name,
-        reason=given.get("reason") or None,
+        reason=posted.get("reason") or None,
         settings=served(request).settings,
     )
     notice = "\n".join(["The rule has ended.", *rule.get("warnings", ())])
     return go(request, "/rules/{}", id, notice=notice)
 
 
-def _read(request: Request, given: Mapping[str, str]) -> RuleForm:
-    action = given.get("action") or "hold"
-    texts = {name: text.strip() for name, text in given.items() if "." in name and text.strip()}
-    form = RuleForm(given.get("q", "").strip(), action if action in ACTIONS else "hold", texts)
+def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
+    action = fields.get("action") or "hold"
+    texts = {name: text.strip() for name, text in fields.items() if "." in name and text.strip()}
+    form = RuleForm(fields.get("q", "").strip(), action if action in ACTIONS else "hold", texts)
     try:
-        found = search.parse(form.q, now=datetime.now(UTC))
+        parsed = search.parse(form.q, now=datetime.now(UTC))
         # Links come from lists of one state, but a rule applies to jobs in every waiting state.
-        if found.filter.state or found.filter.states:
-            form.q, form.had_states = found.having("state", None), True
-            found = search.parse(form.q, now=datetime.now(UTC))
-        Rule.parse("hold", {}, found.filter)
+        if parsed.filter.state or parsed.filter.states:
+            form.q, form.had_states = parsed.having("state", None), True
+            parsed = search.parse(form.q, now=datetime.now(UTC))
+        Rule.parse("hold", {}, parsed.filter)
     except ValidationError as error:
         form.problems["q"] = error.message
         return form
     names = [name for name, _, _ in DEFINITIONS[form.action].inputs]
-    own = {name: texts[key] for name in names if (key := f"{form.action}.{name}") in texts}
+    spec_texts = {name: texts[key] for name in names if (key := f"{form.action}.{name}") in texts}
     try:
-        rule = Rule.parse(form.action, _spec(form.action, own), found.filter)
+        rule = Rule.parse(form.action, _spec(form.action, spec_texts), parsed.filter)
         rule.check_value(served(request).settings)
-        form.rule, form.typed = rule, found
+        form.rule, form.typed = rule, parsed
     except ValidationError as error:
         form.problems = _problems(error, f"{form.action}.")
     return form
@@ -192,15 +192,15 @@ def _read(request: Request, given: Mapping[str, str]) -> RuleForm:
 
 def _changeable(action: str) -> list[tuple[str, str, str]]:
     inputs = DEFINITIONS[action].inputs if is_adjustable(action) else ()
-    return [one for one in inputs if one[0] != "per"]
+    return [entry for entry in inputs if entry[0] != "per"]
 
 
 def _spec(action: str, texts: Mapping[str, str]) -> dict[str, Any]:
-    given = dict(texts)
-    if "rate" in given:
-        jobs, period_s = read_rate(given.pop("rate"))
-        given |= {"rate_limit": str(jobs), "rate_period_seconds": str(period_s)}
-    return ACTIONS[action].parse_form(given).to_json()
+    fields = dict(texts)
+    if "rate" in fields:
+        jobs, period_s = read_rate(fields.pop("rate"))
+        fields |= {"rate_limit": str(jobs), "rate_period_seconds": str(period_s)}
+    return ACTIONS[action].parse_form(fields).to_json()
 
 
 def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
@@ -208,7 +208,7 @@ def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
         return "rate" if field.startswith("rate_") else field
 
     hint = f"; {error.hint}" if error.hint and len(error.fields) == 1 else ""
-    return {prefix + name_of(one.field): one.message + hint for one in error.fields}
+    return {prefix + name_of(problem.field): problem.message + hint for problem in error.fields}
 
 
 async def _form_page(
@@ -235,7 +235,7 @@ async def _form_page(
         status=status,
         form=form,
         actions=ACTIONS,
-        fields={name: one.inputs for name, one in DEFINITIONS.items() if one.inputs},
+        fields={name: action.inputs for name, action in DEFINITIONS.items() if action.inputs},
         preview=preview,
         outline=preview and preview_outline(preview),
         is_slow=is_slow,

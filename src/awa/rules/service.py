@@ -128,30 +128,32 @@ async def preview(
     await _each(databases, check_predicates)
     has_noops = DEFINITIONS[action].is_done is not None
     # Every kind that changes the waiting jobs counts them alike.
-    kind, like = (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
-    seen = await batch.preview_operation(
-        databases, kind, rule.filter, like, rule=rule.spec, **limits
+    kind, bulk_spec = (
+        (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
+    )
+    bulk_preview = await batch.preview_operation(
+        databases, kind, rule.filter, bulk_spec, rule=rule.spec, **limits
     )
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)
     counted = await _each(databases, lambda conn: run.rows_of(conn, running, predicate.params))
-    row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": seen["filter"]}
-    row |= {name: value for name, value in seen.items() if name in _PREVIEWED} | {
+    row: Row = {"action": action, "spec": rule.spec.to_json(), "filter": bulk_preview["filter"]}
+    row |= {name: value for name, value in bulk_preview.items() if name in _PREVIEWED} | {
         "description": describe(row),
-        "noop": seen["noop"] if has_noops else 0,
+        "noop": bulk_preview["noop"] if has_noops else 0,
         "running": sum(rows[0]["jobs"] for rows in counted.results.values()),
         "requires_allow_all": rule.filter.is_empty(),
-        "warnings": _for_rule(rule, seen["warnings"]) + await _warnings(databases, rule),
+        "warnings": _for_rule(rule, bulk_preview["warnings"]) + await _warnings(databases, rule),
     }
     return cast("RulePreview", row)
 
 
 def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
     """Leave out what an operation does with large arguments. A rule has its own warning."""
-    own = [text for text in warnings if text not in rule.filter.warnings()]
+    relevant = [text for text in warnings if text not in rule.filter.warnings()]
     if rule.spec.name != "hold":
-        return own
-    return [re.sub(r"and leaves (it|them) out", r"so the rule holds \1", text) for text in own]
+        return relevant
+    return [re.sub(r"and leaves (it|them) out", r"so the rule holds \1", text) for text in relevant]
 
 
 async def create(
@@ -190,21 +192,21 @@ async def create(
         return await run.count(conn, "rules/create", params)
 
     # The rule comes before the remarks, because every millisecond lets jobs start.
-    stored = await _each(databases, store, any_=True)
+    stored = await _each(databases, store, partial_ok=True)
     row = await _confirmed(databases, params["id"], stored)
     unknown = await _each(
         only(databases, stored.results),
         lambda conn: remarks.about(conn, rule.filter, rule.spec.to_json()),
-        any_=True,
+        partial_ok=True,
     )
     # A name is unknown only if no database knows it.
     texts = list(unknown.results.values())
-    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in own for own in texts)])
+    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in part for part in texts)])
     row["warnings"] += await _warnings(only(databases, stored.results), rule, params["id"])
     moved = await _each(
         only(databases, stored.results),
         lambda conn: batch.consequences_of_rule(conn, rule.spec, rule.filter),
-        any_=True,
+        partial_ok=True,
     )
     row["warnings"] += remarks.by_database(moved.results)
     return row
@@ -212,12 +214,12 @@ async def create(
 
 async def get(databases: Databases, rule_id: UUID | str) -> StoredRule:
     """Return a rule with the numbers of its jobs, its `values` and `events`. Raises NotFound."""
-    wanted = await _resolve(databases, rule_id)
+    full_id = await _resolve(databases, rule_id)
 
     async def with_values(conn: Connection) -> list[Row]:
         return [
-            row | await values.of_rule(conn, wanted)
-            for row in await read.rules(conn, rule_id=wanted)
+            row | await values.of_rule(conn, full_id)
+            for row in await read.rules(conn, rule_id=full_id)
         ]
 
     gathered = await _each(databases, with_values)
@@ -333,7 +335,9 @@ async def end(
     await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
     await _each(reached, lambda conn: run.rows(conn, "awa.release_held", params))
     row: StoredRule = {**await get(reached, rule_id), **_gaps(ended)}
-    gaps = [f"The rule is still in force in {name}: {why}." for name, why in ended.reasons.items()]
+    gaps = [
+        f"The rule is still in force in {name}: {error}." for name, error in ended.reasons.items()
+    ]
     if row["name"] is not None:
         gaps.append("The rule returns when the next worker that declares it starts.")
     if not holds_jobs(row["action"]) and row["swept_at"] is None:
@@ -355,11 +359,11 @@ def _no_rule(rule_id: object) -> NotFound:
     return NotFound(f"there is no rule {str(rule_id)[:100]}", hint="see: awa rule list --all")
 
 
-def _spread_s(given: float | timedelta | None) -> float | None:
-    seconds = given.total_seconds() if isinstance(given, timedelta) else given
+def _spread_s(spread: float | timedelta | None) -> float | None:
+    seconds = spread.total_seconds() if isinstance(spread, timedelta) else spread
     is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
     if seconds is not None and not (is_number and 0 <= seconds <= SPREAD_MAX_S):
-        raise invalid_field("spread_seconds", f"expected 0 to {SPREAD_MAX_S:,}, got {given!r}")
+        raise invalid_field("spread_seconds", f"expected 0 to {SPREAD_MAX_S:,}, got {spread!r}")
     return seconds
 
 
@@ -369,8 +373,8 @@ async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int])
     confirmed = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
     unconfirmed = [worker for part in confirmed.results.values() for worker in part]
     gaps = [
-        f"The rule isn't up to date in {name}: {why}. Later, run: awa rule change {rule_id}"
-        for name, why in (stored.reasons | confirmed.reasons).items()
+        f"The rule isn't up to date in {name}: {error}. Later, run: awa rule change {rule_id}"
+        for name, error in (stored.reasons | confirmed.reasons).items()
     ]
     row: StoredRule = {**await get(reached, rule_id), **_gaps(stored), "unconfirmed": unconfirmed}
     return row | {"warnings": gaps + unconfirmed_warning(unconfirmed)}
@@ -387,8 +391,8 @@ async def _complete(databases: Databases, rule: StoredRule) -> None:
         await _each(missing, lambda conn: run.count(conn, "rules/create", params))
 
 
-async def _warnings(databases: Databases, rule: Rule, own: UUID | None = None) -> list[str]:
-    params = {"action": rule.spec.name, "filter": Jsonb(rule.filter.to_json()), "id": own}
+async def _warnings(databases: Databases, rule: Rule, rule_id: UUID | None = None) -> list[str]:
+    params = {"action": rule.spec.name, "filter": Jsonb(rule.filter.to_json()), "id": rule_id}
     gathered = await _each(databases, lambda conn: run.rows(conn, "rules/surroundings", params))
     rows = [part[0] for part in gathered.results.values()]
     warnings = rule.warnings(rows[0]["now"]) + [
@@ -401,11 +405,11 @@ async def _warnings(databases: Databases, rule: Rule, own: UUID | None = None) -
 
 
 async def _each(
-    databases: Databases, work: Callable[[Connection], Awaitable[T]], *, any_: bool = False
+    databases: Databases, work: Callable[[Connection], Awaitable[T]], *, partial_ok: bool = False
 ) -> Gathered[T]:
-    """Do the work in each database. With `any_`, an error is raised only if all have failed."""
+    """Run `work` in each database. With `partial_ok`, raise an error only if all of them fail."""
     gathered = await gather(databases, lambda _, conn: work(conn))
-    return gathered if any_ and gathered.results else gathered.check()
+    return gathered if partial_ok and gathered.results else gathered.check()
 
 
 def _gaps(gathered: Gathered[Any]) -> Result:

@@ -53,10 +53,13 @@ Conditions = Annotated[Wanted, Depends(conditions)]
 )
 @needs(Right.READ)
 async def list_events(
-    request: Request, wanted: Conditions, limit: Limit = PAGE_DEFAULT_ROWS, cursor: Cursor = None
+    request: Request,
+    conditions: Conditions,
+    limit: Limit = PAGE_DEFAULT_ROWS,
+    cursor: Cursor = None,
 ) -> Response:
     """List who changed what, when and why, newest first."""
-    page = await service.page(target_of(request), wanted, limit=limit, cursor=cursor)
+    page = await service.page(target_of(request), conditions, limit=limit, cursor=cursor)
     return page_response(request, page)
 
 
@@ -68,7 +71,7 @@ _EXAMPLES = {
 
 @downloads(router, "/export", "the events, streamed", _EXAMPLES)
 @needs(Right.READ)
-async def export_events(request: Request, wanted: Conditions) -> Response:
+async def export_events(request: Request, conditions: Conditions) -> Response:
     """Download all matching events, newest first."""
     form = format_of(request)
-    return download("events", form, await service.export(target_of(request), wanted, form))
+    return download("events", form, await service.export(target_of(request), conditions, form))

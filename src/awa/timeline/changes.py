@@ -24,13 +24,21 @@ _CHANGES: Final = {
     "breaker": "put a circuit breaker on {}",
 }
 _Phrase = Callable[[Any], str]
+
+
+def _shift_words(seconds: float) -> str:
+    if seconds == 0:
+        return ""
+    return f"{format_span(abs(seconds))} {'later' if seconds > 0 else 'earlier'}"
+
+
 _SPEC: Final[dict[str, _Phrase]] = {
     "queue": "to the queue {}".format,
     "kind": "to the kind {}".format,
     "priority": "new priority {}".format,
     "max_attempts": lambda n: f"at most {quantity(n, 'attempt')}",
     "run_at": lambda at: f"due {datetime.fromisoformat(at).astimezone(UTC):%Y-%m-%d %H:%M} UTC",
-    "shift_seconds": lambda s: f"{format_span(abs(s))} {'later' if s > 0 else 'earlier'}" * bool(s),
+    "shift_seconds": _shift_words,
     "spread_seconds": lambda s: f"spread over {format_span(s)}",
     "max_running": lambda n: f"at most {n:,} at once",
     "rate": lambda pair: f"at most {rate_words(*pair)}",
@@ -71,13 +79,16 @@ def setting_words(values: Mapping[str, Any]) -> str:
     )
 
 
-def _phrases(values: Mapping[str, Any], known: Mapping[str, _Phrase]) -> str:
-    names = [*(name for name in known if name in values), *sorted(values.keys() - known.keys())]
-    return ", ".join(filter(None, (_phrase(name, values[name], known) for name in names)))
+def _phrases(values: Mapping[str, Any], formatters: Mapping[str, _Phrase]) -> str:
+    names = [
+        *(name for name in formatters if name in values),
+        *sorted(values.keys() - formatters.keys()),
+    ]
+    return ", ".join(filter(None, (_phrase(name, values[name], formatters) for name in names)))
 
 
-def _phrase(name: str, value: Any, known: Mapping[str, _Phrase]) -> str:
+def _phrase(name: str, value: Any, formatters: Mapping[str, _Phrase]) -> str:
     try:
-        return known[name](value)
+        return formatters[name](value)
     except (KeyError, TypeError, ValueError, OverflowError):  # from SQL, or from a newer release
         return f"{name.replace('_', ' ')} {value}"

@@ -51,7 +51,7 @@ def events(
     ] = None,
 ) -> None:
     """List who changed what, when and why, newest first."""
-    wanted = Wanted.parse(
+    conditions = Wanted.parse(
         since, until, actor=actor, queue=queue, action=action, subject=subject, zone=None
     )
 
@@ -60,14 +60,14 @@ def events(
         databases = session.databases
         if output is not None:
             session.if_interrupted = f"Interrupted. {output} was not written."
-            blocks = await service.export(databases, wanted, _format_of(output))
+            blocks = await service.export(databases, conditions, _format_of(output))
             with written(output, "output") as file:
                 async for block in blocks:
                     file.write(block)
             out.result({"file": output}, f"Exported the events to {output}.")
             return
-        rows, more = await service.page(databases, wanted, limit=limit, cursor=cursor)
-        bounds = (("From", wanted.since), ("Before", wanted.until))
+        rows, more = await service.page(databases, conditions, limit=limit, cursor=cursor)
+        bounds = (("From", conditions.since), ("Before", conditions.until))
         for words, at in bounds:
             if at is not None:
                 out.say(f"{words} {with_zone(at.astimezone())}.", style="dim")

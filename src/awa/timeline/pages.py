@@ -24,26 +24,27 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 async def timeline(request: Request, cursor: str | None = None) -> Response:
     """Show the events that match the form."""
     texts = {name: request.query_params.get(name, "").strip() for name in FIELDS}
-    given = {name: text for name, text in texts.items() if text}
+    filled = {name: text for name, text in texts.items() if text}
     events: list[Event] = []
-    wanted, more, problems = Wanted(), None, {}
+    conditions, more, problems = Wanted(), None, {}
     try:
-        wanted = Wanted.parse(**given)  # type: ignore[arg-type]
+        conditions = Wanted.parse(**filled)  # type: ignore[arg-type]
     except ValidationError as error:
         problems = {
-            one.field: "; ".join(filter(None, (one.message, error.hint))) for one in error.fields
+            problem.field: "; ".join(filter(None, (problem.message, error.hint)))
+            for problem in error.fields
         }
     else:
         events, more = await service.page(
-            target_of(request), wanted, limit=page_rows(request), cursor=cursor
+            target_of(request), conditions, limit=page_rows(request), cursor=cursor
         )
     return render(
         request,
         "timeline/timeline.html",
         status=422 if problems else 200,
         texts=texts,
-        given=given,
-        wanted=wanted,
+        filled=filled,
+        conditions=conditions,
         problems=problems,
         actions={name: name or "anything" for name in ("", *TYPES, texts["action"])},
         events=events,

@@ -100,16 +100,16 @@ class Wanted:
         )
 
 
-def _time(given: When, field: str, zone: tzinfo | None) -> datetime | None:
+def _time(when: When, field: str, zone: tzinfo | None) -> datetime | None:
     try:
-        return None if given is None else typed_time(given, datetime.now(UTC), zone, past=True)
+        return None if when is None else typed_time(when, datetime.now(UTC), zone, past=True)
     except InvalidTime as error:
         raise invalid_field(field, error.problem, hint=error.hint) from None
 
 
 async def page(
     databases: Databases,
-    wanted: Wanted,
+    conditions: Wanted,
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
@@ -120,7 +120,7 @@ async def page(
     An unreachable database of a fleet is left out, or raises DatabaseError with `complete`.
     """
     before, max_rows = BY_TIME_AND_JOB.decode(cursor), check_page(limit) + 1
-    parts = await gather(databases, lambda _, conn: _read(conn, wanted, max_rows, before))
+    parts = await gather(databases, lambda _, conn: _read(conn, conditions, max_rows, before))
     events: list[Event] = [
         {**event, "database": name} if name else event
         for name, part in (parts.check().check_all() if complete else parts.check()).results.items()
@@ -130,10 +130,10 @@ async def page(
     return merge.listed(BY_TIME_AND_JOB.page(events, limit, _position), parts)
 
 
-async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIterator[bytes]:
+async def export(databases: Databases, conditions: Wanted, form: Format) -> AsyncIterator[bytes]:
     """Return the blocks of a file with all events. Raises an error before the first, if it can."""
     names = ("database", *COLUMNS) if is_fleet(databases) else COLUMNS
-    read = partial(page, databases, wanted, limit=PAGE_MAX_ROWS, complete=True)
+    read = partial(page, databases, conditions, limit=PAGE_MAX_ROWS, complete=True)
 
     async def blocks(events: list[Event], cursor: str | None) -> AsyncIterator[bytes]:
         yield form.head(names) + form.rows(events, names)
@@ -146,22 +146,24 @@ async def export(databases: Databases, wanted: Wanted, form: Format) -> AsyncIte
 
 async def marks(target: Target, queue: str | None = None) -> list[Event]:
     """Return the events that can explain a change in a chart: all but those of single jobs."""
-    wanted = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
-    parts = await each(target, lambda conn: _read(conn, wanted, MARKS_MAX_COUNT, for_chart=True))
+    conditions = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
+    parts = await each(
+        target, lambda conn: _read(conn, conditions, MARKS_MAX_COUNT, for_chart=True)
+    )
     return [{**event, "actor": actor_words(event)} for part in parts.values() for event in part]
 
 
 async def _read(
     conn: Connection,
-    wanted: Wanted,
+    conditions: Wanted,
     max_rows: int,
     before: tuple[datetime, int] | None = None,
     *,
     for_chart: bool = False,
 ) -> list[Event]:
-    params: Row = {name: getattr(wanted, name) for name in Wanted.__slots__}
+    params: Row = {name: getattr(conditions, name) for name in Wanted.__slots__}
     params["before_at"], params["before_id"] = before or (None, None)
-    with_jobs = not for_chart and (wanted.action or "job").startswith("job")
+    with_jobs = not for_chart and (conditions.action or "job").startswith("job")
     params |= {"max_rows": max_rows, "with_jobs": with_jobs, "with_any_queue": for_chart}
     rows = await run.rows(conn, "timeline/list", params)
     await hide_values(conn, ((row["subject"], row["details"]) for row in rows))

@@ -164,18 +164,18 @@ def _of_workers(action: str, details: Mapping[str, Any]) -> str:
 
 def _outcome(details: Mapping[str, Any]) -> str:
     kind = batch.KINDS.get(details["op_kind"])
-    done = {"undo": "restored"}.get(details["op_kind"], kind.verb[2] if kind else "changed")
-    done = "changed" if done == "given" else done
+    verb = {"undo": "restored"}.get(details["op_kind"], kind.verb[2] if kind else "changed")
+    verb = "changed" if verb == "given" else verb
     others = [f"{details[name]:,} {name}" for name in ("skipped", "errored") if details.get(name)]
-    return ", ".join([f"{quantity(details.get('processed', 0))} {done}", *others])
+    return ", ".join([f"{quantity(details.get('processed', 0))} {verb}", *others])
 
 
 def _selection(details: Mapping[str, Any]) -> str:
     """Return "cancel jobs of the kind x"."""
     spec = dict(details["spec"])
     if undone := spec.pop("operation_id", None):
-        some = " for some of its jobs" if details["filter"] or details["more_conditions"] else ""
-        return f"undo the operation {undone[:SHORT_ID_CHARS]}{some}"
+        scope = " for some of its jobs" if details["filter"] or details["more_conditions"] else ""
+        return f"undo the operation {undone[:SHORT_ID_CHARS]}{scope}"
     try:
         phrases = list(search_text.phrases(details["filter"]))
     except ValidationError:  # an operation that was submitted with SQL may have any filter
@@ -190,5 +190,5 @@ def _selection(details: Mapping[str, Any]) -> str:
 
 
 def _condition(field: str) -> str:
-    known = FIELDS.get(field)  # a newer release may have written the event
-    return (known and known.topic) or field.replace("_", " ")
+    definition = FIELDS.get(field)  # a newer release may have written the event
+    return (definition and definition.topic) or field.replace("_", " ")

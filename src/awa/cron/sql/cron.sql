@@ -51,7 +51,7 @@ RETURNS bigint[] LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF EXISTS (SELECT FROM awa.cron_jobs c
                 WHERE c.name = ANY (p_names) AND coalesce(c.start_at, c.end_at) IS NOT NULL) THEN
-        WITH given AS MATERIALIZED (
+        WITH requested AS MATERIALIZED (
             SELECT u.name, u.place, c.next_fire_at AS due, c.start_at, c.end_at, i.every,
                    coalesce(date_bin(i.every, u.tick, c.start_at), u.tick) AS tick
               FROM unnest(p_tick_names, p_ticks) WITH ORDINALITY u(name, tick, place)
@@ -59,7 +59,7 @@ BEGIN
               LEFT JOIN make_interval(secs => c.every_s) i(every) ON c.start_at IS NOT NULL
         ), allowed AS (
             SELECT g.name, t.tick, min(g.place) AS place
-              FROM given g, coalesce(awa.unless_after(g.tick, g.end_at), g.due) t(tick)
+              FROM requested g, coalesce(awa.unless_after(g.tick, g.end_at), g.due) t(tick)
              WHERE t.tick BETWEEN greatest(g.due, g.start_at) AND coalesce(g.end_at, 'infinity')
              GROUP BY g.name, t.tick
         ), following AS (
@@ -68,7 +68,7 @@ BEGIN
                                     FILTER (WHERE g.every IS NOT NULL), n.next),
                        max(g.end_at)) AS next
               FROM unnest(p_names, p_nexts) WITH ORDINALITY n(name, next, place)
-              LEFT JOIN given g USING (name) GROUP BY n.place, n.next
+              LEFT JOIN requested g USING (name) GROUP BY n.place, n.next
         )
         SELECT ARRAY(SELECT f.next FROM following f ORDER BY f.place),
                ARRAY(SELECT a.name FROM allowed a ORDER BY a.place),

@@ -32,9 +32,9 @@ async def about_unlisted_coordinator(databases: Databases) -> list[Finding]:
     nodes = [name for name, group in groups.items() if group]
     if not nodes or 0 in groups.values():
         return []
-    answers = await gather(only(databases, nodes), _ask_for_workers)
-    answer = next(filter(None, answers.results.values()), None)
-    return [] if answer is None else [_migrated(has_workers=answer == "t")]
+    responses = await gather(only(databases, nodes), _ask_for_workers)
+    response = next(filter(None, responses.results.values()), None)
+    return [] if response is None else [_migrated(has_workers=response == "t")]
 
 
 async def _ask_for_workers(_: str, conn: Connection) -> str | None:

@@ -73,13 +73,13 @@ def _kinds(kinds: list[Row]) -> Iterator[Finding]:
     """Report each kind that has crashed by itself, more often than one job can."""
     for row in kinds:
         kind, release = row["kind"], row["release"]
-        how = row["exit_reason"] or "was lost"
+        exit_reason = row["exit_reason"] or "was lost"
         yield Finding(
             "kind_crashes",
             Severity.PROBLEM,
             f"Jobs of the kind {kind} crash" + (f" in the release {release}" if release else ""),
             f"They were running in {row['crashes']:,} of the last hour's crashes. "
-            f"{format_span(row['age_s'])} ago, the process {how}. {_containment(row)}"
+            f"{format_span(row['age_s'])} ago, the process {exit_reason}. {_containment(row)}"
             f"{_put_off(row)}",
             "Fix the task or roll back. After a segmentation fault, the stack is in the log.",
             f"awa job list --kind={quote(kind)}",
@@ -112,12 +112,12 @@ def _culprits(jobs: list[Row]) -> Iterator[Finding]:
         by_kind[job["kind"]].append(job)
         if len(by_kind[job["kind"]]) > SEPARATE_MAX_CULPRITS:
             continue
-        how = f" The process {job['exit']}." if job["exit"] else ""
+        exit_note = f" The process {job['exit']}." if job["exit"] else ""
         yield Finding(
             "culprit",
             Severity.PROBLEM,
             f"Job {job['id']} of the kind {job['kind']} killed its worker",
-            f"It has failed with WorkerKilled.{how}",
+            f"It has failed with WorkerKilled.{exit_note}",
             next_step,
             f"awa job show {job['id']}",
             queues=(job["queue"],),

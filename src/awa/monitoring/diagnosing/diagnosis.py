@@ -71,11 +71,13 @@ async def missing_roles(conn: Connection, stale_after_s: float) -> tuple[Row, li
 
     This reads no jobs, so a probe can call it often.
     """
-    every = queries(stale_after_s)
+    all_queries = queries(stale_after_s)
     needed = ("now", "runtimes", "trouble", "leader", "statistics")
-    facts = await run_queries(conn, {name: every[name] for name in needed})
-    found = (*_runtimes(facts, {}), *_maintenance(facts))
-    return facts["runtimes"], [one for one in found if one.code in {"no_workers", "no_leader"}]
+    facts = await run_queries(conn, {name: all_queries[name] for name in needed})
+    checks = (*_runtimes(facts, {}), *_maintenance(facts))
+    return facts["runtimes"], [
+        check for check in checks if check.code in {"no_workers", "no_leader"}
+    ]
 
 
 def queries(stale_after_s: float) -> dict[str, Query[Any]]:
@@ -216,8 +218,10 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
     if workers:
         yield Finding("workers", Severity.OK, f"Running workers: {workers}")
     else:
-        waiting = {name: one for name, one in backlogs.items() if name not in facts["paused"]}
-        ready = total(one.total for one in waiting.values())
+        waiting = {
+            name: backlog for name, backlog in backlogs.items() if name not in facts["paused"]
+        }
+        ready = total(backlog.total for backlog in waiting.values())
         is_problem = ready.jobs and not _may_be_scaled_to_zero(facts, waiting)
         yield Finding(
             "no_workers",
@@ -288,27 +292,27 @@ def _stranded(rows: list[Row]) -> Iterator[Finding]:
             )
 
 
-def _lost_slots(found: list[Row]) -> Iterator[Finding]:
+def _lost_slots(workers: list[Row]) -> Iterator[Finding]:
     """Report handlers that never return."""
-    if found:
-        slots = sum(row["lost_slots"] for row in found)
-        kinds = sorted({kind for row in found for kind in row["lost_kinds"]})
+    if workers:
+        slots = sum(row["lost_slots"] for row in workers)
+        kinds = sorted({kind for row in workers for kind in row["lost_kinds"]})
         yield Finding(
             "lost_slots",
             Severity.WARNING,
             f"Handlers that don't return take up {quantity(slots, 'slot')}",
             f"Their attempts have ended, but they are still running. Kinds: {some(kinds)}. "
-            f"Workers: {some([_process(row) for row in found])}.",
+            f"Workers: {some([_process(row) for row in workers])}.",
             "Give their network calls a timeout. The worker's log names the lines. The command awa "
             "worker run replaces the process after a minute; restart other programs yourself.",
             page="runtimes",
         )
 
 
-def _blocked(found: list[Row]) -> Iterator[Finding]:
+def _blocked(workers: list[Row]) -> Iterator[Finding]:
     """Report handlers that block the event loop."""
-    if found:
-        longest = sorted(found, key=lambda row: -row["blocked_s"])
+    if workers:
+        longest = sorted(workers, key=lambda row: -row["blocked_s"])
         blocks = [
             f"{row['blocked_by']} for {format_span(row['blocked_s'])} in {_process(row)}"
             for row in longest
@@ -316,7 +320,7 @@ def _blocked(found: list[Row]) -> Iterator[Finding]:
         yield Finding(
             "blocked_event_loop",
             Severity.WARNING,
-            f"Handlers block the event loop of {quantity(len(found), 'worker')}",
+            f"Handlers block the event loop of {quantity(len(workers), 'worker')}",
             f"Other jobs of the worker can't run meanwhile. In the last "
             f"{format_span(runtimes.BLOCKED_WINDOW_S)}: {some(blocks)}.",
             "Define the handler with def instead of async def, or call asyncio.to_thread.",

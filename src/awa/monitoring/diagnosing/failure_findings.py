@@ -56,7 +56,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
     """Report each kind by itself, so that one that often fails can't hide the next."""
     window = format_span(FAILED_WINDOW_S)
     for row in _workflows_first(kinds):
-        children = [one["kind"] for one in kinds if one["workflow_kind"] == row["kind"]]
+        children = [other["kind"] for other in kinds if other["workflow_kind"] == row["kind"]]
         title, detail, retried = "Jobs", "", "the jobs"
         if children:
             title, retried = "Workflows", "the workflows"
@@ -68,7 +68,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         error = f" with {row['error']}" if row["error"] else ""
         halt = " Later jobs with the same key wait for a retry or a cancellation."
         fits_breaker = row["used_all_attempts"] and row["error"] not in NOT_FOR_BREAKERS
-        why = _why("kind", row["kind"])
+        why_hint = _why("kind", row["kind"])
         workflow_kind = row["kind"] if children else row["workflow_kind"]
         kind_term = word("kind", workflow_kind or row["kind"])
         yield Finding(
@@ -77,7 +77,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
             f"{title} of the kind {row['kind']} fail for good",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
             f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
-            f"Read the errors, and retry {retried} when the cause is fixed.{why}",
+            f"Read the errors, and retry {retried} when the cause is fixed.{why_hint}",
             f"awa job list --state failed --kind={quote(row['kind'])}",
             queues=tuple(row["queues"][:NAMES_MAX]),
             subject=row["kind"],
@@ -136,7 +136,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
         kinds = []  # they may only have been the neighbours of its cause
     detail += f" Kinds: {some(kinds)}." if kinds else ""
     unguarded = {name: offer for name in kinds if (offer := offers.breaker(facts["rules"], name))}
-    offer = next((one for name, one in unguarded.items() if by_kind[name]["retried"]), None)
+    offer = next((breaker for name, breaker in unguarded.items() if by_kind[name]["retried"]), None)
     if not has_errors:
         next_step, offer = _NO_ERRORS, None
         command = f"awa queue stats {as_argument(queue)}" if queue else "awa queue list"
@@ -162,9 +162,11 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
 
 def _is_open_for(rule: Row, queue: str, kinds: list[str], facts: Mapping[str, Any]) -> bool:
     """Return whether a rule is in force, and not only for other kinds or queues."""
-    own = {"kind": kinds, "queue": [queue]}.get(rule["spec"].get("per"))
+    values = {"kind": kinds, "queue": [queue]}.get(rule["spec"].get("per"))
     return any(
-        row["rule_id"] == rule["id"] and not row["observe"] and (own is None or row["value"] in own)
+        row["rule_id"] == rule["id"]
+        and not row["observe"]
+        and (values is None or row["value"] in values)
         for row in facts["rule_values"]
     )
 
@@ -185,7 +187,9 @@ def _failing_kinds(queue: str, facts: Mapping[str, Any]) -> list[str]:
 def _failing(recent: Mapping[str, Row]) -> dict[str, str]:
     """Return the names with many failed attempts, the worst first, and their share in words."""
     shares = {}
-    for name, row in sorted(recent.items(), key=lambda one: -one[1]["failed"] - one[1]["retried"]):
+    for name, row in sorted(
+        recent.items(), key=lambda pair: -pair[1]["failed"] - pair[1]["retried"]
+    ):
         failed = row["failed"] + row["retried"]
         ended = failed + row["completed"]
         if failed >= FAILURES_MIN and failed > FAILURE_SHARE * ended:

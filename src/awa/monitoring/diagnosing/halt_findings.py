@@ -59,8 +59,8 @@ def _about_cause(group: Row) -> Finding:
     detail = f"Jobs of the kind {some(kinds)} are sequential, so later jobs of the same key wait."
     # The message of an error may contain personal data, which must not reach a notice.
     if group["error"]:
-        which = "It" if is_one else f"The oldest is job {job_id}, which"
-        detail += f" {which} failed with {group['error']}."
+        subject = "It" if is_one else f"The oldest is job {job_id}, which"
+        detail += f" {subject} failed with {group['error']}."
     finding = partial(
         Finding,
         severity=Severity.PROBLEM,

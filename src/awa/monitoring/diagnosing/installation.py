@@ -69,31 +69,33 @@ async def examine(conn: Connection) -> list[Finding]:
     """Return the findings. Raises SchemaNotMigrated if the schema needs another program."""
     server = await run.row(conn, "monitoring/server")
     assert server is not None
-    found = [*_server(server), *_session(server, is_slow=conn in run.needs_transaction)]
+    findings = [*_server(server), *_session(server, is_slow=conn in run.needs_transaction)]
     if await disk.is_full(conn):
-        found.append(DISK_FULL)
+        findings.append(DISK_FULL)
     missing = await required(conn)
-    found += map(_flaw, await schema_name.flaws(conn))
+    findings += map(_flaw, await schema_name.flaws(conn))
     if missing:
         title = "The schema is not up to date"
-        why = await why_outdated(conn, missing)
-        detail = f"{why[0].upper()}{why[1:]}."
+        reason = await why_outdated(conn, missing)
+        detail = f"{reason[0].upper()}{reason[1:]}."
         step = "Apply the missing migrations."
-        return [*found, Finding(OUTDATED, Severity.PROBLEM, title, detail, step, "awa migrate")]
+        return [*findings, Finding(OUTDATED, Severity.PROBLEM, title, detail, step, "awa migrate")]
     title = "The schema is up to date"
     if await is_newer(conn):
         title = "A newer version of Awa has migrated the schema, and this one can work with it"
     unfinished = await pending(conn)
-    found.append(_unfinished(unfinished) if unfinished else Finding("schema", Severity.OK, title))
-    found += _open_schemas(await run.rows(conn, "monitoring/open_schemas"))
-    found.append(_rights(await run.rows(conn, "monitoring/missing_rights")))
-    if found[-1].code != UNREADABLE:
+    findings.append(
+        _unfinished(unfinished) if unfinished else Finding("schema", Severity.OK, title)
+    )
+    findings += _open_schemas(await run.rows(conn, "monitoring/open_schemas"))
+    findings.append(_rights(await run.rows(conn, "monitoring/missing_rights")))
+    if findings[-1].code != UNREADABLE:
         if not unfinished:  # its indexes aren't recorded yet
-            found += _drift(await run.rows(conn, "monitoring/schema_drift"))
+            findings += _drift(await run.rows(conn, "monitoring/schema_drift"))
         # The check takes a transaction id, which a standby can't do.
         if not server["in_recovery"] and await run.value(conn, "awa.was_restored"):
-            found.append(_RESTORED)
-    return found
+            findings.append(_RESTORED)
+    return findings
 
 
 def _flaw(flaw: schema_name.Flaw) -> Finding:

@@ -135,15 +135,15 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
             )
 
 
-def _throttled(found: list[Row]) -> Iterator[Finding]:
-    if found:
+def _throttled(operations: list[Row]) -> Iterator[Finding]:
+    if operations:
         yield Finding(
             "operations_throttled",
             Severity.WARNING,
-            f"The dispatch guard throttles {quantity(len(found), 'bulk operation')}",
-            batch.throttle_in_words(found[0]["throttle"]),
+            f"The dispatch guard throttles {quantity(len(operations), 'bulk operation')}",
+            batch.throttle_in_words(operations[0]["throttle"]),
             "Operations return to full speed by themselves. If this lasts, remove the cause or "
             "raise the limit. Operations with priority 1 are never throttled.",
-            f"awa bulk show {found[0]['id']}",
+            f"awa bulk show {operations[0]['id']}",
             page="operations",
         )

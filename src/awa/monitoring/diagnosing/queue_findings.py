@@ -35,7 +35,7 @@ Backlogs = Mapping[str, queues.Backlog]
 
 def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Finding]:
     """Report each queue whose jobs are delayed, and why. Large backlogs come first."""
-    stalls = {one.subject: one for one in stall_findings.about_stalls(facts, backlogs)}
+    stalls = {stall.subject: stall for stall in stall_findings.about_stalls(facts, backlogs)}
     names = sorted(backlogs, key=lambda name: (-backlogs[name].total.jobs, name))
     delays = [stalls.get(name) or _delay(name, backlogs[name], facts) for name in names]
     yield from filter(None, delays)
@@ -129,9 +129,10 @@ async def _dominating_tags(
     """Return the tags such as `tenant:acme` behind which the jobs of other tenants wait."""
     flooded = [
         name
-        for name, one in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs)
-        if one.total.jobs - one.held.jobs - one.parked.jobs - one.turns >= FLOOD_MIN_JOBS
-        and one.age_s(facts["now"]) > FLOOD_WAIT_S
+        for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs)
+        if backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
+        >= FLOOD_MIN_JOBS
+        and backlog.age_s(facts["now"]) > FLOOD_WAIT_S
         and name in facts["runtimes"]["served"]
         and name not in facts["paused"]
     ]
@@ -163,8 +164,8 @@ def about_tags(tags: list[Row], rules: list[Row]) -> Iterator[Finding]:
 def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
     """Describe queues whose jobs haven't waited for long yet."""
     by_trend: dict[str, list[str]] = defaultdict(list)
-    for name, one in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
-        waiting, rates = one.moving, facts["rates"].get(name)
+    for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
+        waiting, rates = backlog.moving, facts["rates"].get(name)
         flow = queues.flow(waiting, rates, facts["statistics"], facts["limits"].get(name))
         is_stalled = flow["trend"] == "steady" and not flow["started_per_s"]
         by_trend["unknown" if is_stalled else flow["trend"]].append(name)
@@ -172,7 +173,7 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
         return f"More jobs arrive than start in {some(growing)}"
     if by_trend["unknown"] or by_trend["failing"]:
         return f"No job has waited for more than {format_span(LONG_WAIT_S)}"
-    if any(one.blocked.jobs for one in backlogs.values()):
+    if any(backlog.blocked.jobs for backlog in backlogs.values()):
         return "Apart from keys that wait for a failed job, all queues are keeping up"
     return "All queues are keeping up"
 
@@ -182,10 +183,10 @@ def _pause(row: Row) -> str:
     return f"Queue {row['queue']} was paused{by}: “{row['paused_reason']}”."
 
 
-def about_unknown_kinds(found: list[Row], now: datetime) -> Iterator[Finding]:
+def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]:
     """Report each kind whose jobs workers returned because they don't know it."""
-    for kind in sorted({row["kind"] for row in found}):
-        rows = [row for row in found if row["kind"] == kind]
+    for kind in sorted({row["kind"] for row in returned}):
+        rows = [row for row in returned if row["kind"] == kind]
         if waiting := [row for row in rows if row.get("argument")]:
             yield _unknown_argument(kind, waiting, now)
         elif unknown := [row for row in rows if not row["knowing"]]:
@@ -241,10 +242,10 @@ def _waiting_in(kind: str, rows: list[Row]) -> str:
     return write({"kind": kind, "queues": names, "states": ["available", "scheduled", "retryable"]})
 
 
-def _returned(found: list[Row], now: datetime) -> str:
+def _returned(returned: list[Row], now: datetime) -> str:
     """Describe the jobs of one kind. A queue has two rows if only some of its jobs are due."""
     by_queue: dict[str, list[Row]] = defaultdict(list)
-    for row in found:
+    for row in returned:
         by_queue[row["queue"]].append(row)
     return some(
         [

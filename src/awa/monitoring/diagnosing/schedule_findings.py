@@ -111,8 +111,8 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
 def _new_queue(row: Row) -> str:
     """Return the task's queue if it has a worker, or the only possible one, or a placeholder."""
     served: list[str] = row["queues_of_kind"]
-    own: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
-    return own if own in served else served[0] if len(served) == 1 else "NEW_QUEUE"
+    task_queue: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
+    return task_queue if task_queue in served else served[0] if len(served) == 1 else "NEW_QUEUE"
 
 
 async def about_duplicates(databases: Databases) -> list[Finding]:

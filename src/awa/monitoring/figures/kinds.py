@@ -64,7 +64,7 @@ async def listing(
     """
     check_page(limit)
     after = BY_NAME.decode(cursor)
-    wanted = (search or "").strip().lower()
+    name_part = (search or "").strip().lower()
     async with bounded(conn, "listing kinds", "try again in a moment"):
         limit_of_count = {"looked_max": count.AT_MOST_JOBS + 1}
         queries: dict[str, Query[Any]] = {
@@ -73,32 +73,32 @@ async def listing(
             "completed": Query("query/totals", {"scope": "kind", "names": None}, list),
             "hour": statistics.sums("kind", None, statistics.HOUR_S),
         }
-        seen = await run_queries(conn, queries)
-        counted, hour = seen["waiting"] + seen["elsewhere"], seen["hour"]
+        facts = await run_queries(conn, queries)
+        counted, hour = facts["waiting"] + facts["elsewhere"], facts["hour"]
         looked = {row["place"]: row["looked"] for row in counted}
         rest = await count.sample_rest(conn, [_counts(Counter(), looked)], JobFilter(), by="kind")
         jobs: dict[str, Counter[str]] = defaultdict(Counter)
         queues: dict[str, set[str]] = defaultdict(set)
         for row in counted:
             jobs[row["kind"]][row["state"]] += row["jobs"]
-        for row in seen["completed"]:
+        for row in facts["completed"]:
             jobs[row["name"]]["completed"] = row["jobs"]
         for row in counted + rest.groups:
             queues[row["kind"]].add(row["queue"])
         names = sorted({*jobs, *queues, *hour} - {""})
         names = [
-            name for name in names if (after is None or name > after) and wanted in name.lower()
+            name for name in names if (after is None or name > after) and name_part in name.lower()
         ]
-        shown, following = BY_NAME.page(names, limit, str)
-        latency = await statistics.latencies(conn, "kind", shown) if shown else {}
+        page, following = BY_NAME.page(names, limit, str)
+        latency = await statistics.latencies(conn, "kind", page) if page else {}
     rows: list[Kind] = [
         {
             "kind": name,
             "counts": rest.estimates(_counts(jobs[name], looked), name),
             "queues": sorted(queues[name])[:QUEUES_MAX],
-            **_done(hour.get(name), latency.get(name)),
+            **_activity(hour.get(name), latency.get(name)),
         }
-        for name in shown
+        for name in page
     ]
     return Listing(rows, following, not all(row["exact"] for row in rest.groups))
 
@@ -111,13 +111,13 @@ async def detail(conn: Connection, kind: str) -> KindDetail:
         "noted": statistics.notes("kind", kind),
         "now": clock_query(),
     }
-    seen = await run_queries(conn, queries)
+    facts = await run_queries(conn, queries)
     latency = await statistics.latencies(conn, "kind", [kind])
     return {
         "kind": kind,
         "counts": counts,
-        "series": statistics.series(seen["noted"], seen["now"]),
-        **_done(seen["hour"].get(kind), latency.get(kind)),
+        "series": statistics.series(facts["noted"], facts["now"]),
+        **_activity(facts["hour"].get(kind), latency.get(kind)),
     }
 
 
@@ -130,10 +130,10 @@ def _counts(jobs: Counter[str], looked: Mapping[str, int]) -> sample.Counts:
     return {str(state): counts[state] for state in STATES}
 
 
-def _done(hour: Row | None, latency: Row | None) -> Activity:
-    done = hour or {}
-    failed = int(done.get("failed", 0) + done.get("retried", 0))
-    ended = int(failed + done.get("completed", 0) + done.get("cancelled", 0))
+def _activity(hour: Row | None, latency: Row | None) -> Activity:
+    attempts = hour or {}
+    failed = int(attempts.get("failed", 0) + attempts.get("retried", 0))
+    ended = int(failed + attempts.get("completed", 0) + attempts.get("cancelled", 0))
     share = round(failed / ended, 4) if ended else None
     figures = {"ended_last_hour": ended, "failed_last_hour": failed, "failure_share": share}
     return cast("Activity", dict.fromkeys(Activity.__annotations__) | figures | (latency or {}))

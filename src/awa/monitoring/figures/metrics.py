@@ -72,29 +72,29 @@ async def update(conn: Connection) -> None:
             "unknown_kinds": duties.unknown_kinds_query(),
             "workflows": workflows.health_query(max_waiting=0),
         }
-        found = await run_queries(conn, queries)
-        waiting = await queues.whole_backlog(conn, None, found["lanes"])
+        facts = await run_queries(conn, queries)
+        waiting = await queues.whole_backlog(conn, None, facts["lanes"])
         depths = {row["queue"]: row["depth"] for row in await dead_letters.depth(conn)}
     # Queues with workers are reported even if they are empty.
-    served = found["runtimes"]["served"]
+    served = facts["runtimes"]["served"]
     backlogs = dict.fromkeys(served, queues.Backlog()) | waiting
-    _available.replace({(name,): one.total.jobs for name, one in backlogs.items()})
-    _usable_slots.replace({(name,): n for name, n in slots.usable(backlogs, found).items()})
-    _oldest_s.replace({(name,): one.age_s(found["now"]) for name, one in backlogs.items()})
+    _available.replace({(name,): backlog.total.jobs for name, backlog in backlogs.items()})
+    _usable_slots.replace({(name,): n for name, n in slots.usable(backlogs, facts).items()})
+    _oldest_s.replace({(name,): backlog.age_s(facts["now"]) for name, backlog in backlogs.items()})
     _dead_letters.replace({(name,): depths.get(name, 0) for name in (*served, *depths)})
     _pickup_s.replace(
         {
             (row["name"], str(quantile)): waited_ms / 1e3
-            for row in found["waits"]
+            for row in facts["waits"]
             for quantile in QUANTILES
             if (waited_ms := statistics.percentile_ms(row["pickup"], quantile)) is not None
         }
     )
-    _leader.set(int(found["leader"] is not None))
-    workflows.set_gauges(found["workflows"])
-    unknown = {(row["queue"], row["kind"]): row["jobs"] for row in found["unknown_kinds"]}
+    _leader.set(int(facts["leader"] is not None))
+    workflows.set_gauges(facts["workflows"])
+    unknown = {(row["queue"], row["kind"]): row["jobs"] for row in facts["unknown_kinds"]}
     engine.set_unknown_kinds(unknown)
-    _ready_operations.set(found["operations"]["operations"])
+    _ready_operations.set(facts["operations"]["operations"])
     await _update_findings(conn, waiting)
 
 
@@ -109,5 +109,9 @@ async def _update_findings(conn: Connection, waiting: Mapping[str, queues.Backlo
     except TooSlow as problem:
         engine.duty_failed("findings", problem)
         return
-    found = (one for one in diagnosis.findings(facts, waiting) if one.severity is not Severity.OK)
-    _findings.replace(Counter((one.code, str(one.severity)) for one in found))
+    findings = (
+        finding
+        for finding in diagnosis.findings(facts, waiting)
+        if finding.severity is not Severity.OK
+    )
+    _findings.replace(Counter((finding.code, str(finding.severity)) for finding in findings))

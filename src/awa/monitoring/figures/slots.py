@@ -25,19 +25,21 @@ def queries() -> dict[str, Query[Any]]:
     }
 
 
-def usable(backlogs: Mapping[str, queues.Backlog], found: Mapping[str, Any]) -> dict[str, int]:
+def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> dict[str, int]:
     """Return by queue the running jobs plus those that only wait for a slot."""
-    busy = {row["queue"]: row["jobs"] for row in found["busy"]}
-    limits = {row["queue"]: row for row in found["limits"]}
-    run_ms = {row["name"]: statistics.percentile_ms(row["run"], 0.95) for row in found["waits"]}
+    busy = {row["queue"]: row["jobs"] for row in facts["busy"]}
+    limits = {row["queue"]: row for row in facts["limits"]}
+    run_ms = {row["name"]: statistics.percentile_ms(row["run"], 0.95) for row in facts["waits"]}
     limited = defaultdict(list)
-    for row in found["limited"]:
+    for row in facts["limited"]:
         limited[row["queue"]].append(row)
     slots = {}
     for name in {*backlogs, *busy}:
-        one, running = backlogs.get(name, queues.Backlog()), busy.get(name, 0)
-        in_lanes = max(0, one.total.jobs - one.held.jobs - one.parked.jobs - one.turns)
-        ready = _within_rules(in_lanes, limited[name], run_ms.get(name)) + one.turns
+        backlog, running = backlogs.get(name, queues.Backlog()), busy.get(name, 0)
+        in_lanes = max(
+            0, backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
+        )
+        ready = _within_rules(in_lanes, limited[name], run_ms.get(name)) + backlog.turns
         if limit := limits.get(name):
             ready = 0 if limit["paused"] else min(ready, _room(limit, running, run_ms.get(name)))
         slots[name] = running + ready

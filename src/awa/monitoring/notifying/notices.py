@@ -76,7 +76,9 @@ class Notifier:
         """Watch and send until `stop` is set. Returns at once if there is no receiver."""
         if not self.receivers:
             return
-        tasks = [asyncio.create_task(self._keep_sending(one, stop)) for one in self.receivers]
+        tasks = [
+            asyncio.create_task(self._keep_sending(receiver, stop)) for receiver in self.receivers
+        ]
         tasks.append(asyncio.create_task(self._keep_watching(stop)))
         try:
             await stop.wait()
@@ -103,18 +105,20 @@ class Notifier:
     async def check(self, now: datetime | None = None) -> None:
         """Run the diagnosis, and store the notices for what has changed."""
         async with connection(self._pool) as conn:
-            found = await self._examine(conn)
+            findings = await self._examine(conn)
             mask = Mask.of(self._settings.masked_keys)
             async with conn.transaction():
                 await self._guard.enter(conn)
-                await record(conn, found, self.receivers, now or await clock(conn), mask)
+                await record(conn, findings, self.receivers, now or await clock(conn), mask)
 
     async def _examine(self, conn: Connection) -> list[Finding]:
         if monotonic() >= self._installation_due_s:
             before = self._installation
             self._installation = _open([*await installation.examine(conn), *about_versions()])
             # A change is confirmed by the next check, like any other finding.
-            if [one.key for one in before] == [one.key for one in self._installation]:
+            if [finding.key for finding in before] == [
+                finding.key for finding in self._installation
+            ]:
                 self._installation_due_s = monotonic() + INSTALLATION_INTERVAL_S
         with masking(Mask.of(self._settings.masked_keys), searchable=False):
             stale_after_s = self._settings.stale_after_s
@@ -183,24 +187,28 @@ async def _outcome(conn: Connection, notice: Row) -> str | None:
     )
 
 
-def _open(found: Sequence[Finding]) -> list[Finding]:
-    return [one for one in found if one.severity is not Severity.OK and one.code not in FROM_MEMORY]
+def _open(findings: Sequence[Finding]) -> list[Finding]:
+    return [
+        finding
+        for finding in findings
+        if finding.severity is not Severity.OK and finding.code not in FROM_MEMORY
+    ]
 
 
 async def record(
     conn: Connection,
-    found: Sequence[Finding],
+    findings: Sequence[Finding],
     to: Sequence[Receiver],
     now: datetime,
     mask: Mask = DEFAULT_MASK,
 ) -> None:
     """Store the present findings, and the notices of those that have begun or ended."""
     present: dict[str, Row] = {}
-    for finding, document in zip(found, await redacted(conn, found, mask), strict=True):
+    for finding, document in zip(findings, await redacted(conn, findings, mask), strict=True):
         rank, document["place"] = RANKS.index(finding.severity) + 1, len(present)
         # Of findings with the same key, the first is the most severe.
         present.setdefault(finding.key, {"key": finding.key, "rank": rank, "finding": document})
-    wanted = {receiver.name: RANKS.index(receiver.least) + 1 for receiver in to}
+    lowest_ranks = {receiver.name: RANKS.index(receiver.least) + 1 for receiver in to}
     steps: dict[str, Row] = {
         "see_findings": {"findings": Jsonb(list(present.values()))},
         "begin_episodes": {
@@ -210,7 +218,7 @@ async def record(
             "open_max": OPEN_MAX_EPISODES,
             "gather_s": GATHER_S,
         },
-        "announce_findings": {"receivers": Jsonb(wanted), "named_max": NAMED_MAX_FINDINGS},
+        "announce_findings": {"receivers": Jsonb(lowest_ranks), "named_max": NAMED_MAX_FINDINGS},
         "end_findings": {"quiet_s": QUIET_S, "quiet_max_s": QUIET_MAX_S},
     }
     for name, params in steps.items():

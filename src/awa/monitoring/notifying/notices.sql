@@ -22,7 +22,7 @@ SELECT n.key, n.finding, n.rank, %(now)s, %(now)s
 -- params: of_restarts (codes), restart_s, together_max, open_max, gather_s, now
 -- More than together_max findings of one code and rank share an episode. So do all of them while
 -- the code has open_max episodes, and the next one then begins gather_s after the last.
-WITH ripe AS (
+WITH confirmed AS (
     SELECT f.key, f.rank, f.finding ->> 'code' AS code,
            count(*) OVER (PARTITION BY f.finding ->> 'code', f.rank) AS together
       FROM awa.findings f
@@ -38,7 +38,7 @@ WITH ripe AS (
      GROUP BY 1 HAVING count(DISTINCT f.episode) >= %(open_max)s
 ), episodes AS MATERIALIZED (
     SELECT gen_random_uuid() AS id, array_agg(r.key) AS keys
-      FROM ripe r LEFT JOIN crowded c ON c.code = r.code WHERE c.is_gathering IS NOT TRUE
+      FROM confirmed r LEFT JOIN crowded c ON c.code = r.code WHERE c.is_gathering IS NOT TRUE
      GROUP BY r.code, r.rank,
               CASE WHEN c.code IS NULL AND r.together <= %(together_max)s THEN r.key END
 )
@@ -196,12 +196,12 @@ SELECT e.details, totals.* FROM awa.events e
 -- params: rules, queues, examined_max, tagged_max
 WITH rules AS MATERIALIZED (
     SELECT r.id, r.spec, r.filter FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::text[]::uuid[])
-), vals AS MATERIALIZED (
+), quoted_values AS MATERIALIZED (
     SELECT r.*, v.value_key, r.id || ' ' || v.value_key AS subject
       FROM rules r JOIN awa.rule_values v ON v.rule_id = r.id
      WHERE v.state <> 'closed' AND r.spec ->> 'per' <> 'kind'
 ), named AS (
-    SELECT v.subject, k.job_id FROM vals v CROSS JOIN LATERAL (
+    SELECT v.subject, k.job_id FROM quoted_values v CROSS JOIN LATERAL (
            (SELECT f.job_id FROM awa.rule_failures f
              WHERE f.rule_id = v.id AND f.value_key = v.value_key ORDER BY f.at DESC LIMIT 1)
            UNION
@@ -218,7 +218,7 @@ WITH rules AS MATERIALIZED (
             SELECT b.kind, b.args, b.metadata, b.tags FROM awa.lane_backlog b
              WHERE b.queue = coalesce(r.filter ->> 'queue', b.queue) LIMIT %(examined_max)s) j,
             awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind, j.tags, j.args) value
-      WHERE awa.observes(r.spec) AND r.id IN (SELECT v.id FROM vals v))
+      WHERE awa.observes(r.spec) AND r.id IN (SELECT v.id FROM quoted_values v))
     UNION ALL
     SELECT q.queue, j.* FROM unnest(%(queues)s::text[]) q(queue) CROSS JOIN LATERAL (
            SELECT b.args, b.metadata, b.tags FROM awa.lane_backlog b WHERE b.queue = q.queue
@@ -229,4 +229,4 @@ SELECT j.subject, true AS is_job, CASE WHEN awa.args_are_small(j.args) THEN j.ar
   FROM jobs j
 UNION ALL
 SELECT k.subject, false, (k.filter -> 'args_contains')::json, NULL, NULL
-  FROM (SELECT v.subject, v.filter FROM vals v UNION ALL SELECT r.id::text, r.filter FROM rules r) k
+  FROM (SELECT v.subject, v.filter FROM quoted_values v UNION ALL SELECT r.id::text, r.filter FROM rules r) k

@@ -81,10 +81,10 @@ class Receiver:
 def receivers(settings: Settings) -> list[Receiver]:
     """Return the receivers. Their names stay the same when a token in a URL is replaced."""
     by_url: dict[str, Receiver] = {}
-    seen, secret = Counter[str](), settings.operation_webhook_secret
+    scheme_counts, secret = Counter[str](), settings.operation_webhook_secret
     for scheme, url, least in webhooks.addresses(settings.notify_urls):
-        seen[scheme] += 1
-        name = scheme if seen[scheme] == 1 else f"{scheme} {seen[scheme]}"
+        scheme_counts[scheme] += 1
+        name = scheme if scheme_counts[scheme] == 1 else f"{scheme} {scheme_counts[scheme]}"
         first = by_url.get(url) or Receiver(name, url, least, secret)
         by_url[url] = replace(first, least=min(first.least, least, key=webhooks.RANKS.index))
     if hook := settings.operation_webhook_url:

@@ -42,24 +42,28 @@ def without_url_secrets(text: str) -> str:
     return text
 
 
-async def redacted(conn: Connection, found: Sequence[Finding], mask: Mask) -> list[Row]:
+async def redacted(conn: Connection, findings: Sequence[Finding], mask: Mask) -> list[Row]:
     """Return findings as documents, without copies of the hidden values of their jobs.
 
     A document is `unchecked` if those jobs are gone. Its earlier text must then be kept.
     """
-    quoting = [one for one in found if one.rule_id or one.code == "dominating_tag"]
+    quoting = [
+        candidate
+        for candidate in findings
+        if candidate.rule_id or candidate.code == "dominating_tag"
+    ]
     sources: dict[str, list[Row]] = defaultdict(list)
     if quoting and mask.names:
         params = {
-            "rules": list({one.rule_id for one in quoting if one.rule_id}),
-            "queues": [one.subject for one in quoting if not one.rule_id],
+            "rules": list({candidate.rule_id for candidate in quoting if candidate.rule_id}),
+            "queues": [candidate.subject for candidate in quoting if not candidate.rule_id],
             "examined_max": EXAMINED_MAX_JOBS,
             "tagged_max": TAGGED_MAX_JOBS,
         }
         for row in await run.rows(conn, "notifying/quoted_jobs", params):
             sources[row["subject"]].append(row)
     documents = []
-    for finding in found:
+    for finding in findings:
         document = asdict(finding)
         if rows := sources.get(finding.subject):
             spellings = _spellings(rows, mask)

@@ -63,7 +63,7 @@ class WriteAlarm:
         self, pool: Pool, settings: Settings, led_since: Callable[[], float | None]
     ) -> None:
         self._pool, self._settings, self._led_since = pool, settings, led_since
-        self._outboxes = {one: asyncio.Queue[Message]() for one in receivers(settings)}
+        self._outboxes = {receiver: asyncio.Queue[Message]() for receiver in receivers(settings)}
         self._database: str | None = None
         self._notice: Row | None = None
         self._is_announced = False
@@ -73,7 +73,10 @@ class WriteAlarm:
     async def run(self, stop: asyncio.Event) -> None:
         """Watch and send until `stop` is set. Returns at once if there is no receiver."""
         async with asyncio.TaskGroup() as group:
-            senders = [group.create_task(_keep_sending(*one)) for one in self._outboxes.items()]
+            senders = [
+                group.create_task(_keep_sending(receiver, outbox))
+                for receiver, outbox in self._outboxes.items()
+            ]
             while senders and not await wait(stop, notices.INTERVAL_S):
                 try:
                     self.see(await self.examine(), monotonic())

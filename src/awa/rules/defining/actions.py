@@ -71,15 +71,15 @@ class Rule:
     @classmethod
     def parse(cls, action: object, spec: object, filter: Any) -> Self:
         """Check a request. Raises ValidationError."""
-        checked, given = parse_spec(action, spec), JobFilter.parse(filter)
-        refuse_marks(given.to_json())
+        checked, job_filter = parse_spec(action, spec), JobFilter.parse(filter)
+        refuse_marks(job_filter.to_json())
         refused = [
             FieldProblem(name, f"{REFUSED_FIELDS[name]}; leave it out, or use an operation")
-            for part in (given, *given.exclusions)
+            for part in (job_filter, *job_filter.exclusions)
             for name in part.given()
             if name in REFUSED_FIELDS
         ]
-        lists = [part.args_in for part in (given, *given.exclusions) if part.args_in]
+        lists = [part.args_in for part in (job_filter, *job_filter.exclusions) if part.args_in]
         if any(not 0 < len(listed.get("values", ())) <= LIST_MAX_COUNT for listed in lists):
             problem = (
                 f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
@@ -88,11 +88,11 @@ class Rule:
         refused += [
             FieldProblem(name, "a rule can't depend on whether rules hold a job; use an operation")
             for name in ("ties", "ties_none")
-            if "held" in (getattr(given, name) or ())
+            if "held" in (getattr(job_filter, name) or ())
         ]
         if refused:
             raise invalid_fields("filter", refused)
-        return cls(checked, given)
+        return cls(checked, job_filter)
 
     @property
     def description(self) -> str:
@@ -133,19 +133,21 @@ class Rule:
 
     def warnings(self, now: datetime) -> list[str]:
         """Return what an operator must know about the filter."""
-        found = []
+        warnings = []
         if self.filter.created_at_lt is not None and self.filter.created_at_lt <= now:
-            found.append("No new job matches, because the filter limits the time of creation.")
+            warnings.append("No new job matches, because the filter limits the time of creation.")
         if (due := self.filter.run_at_lt) is not None:
-            found.append(f"The time is fixed: no job that is due after {with_zone(due)} matches.")
+            warnings.append(
+                f"The time is fixed: no job that is due after {with_zone(due)} matches."
+            )
         if self.filter.reads_args:
             fate = "held" if isinstance(self.spec, Hold) else "left alone"
             large = "" if self.filter.large_args else "are very large or "
-            found.append(
+            warnings.append(
                 f"Jobs whose arguments {large}can't be compared with the filter, such as text "
                 f"instead of a number, are {fate}. The rule lists them."
             )
-        return found
+        return warnings
 
 
 def describe(row: Mapping[str, Any]) -> str:
@@ -158,18 +160,18 @@ def describe(row: Mapping[str, Any]) -> str:
         return f"{str(row['action']).replace('_', ' ').capitalize()}: jobs that match its filter"
 
 
-def read_expiry(given: Expiry, default: timedelta | None = DEFAULT_LIFETIME) -> dict[str, Any]:
+def read_expiry(expiry: Expiry, default: timedelta | None = DEFAULT_LIFETIME) -> dict[str, Any]:
     """Return the parameters `expires_at` and `lifetime`, which are both None for "never"."""
-    if isinstance(given, str):
-        if given.strip().lower() == NEVER:
+    if isinstance(expiry, str):
+        if expiry.strip().lower() == NEVER:
             return {"expires_at": None, "lifetime": None}
-        given = duration(given) or given
-    if isinstance(given, timedelta) and abs(given) > LIFETIME_MAX:
+        expiry = duration(expiry) or expiry
+    if isinstance(expiry, timedelta) and abs(expiry) > LIFETIME_MAX:
         raise invalid_field("expires_at", "is more than 1,000 years away", hint=f"use {NEVER}")
-    if given is None or isinstance(given, timedelta):
-        return {"expires_at": None, "lifetime": default if given is None else given}
+    if expiry is None or isinstance(expiry, timedelta):
+        return {"expires_at": None, "lifetime": default if expiry is None else expiry}
     try:
-        return {"expires_at": read_time(given), "lifetime": None}
+        return {"expires_at": read_time(expiry), "lifetime": None}
     except InvalidTime as error:
         hint = f"{error.hint}, a duration such as {DURATION_EXAMPLES}, or {NEVER}"
         raise invalid_field("expires_at", error.problem, hint=hint) from None

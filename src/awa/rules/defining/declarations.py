@@ -40,19 +40,16 @@ class Declaration:
 async def declare(conn: Connection, app: str, declared: Iterable[Declaration]) -> list[str]:
     """Store the rules of a worker that is about to start, and return the entries of its runtime."""
     entries = []
-    for one in declared:
-        action, spec, filter = (
-            one.rule.spec.name,
-            one.rule.spec.to_json(),
-            one.rule.filter.to_json(),
-        )
-        text = json.dumps([one.name, action, spec, filter], sort_keys=True)
+    for declaration in declared:
+        rule = declaration.rule
+        action, spec, filter = rule.spec.name, rule.spec.to_json(), rule.filter.to_json()
+        text = json.dumps([declaration.name, action, spec, filter], sort_keys=True)
         version = sha256(text.encode()).hexdigest()[:16]
-        params: dict[str, Any] = {"app": app, "name": one.name, "version": version}
+        params: dict[str, Any] = {"app": app, "name": declaration.name, "version": version}
         params |= {"action": action, "spec": Jsonb(spec), "filter": Jsonb(filter)}
         if not await run.value(conn, "awa.declare_rule", params):
-            why = "too many rules are active, or the approval policy refuses it"
-            log.warning("the rule %s isn't in force: %s", one.name, why)
+            reason = "too many rules are active, or the approval policy refuses it"
+            log.warning("the rule %s isn't in force: %s", declaration.name, reason)
         entries.append(f"\t{version}")
     return entries
 

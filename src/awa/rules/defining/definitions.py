@@ -168,9 +168,10 @@ class Action:
     @property
     def inputs(self) -> tuple[Input, ...]:
         """The values that the console and a derived command ask for."""
-        known = self.spec.model_fields
+        fields = self.spec.model_fields
         return self.form or tuple(
-            (name, known[name].title or name, known[name].description or "") for name in self.fields
+            (name, fields[name].title or name, fields[name].description or "")
+            for name in self.fields
         )
 
 

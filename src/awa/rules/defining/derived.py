@@ -67,7 +67,9 @@ def _field_sets() -> Iterator[str]:
 
 
 def _columns() -> Iterator[str]:
-    yield ", ".join(f"{name} {one.rule_type}" for name, one in FIELDS.items() if one.rule_type)
+    yield ", ".join(
+        f"{name} {field.rule_type}" for name, field in FIELDS.items() if field.rule_type
+    )
 
 
 def _field_conditions(without: Container[str] = ()) -> Iterator[str]:
@@ -112,7 +114,7 @@ def _literal(value: object) -> str:
 
 
 def _actions() -> Iterator[str]:
-    actions = sorted(DEFINITIONS.values(), key=lambda one: one.rank)
+    actions = sorted(DEFINITIONS.values(), key=lambda definition: definition.rank)
     for action in actions:
         spec = action.spec
         row = (

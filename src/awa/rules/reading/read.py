@@ -150,14 +150,14 @@ def may_cover(active: Iterable[Row], action: str, kind: str | None, queue: str |
     )
 
 
-def _allows(given: Row, field: str, name: str | None) -> bool:
+def _allows(job_filter: Row, field: str, name: str | None) -> bool:
     return name is None or (
-        given.get(field, name) == name
-        and name in given.get(f"{field}s", [name])
-        and name.startswith(given.get(f"{field}_prefix", ""))
+        job_filter.get(field, name) == name
+        and name in job_filter.get(f"{field}s", [name])
+        and name.startswith(job_filter.get(f"{field}_prefix", ""))
         and not any(
             part.keys() & {field, f"{field}s", f"{field}_prefix"} and _allows(part, field, name)
-            for part in given.get("exclude", ())
+            for part in job_filter.get("exclude", ())
         )
     )
 
@@ -191,8 +191,8 @@ async def holding(conn: Connection, job_id: int) -> Row | None:
     `is_operation` marks the hold of the bulk operation with that id. `why` is a sentence about the
     job's value, or None.
     """
-    found = described(await run.rows(conn, "rules/of_job", {"id": job_id}))
-    return found[0] | {"why": await values.why(conn, found[0])} if found else None
+    rows = described(await run.rows(conn, "rules/of_job", {"id": job_id}))
+    return rows[0] | {"why": await values.why(conn, rows[0])} if rows else None
 
 
 def in_words(rule: ActiveRule | Row) -> str:
@@ -204,7 +204,7 @@ def in_words(rule: ActiveRule | Row) -> str:
 
 async def update_gauges(conn: Connection) -> None:
     """Set the metrics of rules."""
-    (found,) = await run.rows(conn, "rules/gauges", {"counted_max": COUNTED_MAX_JOBS})
+    (row,) = await run.rows(conn, "rules/gauges", {"counted_max": COUNTED_MAX_JOBS})
     for action in ACTIONS:
-        _active.set(found["actions"].count(action), action)
-    _held.set(found["held"])
+        _active.set(row["actions"].count(action), action)
+    _held.set(row["held"])

@@ -63,7 +63,7 @@ async def of_rule(conn: Connection, rule_id: UUID) -> Row:
             event["words"] = value_event_words(f"rule.{event['event']}", details)
     states = await described_states(conn, await run_query(conn, states_query(rule_id)))
     # JSON can't carry a key exactly, and it means nothing outside of the database.
-    shown = [{name: one for name, one in row.items() if name != "value_key"} for row in states]
+    shown = [{name: value for name, value in row.items() if name != "value_key"} for row in states]
     return {"values": shown, "events": events}
 
 
@@ -71,9 +71,9 @@ def of_fleet(rule: R, parts: Mapping[str, list[Row]]) -> R:
     """Return a rule with the values of all databases, and with their events."""
     if not is_fleet(parts):
         return rule
-    found = {name: rows[0] for name, rows in parts.items() if rows}
-    states = merge.labelled({name: part["values"] for name, part in found.items()})
-    events = merge.labelled({name: part["events"] for name, part in found.items()})
+    by_database = {name: rows[0] for name, rows in parts.items() if rows}
+    states = merge.labelled({name: part["values"] for name, part in by_database.items()})
+    events = merge.labelled({name: part["events"] for name, part in by_database.items()})
     events = [e for e in rule["events"] if "words" not in e] + [e for e in events if "words" in e]
     return cast("R", {**rule, "values": states, "events": sorted(events, key=lambda e: e["at"])})
 

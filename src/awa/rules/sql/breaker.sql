@@ -21,14 +21,14 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     longest constant interval := make_interval(
         secs => coalesce((p_rule.spec ->> 'max_open_seconds')::float8, 86400));
-    news constant awa.rule_tallies := awa.merge_tallies(p_rule.id);
+    new_tallies constant awa.rule_tallies := awa.merge_tallies(p_rule.id);
     verdict record;
     struggling bigint[] := '{}';
     value awa.rule_values;
     has_opened boolean := false;
 BEGIN
     FOR verdict IN SELECT * FROM awa.breaker_verdicts(p_rule, ARRAY(
-            SELECT u.key FROM unnest(news.keys, news.failed) u(key, jobs) WHERE u.jobs > 0
+            SELECT u.key FROM unnest(new_tallies.keys, new_tallies.failed) u(key, jobs) WHERE u.jobs > 0
             UNION SELECT v.value_key FROM awa.rule_values v
              WHERE v.rule_id = p_rule.id AND v.state = 'recovering'
                AND (awa.last_failure(v.rule_id, v.value_key)).at
@@ -47,7 +47,7 @@ BEGIN
                                    p_rule.id, verdict.value_key)).value, verdict.healthy_at);
         has_opened := true;
     END LOOP;
-    PERFORM awa.note_probes(news, now_);
+    PERFORM awa.note_probes(new_tallies, now_);
     UPDATE awa.rule_values v SET state = 'overdue', since = clock_timestamp(), due_at = now_
      WHERE v.rule_id = p_rule.id AND v.state = 'open' AND v.opened_at + longest < now_;
     FOR value IN SELECT * FROM awa.rule_values v

@@ -71,14 +71,14 @@ CREATE OR REPLACE FUNCTION awa.hand_over_outages(p_rules uuid[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     changed awa.rules;
-    heirs uuid[];
+    successors uuid[];
     ids bigint[];
 BEGIN
     FOR changed IN SELECT * FROM awa.rules r
                     WHERE r.id = ANY (p_rules) AND r.action = 'breaker' LOOP
-        heirs := ARRAY(SELECT r.id FROM awa.active_rules r
+        successors := ARRAY(SELECT r.id FROM awa.active_rules r
                         WHERE r.app = changed.app AND r.action = 'breaker' AND r.id <> changed.id);
-        CONTINUE WHEN heirs = '{}';
+        CONTINUE WHEN successors = '{}';
         ids := ARRAY(SELECT k.job_id FROM awa.rule_values v, LATERAL (
                          (SELECT h.job_id FROM awa.held_by_value h
                            WHERE h.rule_id = v.rule_id AND h.value_key = v.value_key LIMIT 5000)
@@ -87,11 +87,11 @@ BEGIN
         ids := ARRAY(SELECT unnest(ids) EXCEPT
                      SELECT m.job_id FROM awa.rule_verdicts(NULL, NULL, ids, ARRAY[changed.id]) m);
         PERFORM awa.open_value(m.rule_id, m.value_key, min(m.value), '-infinity')
-           FROM awa.rule_verdicts(NULL, NULL, ids, heirs) m
+           FROM awa.rule_verdicts(NULL, NULL, ids, successors) m
           WHERE m.verdict GROUP BY m.rule_id, m.value_key;
         INSERT INTO awa.rule_failures (rule_id, value_key, at, job_id, value, run_at, is_requested)
         SELECT m.rule_id, m.value_key, f.at, f.job_id, left(m.value, 200), f.run_at, f.is_requested
-          FROM awa.rule_verdicts(NULL, NULL, ids, heirs) m
+          FROM awa.rule_verdicts(NULL, NULL, ids, successors) m
           JOIN awa.rule_failures f ON f.job_id = m.job_id AND f.rule_id = changed.id
          WHERE m.verdict;
     END LOOP;

@@ -145,7 +145,7 @@ DECLARE
          WHERE v.rule_id = p_rule AND v.turn_at = p_claimed_at
            AND v.running > coalesce((open ->> v.value_key::text)::int, 0));
     turn record;
-    given jsonb := '{}';
+    grants jsonb := '{}';
     locked bigint[];
     ids bigint[] := '{}';
 BEGIN
@@ -168,7 +168,7 @@ BEGIN
          GROUP BY 1
     LOOP
         locked := awa.lock_held(p_rule, turn.value_key, p_queue, turn.jobs);
-        given := given || jsonb_build_object(turn.value_key, cardinality(locked));
+        grants := grants || jsonb_build_object(turn.value_key, cardinality(locked));
         ids := ids || locked;
     END LOOP;
     IF ids = '{}' THEN RETURN false; END IF;
@@ -176,11 +176,11 @@ BEGIN
     UPDATE awa.rule_values v
        SET used_s = v.used_s * memory_s / (memory_s + k.passed_s) + v.running * k.passed_s
                     + 1e-9,  -- or the product would underflow
-           running = k.running + k.given, counted_at = now_,
-           turn_at = CASE WHEN k.running + k.given > 0 THEN p_claimed_at ELSE v.turn_at END
+           running = k.running + k.granted, counted_at = now_,
+           turn_at = CASE WHEN k.running + k.granted > 0 THEN p_claimed_at ELSE v.turn_at END
       FROM (SELECT x.value_key, greatest(extract(epoch FROM now_ - x.counted_at), 0) AS passed_s,
                    coalesce((open ->> x.value_key::text)::int, 0) AS running,
-                   coalesce((given ->> x.value_key::text)::int, 0) AS given
+                   coalesce((grants ->> x.value_key::text)::int, 0) AS granted
               FROM awa.rule_values x WHERE x.rule_id = p_rule AND x.value_key <> ALL (refused)
                FOR NO KEY UPDATE SKIP LOCKED) k
      WHERE v.rule_id = p_rule AND v.value_key = k.value_key;

@@ -40,7 +40,7 @@ BEGIN
            AND (c.job_id NOT IN (SELECT j.id FROM jobs j) OR c.job_id <= shown_above
                 OR c.at < now() - make_interval(secs => p_keep_s))
            FOR UPDATE OF c SKIP LOCKED
-    ), gone AS (
+    ), pruned AS (
         DELETE FROM awa.rule_jobs c WHERE c.ctid = ANY (ARRAY(SELECT o.ctid FROM old o))
         RETURNING c.outcome, c.problem
     ), counted AS (
@@ -48,11 +48,11 @@ BEGIN
         SELECT p_rule, count(*) FILTER (WHERE g.outcome <> 'left_alone'),
                count(*) FILTER (WHERE g.problem = 'unevaluated'),
                count(*) FILTER (WHERE g.problem = 'unique_conflict')
-          FROM gone g HAVING count(*) > 0
+          FROM pruned g HAVING count(*) > 0
         ON CONFLICT (rule_id) DO UPDATE
            SET affected = t.affected + excluded.affected,
                unevaluated = t.unevaluated + excluded.unevaluated,
                conflicts = t.conflicts + excluded.conflicts
     )
-    SELECT count(*) INTO deleted FROM gone;
+    SELECT count(*) INTO deleted FROM pruned;
 END $$;

@@ -48,32 +48,32 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.is_filter_value(p_filter jsonb, p_field text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given constant jsonb := p_filter -> p_field;
+    operand constant jsonb := p_filter -> p_field;
     words constant text := p_filter ->> p_field;
     below constant text := CASE WHEN p_field ~ '_gte$'
                                 THEN p_filter ->> replace(p_field, '_gte', '_lt') END;
 BEGIN
     RETURN (CASE
-        WHEN p_field = 'args_contains' THEN jsonb_typeof(given) IN ('object', 'array')
+        WHEN p_field = 'args_contains' THEN jsonb_typeof(operand) IN ('object', 'array')
                                             AND octet_length(words) <= 65536
-        WHEN p_field = 'args_in' THEN given - '{path,values}'::text[] = '{}'
-            AND jsonb_typeof(given -> 'path') = 'string' AND length(given ->> 'path') <= 200
-            AND given ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
-            AND CASE jsonb_typeof(given -> 'values') WHEN 'array' THEN (
+        WHEN p_field = 'args_in' THEN operand - '{path,values}'::text[] = '{}'
+            AND jsonb_typeof(operand -> 'path') = 'string' AND length(operand ->> 'path') <= 200
+            AND operand ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
+            AND CASE jsonb_typeof(operand -> 'values') WHEN 'array' THEN (
                 SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
-                  FROM jsonb_array_elements(given -> 'values') e) END
-        WHEN p_field ~ '^ties' THEN given <> '[]' AND given <@ to_jsonb(awa.filter_fields('ties'))
-        WHEN p_field = 'exclude' THEN jsonb_array_length(given) BETWEEN 1 AND 20
+                  FROM jsonb_array_elements(operand -> 'values') e) END
+        WHEN p_field ~ '^ties' THEN operand <> '[]' AND operand <@ to_jsonb(awa.filter_fields('ties'))
+        WHEN p_field = 'exclude' THEN jsonb_array_length(operand) BETWEEN 1 AND 20
         WHEN p_field = 'large_args' THEN words = 'include'
-        WHEN p_field = 'priority' THEN awa.is_number(given, 1, 4, true)
-        WHEN p_field = 'workflow_id' THEN awa.is_number(given, 1, 9223372036854775807, true)
-        WHEN p_field ~ '^attempt_' THEN awa.is_number(given, 0, 32767, true)
+        WHEN p_field = 'priority' THEN awa.is_number(operand, 1, 4, true)
+        WHEN p_field = 'workflow_id' THEN awa.is_number(operand, 1, 9223372036854775807, true)
+        WHEN p_field ~ '^attempt_' THEN awa.is_number(operand, 0, 32767, true)
                                         AND (words::int < below::int) IS NOT FALSE
         WHEN p_field ~ '_at_' THEN words ~* E'\\d:\\d\\d(\\.\\d+)? ?(Z|UTC|[-+][\\d:]+)$'
                                    AND (words::timestamptz < below::timestamptz) IS NOT FALSE
-        WHEN jsonb_typeof(given) = 'array' THEN jsonb_array_length(given) <= 1000 AND (
+        WHEN jsonb_typeof(operand) = 'array' THEN jsonb_array_length(operand) <= 1000 AND (
             SELECT bool_and(jsonb_typeof(e) = 'string' AND e #>> '{}' ~ E'\\S')
-              FROM jsonb_array_elements(given) e)
+              FROM jsonb_array_elements(operand) e)
         ELSE words ~ E'\\S' AND length(words) <= 1000 END) IS TRUE;
 END $$;
 
@@ -117,7 +117,7 @@ CREATE OR REPLACE FUNCTION awa.check_rule() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     rules_max constant int := 50;
-    wrong text;
+    bad_field text;
 BEGIN
     PERFORM awa.check_rule_spec(new.action, new.spec);
     IF new.expires_at <= clock_timestamp() OR new.expires_at > '9999-01-01Z' THEN
@@ -132,9 +132,9 @@ BEGIN
         RAISE EXCEPTION 'expected a JSON object' USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     PERFORM awa.check_predicate(new.filter ->> 'args_match', true);
-    SELECT f INTO wrong FROM unnest(awa.filter_fields('not_in_holds')) f WHERE new.filter ? f;
-    IF wrong IS NOT NULL THEN
-        RAISE EXCEPTION 'a rule or hold_jobs can''t select jobs by %', quote_literal(wrong)
+    SELECT f INTO bad_field FROM unnest(awa.filter_fields('not_in_holds')) f WHERE new.filter ? f;
+    IF bad_field IS NOT NULL THEN
+        RAISE EXCEPTION 'a rule or hold_jobs can''t select jobs by %', quote_literal(bad_field)
             USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     BEGIN
@@ -149,9 +149,9 @@ BEGIN
         RAISE EXCEPTION '%', SQLERRM USING ERRCODE = '22023', COLUMN = 'filter';
     END;
     IF new.guards_up_to IS NOT NULL THEN RETURN new; END IF;
-    wrong := awa.wrong_rule_field(new.filter);
-    IF wrong IS NOT NULL THEN
-        RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(wrong)
+    bad_field := awa.wrong_rule_field(new.filter);
+    IF bad_field IS NOT NULL THEN
+        RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(bad_field)
             USING ERRCODE = '22023', COLUMN = 'filter';
     ELSIF (SELECT count(*) FROM awa.active_rules r
             WHERE r.guards_up_to IS NULL AND r.id IS DISTINCT FROM old.id) >= rules_max THEN

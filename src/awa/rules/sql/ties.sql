@@ -61,17 +61,17 @@ CREATE OR REPLACE FUNCTION awa.expiry_time(p_metadata jsonb, p_created_at timest
 RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given constant jsonb := coalesce(p_metadata -> '_awa_expires',
+    expiry constant jsonb := coalesce(p_metadata -> '_awa_expires',
                                      p_metadata #> '{celery,expires_s}',
                                      p_metadata #> '{celery,expires}');
 BEGIN
     IF awa.continues_work(p_metadata) THEN RETURN NULL; END IF;
-    RETURN CASE jsonb_typeof(given)
+    RETURN CASE jsonb_typeof(expiry)
            WHEN 'number' THEN p_created_at
-                + make_interval(secs => greatest(0, least(given::numeric, 1e11)))
+                + make_interval(secs => greatest(0, least(expiry::numeric, 1e11)))
            -- Celery reads a time without an offset as UTC.
-           WHEN 'string' THEN coalesce(awa.iso_time(given #>> '{}'),
-                                       awa.iso_time(given #>> '{}' || 'Z')) END;
+           WHEN 'string' THEN coalesce(awa.iso_time(expiry #>> '{}'),
+                                       awa.iso_time(expiry #>> '{}' || 'Z')) END;
 END $$;
 
 -- Returns the enforced rules that match a job with these values, whether or not it has them now.
