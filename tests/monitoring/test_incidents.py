@@ -30,7 +30,7 @@ async def ranks(world):
     return [(one.code, one.severity) for one in await open_findings(world)]
 
 
-async def test_each_kind_that_fails_for_good_is_a_problem_for_a_while(world):
+async def test_each_kind_that_fails_permanently_is_a_problem_for_a_while(world):
     await fail(world, "charge", 2)
     await fail(world, "import", error="TerminalError", max_attempts=3)
     charge, other = await open_findings(world)
@@ -53,7 +53,7 @@ async def test_many_failing_kinds_have_their_own_findings_and_a_report_folds_the
     assert len({one.key for one in found}) == SEPARATE_MAX + 3
     listed = report(found)["findings"]
     assert len(listed) == SEPARATE_MAX + 1
-    assert listed[-1].title == "Jobs of the kind kind10 fail for good, and 2 more like it"
+    assert listed[-1].title == "Jobs of the kind kind10 fail permanently, and 2 more like it"
     assert report(listed)["findings"] == listed  # as a fleet does
 
 

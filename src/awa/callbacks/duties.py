@@ -9,7 +9,7 @@ from awa.core.settings import Settings
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of callbacks."""
+    """Return the maintenance tasks for callbacks."""
     keep_s = settings.callback_retention_hours * HOUR_S
     return [
         Duty("callback-time-outs", 1.0, MAX_CALLBACKS, time_out_due),

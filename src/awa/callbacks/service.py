@@ -283,9 +283,9 @@ def check_error(error: object) -> dict[str, Any] | None:
     return detail
 
 
-_DONE: Final = {
+_RESOLUTION_WORDS: Final = {
     "complete": "it was completed",
-    "fail": "it was failed",
+    "fail": "a failure was reported",
     "retry": "a retry was requested",
     "resume": "its job was resumed",
     "time_out": "it timed out",
@@ -367,10 +367,11 @@ def _refuse(callback_id: UUID, resolved: Resolved) -> None:
             hint="the job is retried, or fails if no attempts are left; nothing was changed",
             details=details,
         )
+    resolution = _RESOLUTION_WORDS[resolved.resolution or "abandoned"]
     by = f" by {resolved.resolved_by}" if resolved.resolved_by else ""
     raise Conflict(
         f"callback {callback_id} is already resolved: "
-        f"{_DONE[resolved.resolution or 'abandoned']}{by} at {details['resolved_at']}, and {job}",
+        f"{resolution}{by} at {details['resolved_at']}, and {job}",
         hint="only the first response counts; nothing was changed",
         details=details,
     )

@@ -166,7 +166,7 @@ async def list_schedules(
 @router.patch("", summary="Change many", **like(_CHANGE, 409))
 @needs(Right.CHANGE)
 async def change_schedules(request: Request, body: ChangeBody) -> CronChange:
-    """Pause or resume many schedules, or remove or change many created ones."""
+    """Pause or resume many schedules, or remove or change many dynamic schedules."""
     since = pause_time(body.paused_since)
     change = Change(body.action, body.kind, body.search, body.to_kind, body.to_queue, since)
     if body.preview:
@@ -188,7 +188,7 @@ async def apply_change(
 
 
 async def remove_one(request: Request, name: str) -> CronJob:
-    """Delete a schedule. Whoever may create one may remove it, and only admins a declared one."""
+    """Delete a schedule. Only admins may delete a schedule that was declared in code."""
     async with changing(request) as conn:
         if await service.app_of(conn, check_schedule_name(name)):
             served(request).access.check_right(actor_of(request), Right.ADMIN)
@@ -245,7 +245,7 @@ async def pause_schedule(request: Request, name: ScheduleName, body: Reason = NO
 async def resume_schedule(
     request: Request, name: ScheduleName, body: Reason = NO_REASON
 ) -> CronJob:
-    """Resume a schedule with its next run. The ticks of its pause stay missed."""
+    """Resume a schedule with its next run. Ticks that it missed while paused aren't enqueued."""
     async with changing(request) as conn:
         return await service.resume(conn, name, reason=body.reason)
 
@@ -274,5 +274,5 @@ async def trigger_schedule(
 @router.delete("/{name:name}", summary="Remove", **like(SCHEDULE, 404, 409))
 @needs(Right.CHANGE)
 async def remove_schedule(request: Request, name: ScheduleName) -> CronJob:
-    """Delete a created schedule with its arguments, or as an admin a retired one. Its jobs stay."""
+    """Delete a dynamic schedule, but not its jobs. Admins can also delete a retired schedule."""
     return await remove_one(request, name)

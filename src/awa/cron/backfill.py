@@ -19,7 +19,6 @@ from awa.core.errors import AwaError, Conflict, ValidationError, invalid_field
 from awa.core.fleet.gather import Gathered
 from awa.core.logs import Log
 from awa.core.rows import Result
-from awa.core.units.formatting import quantity
 from awa.cron import history, service
 from awa.cron.schedule import CREATED, check_schedule_name
 from awa.cron.service import CronJob
@@ -195,7 +194,7 @@ def _warnings(schedule: CronJob, requested_start: datetime, missed: list[datetim
         warnings.append(f"Ticks before {local_since} are left out, because {reason}.")
     if missed and schedule["unique_opts"] is not None:
         warnings.append(
-            f"The schedule's jobs are unique, so each of the {quantity(len(missed), 'tick')} is "
-            "enqueued when its key is free. Pause the schedule to stop the rest."
+            "The schedule's jobs are unique, so each missed tick is enqueued when its key is free. "
+            "To stop the backfill, pause the schedule."
         )
     return warnings

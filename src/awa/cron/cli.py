@@ -111,16 +111,20 @@ def set_schedule(
     ] = "{}",
     timezone: Annotated[str, typer.Option(help="Such as Europe/Berlin.")] = "UTC",
     missed: Annotated[str, typer.Option(help="coalesce or catch_up.")] = "coalesce",
-    jitter: Annotated[int, typer.Option(help="Run later by a stable part of these seconds.")] = 0,
+    jitter: Annotated[
+        int, typer.Option(help="Delay runs by a fixed offset of up to this many seconds.")
+    ] = 0,
     start: Annotated[
         str | None,
         typer.Option(
             metavar="TIME", help="The earliest tick, with its offset. Intervals count from it."
         ),
     ] = None,
-    end: Annotated[str | None, typer.Option(metavar="TIME", help="No tick is later.")] = None,
+    end: Annotated[
+        str | None, typer.Option(metavar="TIME", help="The latest time of a tick.")
+    ] = None,
 ) -> None:
-    """Create or replace a schedule that no program declares. It stays until you remove it."""
+    """Create or replace a dynamic schedule. It stays until you remove it."""
     job_options = json_object(options, "--options")
     if twice := sorted(job_options.keys() & {"kind", "queue"}):
         raise wrong("--options", f"--options can't contain {twice[0]}", f"use --{twice[0]}")
@@ -224,7 +228,7 @@ def backfill(
                 out, f"Enqueue {jobs} of the kind {plan['kind']} into the queue {plan['queue']}?"
             )
         session.if_interrupted = "Interrupted. Run the command again to see what is left."
-        # The previewed range, so that ticks that were missed since aren't included unseen.
+        # Use the previewed range, which leaves out ticks that were missed after the preview.
         result = await session.call(
             backfills.backfill, name, plan["since"], plan["until"], reason=reason
         )
@@ -297,7 +301,7 @@ def resume(
     only_preview: OnlyPreview = False,
     yes: Yes = False,
 ) -> None:
-    """Resume a schedule, or many after a preview. Backfill the ticks of the pause to run them."""
+    """Resume a schedule, or many after a preview. To run missed ticks, use backfill."""
     if name is not None and paused_since is not None:
         raise wrong("NAME", "NAME can't be combined with --paused-since", "leave out one of them")
     if (
@@ -317,7 +321,7 @@ def resume(
 
     async def work(session: Session) -> None:
         for out, (row, missed) in await session.parts(history.resume, schedule, reason=reason):
-            out.result(row, f"The schedule {schedule} is not paused.")
+            out.result(row, f"Resumed the schedule {schedule}.")
             _offer_backfill(out, missed)
 
     return run(context, work)
@@ -334,7 +338,10 @@ def remove(
     only_preview: OnlyPreview = False,
     yes: Yes = False,
 ) -> None:
-    """Delete a created or a retired schedule, or many created ones after a preview. Jobs stay."""
+    """Delete a dynamic or retired schedule, but not its jobs.
+
+    With --kind or --search, delete all matching dynamic schedules after a preview.
+    """
     if (schedule := _one_name(name, kind, search, only_preview)) is None:
         return _change_many(
             context, "remove", kind, search, reason=reason, only_preview=only_preview, yes=yes
@@ -359,7 +366,7 @@ def change_schedules(
     only_preview: OnlyPreview = False,
     yes: Yes = False,
 ) -> None:
-    """Give created schedules another kind or queue. It shows them and asks first."""
+    """Change the kind or queue of dynamic schedules, after a preview."""
     _change_many(
         context,
         "change",

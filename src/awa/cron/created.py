@@ -1,7 +1,7 @@
-"""Store the schedules that an application creates while it runs, such as one for each customer.
+"""Store dynamic schedules, which an application creates while it runs, for example per customer.
 
-They are rows of the same table as the declared ones, with the app `CREATED`. `store` changes one in
-a single statement, so it works on the connection of any library, with or without a transaction.
+They share a table with declared schedules, and have the app `CREATED`. `store` writes in a
+single statement, so it works on the connection of any library, with or without a transaction.
 """
 
 from collections.abc import Mapping
@@ -55,7 +55,7 @@ async def store(conn: Connection, schedule: Schedule) -> CronJob:
 async def store_by_kind(
     conn: Connection, schedule: Schedule, overrides: Mapping[str, Any]
 ) -> CronJob:
-    """Do the same with the options that workers publish for its task, except the `overrides` ones."""
+    """Store a schedule with its task's published options, unless `overrides` replaces them."""
     published = PublishedOptions()
     (job,) = await published.add_to(conn, [JobByName(*schedule.job, tuple(overrides))])
     warnings = published.warnings + await remarks.NewNames().about(conn, [job.options])
@@ -74,7 +74,10 @@ async def store_by_kind(
 async def store_in_fleet(
     databases: Databases, schedule: Schedule, chosen: str | None, home: str
 ) -> CronJob:
-    """Store a schedule in the `chosen` database, or where it is, or at `home`, and only there."""
+    """Store a schedule in one database, and remove it from the others.
+
+    Without a `chosen` database, an existing schedule stays where it is. A new one goes to `home`.
+    """
     outcome = await gather(databases, lambda _, conn: _stored_times(conn, schedule.name))
     log_gaps(databases, outcome)
     holders = [name for name, row in outcome.check().results.items() if row["app"] is not None]

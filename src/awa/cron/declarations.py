@@ -40,7 +40,7 @@ def tick_after(row: Mapping[str, Any], moment: datetime) -> datetime | None:
 
 
 def name_with_app(name: str, app: str) -> str | None:
-    """Return a schedule's name if another application has the plain one. None if it is too long."""
+    """Return `name@app`, for a name that another application has taken. None if it is too long."""
     return qualified if len(qualified := f"{name}@{app}") <= QUEUE_NAME_MAX_CHARS else None
 
 
@@ -61,8 +61,8 @@ async def declare(conn: Connection, app: str, schedules: Iterable[Schedule]) -> 
             if name != schedule.name:
                 log.warning(
                     "another application has a different schedule %s, or set_cron_job has created "
-                    "one, so that of %s is listed as %s, and both run; if one replaces the other, "
-                    "pause the old schedule",
+                    "one, so the schedule of %s is listed as %s, and both run; if one replaces the "
+                    "other, pause the old schedule",
                     schedule.name,
                     app,
                     name,

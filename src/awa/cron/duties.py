@@ -8,7 +8,7 @@ from awa.cron.service import DUE_MAX_SCHEDULES, fire_due, retire
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of schedules."""
+    """Return the maintenance tasks for schedules."""
     return [
         Duty("cron", 0.5, DUE_MAX_SCHEDULES, fire_due),
         Duty("cron-retirement", 10.0, ONCE, retire),

@@ -20,7 +20,7 @@ UPDATE awa.cron_ticks t
 
 
 -- name: forget_created_ticks
--- Deletes all but the last ticks of locked schedules. Each has its turn once in `keep` ticks.
+-- Deletes all but the last ticks of locked schedules. Each is pruned once every `keep` ticks.
 -- index: cron_jobs and cron_ticks primary keys
 -- params: names, keep
 WITH crowded AS MATERIALIZED (

@@ -1,7 +1,7 @@
 """Pause, resume, remove or change many schedules at once.
 
-Each database does it in one statement, and records one event. The code decides about the job and
-the existence of a declared schedule, so those can only be paused and resumed.
+Each database does it in one statement, and records one event. Declared schedules are defined in
+code, so they can only be paused and resumed.
 
 With the token of a preview, a change leaves out the schedules that have arrived since. It is
 refused unless the others are exactly those of the preview.
@@ -72,7 +72,7 @@ class Change:
 
     @property
     def subject(self) -> tuple[str | None, ...]:
-        """What a plan token is bound to. An age in `paused_since` is another time in each call."""
+        """What a plan token is bound to. Omits `paused_since`, because an age shifts over time."""
         return self.action, self.kind, self.search, self.to_kind, self.to_queue
 
 
@@ -87,7 +87,7 @@ class Sampled(TypedDict):
 class CronChange(Result):
     """The `count` of schedules that an `action` has changed, or would change, and a `sample`.
 
-    `unchanged` counts the selected ones that already were as wanted, and `declared` those that only
+    `unchanged` counts the selected schedules that needed no change, and `declared` those that only
     their code can change or remove. A preview has a `plan_token`. A pause that has changed
     schedules has the `paused_since` with which to resume them.
     """
@@ -294,14 +294,16 @@ def _schedules(pauses: list[Row]) -> str:
 
 
 async def _about_targets(conn: Connection, change: Change, groups: list[Row]) -> list[str]:
-    """Warn about what stays, a selection that is merged, and targets that no worker runs."""
+    """Warn about unchanged options, merged kinds or queues, and targets that no worker runs."""
     warnings = []
     if change.to_kind:
         kept = "arguments and options" if change.to_queue else "arguments, options and queue"
         warnings.append(f"Schedules keep their {kept}, whatever the new task declares.")
     for noun, new in ("kind", change.to_kind), ("queue", change.to_queue):
         if new and len(old := sorted({group[noun] for group in groups})) > 1:
-            warnings.append(f"Schedules with {len(old):,} {noun}s get the same one: {some(old)}.")
+            warnings.append(
+                f"Schedules with {len(old):,} {noun}s get the same {noun}: {some(old)}."
+            )
     workers = await run.rows(conn, "cron/workers")
     targets = {(change.to_kind or g["kind"], change.to_queue or g["queue"]) for g in groups}
     for kind, queue in sorted(targets) if workers else ():

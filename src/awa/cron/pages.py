@@ -68,7 +68,7 @@ async def preview_change(
     values = action, kind, search, to_kind, to_queue, paused_since
     fields = dict(zip(CHANGE_FIELDS, values, strict=True))
     context: dict[str, Any] = {"fields": fields, "problems": {}, "plan": None}
-    # The link of a finding names no target, which is no mistake of the reader.
+    # A finding links here without a target, so a missing target isn't shown as an error.
     is_filled = action != "change" or {"to_kind", "to_queue"} & request.query_params.keys()
     try:
         change = _read_change(fields) if is_filled and (kind or search or paused_since) else None
@@ -201,7 +201,7 @@ async def confirm_backfill(request: Request) -> Response:
 @router.post("/cron/trigger")
 @needs(Right.CHANGE)
 async def trigger(request: Request) -> Response:
-    """Enqueue its job now."""
+    """Enqueue a schedule's job now."""
     name = (await read_form(request)).one("name")
     async with changing(request) as conn:
         job = await service.trigger(conn, name)
@@ -216,7 +216,7 @@ async def trigger(request: Request) -> Response:
 @router.post("/cron/pause")
 @needs(Right.CHANGE)
 async def pause(request: Request) -> Response:
-    """Pause it."""
+    """Pause a schedule."""
     name = (await read_form(request)).one("name")
     async with changing(request) as conn:
         row = await service.pause(conn, name, actor_of(request).name)
@@ -227,7 +227,7 @@ async def pause(request: Request) -> Response:
 @router.post("/cron/remove")
 @needs(Right.CHANGE)
 async def remove(request: Request) -> Response:
-    """Delete it, if it is created or retired."""
+    """Delete a dynamic or retired schedule."""
     name = (await read_form(request)).one("name")
     await api.remove_one(request, name)
     return _to_list(request, f"The schedule {name} was removed.")
@@ -236,13 +236,13 @@ async def remove(request: Request) -> Response:
 @router.post("/cron/resume")
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
-    """Resume it."""
+    """Resume a schedule."""
     name = (await read_form(request)).one("name")
     async with changing(request) as conn:
         _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill
-        return go(request, "/cron/schedule", name=name, notice=f"The schedule {name} is resumed.")
-    return _to_list(request, f"The schedule {name} is resumed.")
+        return go(request, "/cron/schedule", name=name, notice=f"Resumed the schedule {name}.")
+    return _to_list(request, f"Resumed the schedule {name}.")
 
 
 def _to_list(request: Request, notice: str) -> Response:

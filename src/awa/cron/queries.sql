@@ -48,7 +48,8 @@ UPDATE awa.cron_jobs c SET last_error = %(error)s, next_fire_at = %(next)s WHERE
 
 
 -- name: follow_clock
--- Corrects the next tick of a schedule. A created one is then no longer ahead, so others follow.
+-- Corrects the next tick of a schedule. A dynamic schedule then no longer counts as ahead, which
+-- makes room for others in the next batch.
 -- params: name, seen, next, now
 UPDATE awa.cron_jobs c
    SET next_fire_at = %(next)s,

@@ -24,7 +24,7 @@ from awa.cron.expression import BOTH_DAYS, interval_parts, interval_s, is_timezo
 from awa.cron.pitfalls import pitfalls
 from awa.cron.ticks import EPOCH, UNBOUNDED, Bounds, next_tick
 
-# The app of the schedules that no program declares, because they were created while it ran.
+# The value of `app` for dynamic schedules, which no program declares.
 CREATED: Final = ""
 JITTER_MAX_S: Final = 7 * 24 * 3600
 BOUND_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)  # so that the ticks after it are valid dates
@@ -96,9 +96,9 @@ def make_schedule(
     if problems:
         raise invalid_fields("schedule", problems)
     expression, zone = _times(cron_expr, check_timezone(timezone))
-    # No request causes the jobs of a schedule.
+    # Use an empty context, because a schedule's jobs don't belong to the current request.
     job = context.call_with({}, prepare, args, check_options(cast("JobOptions", options)), tasks)
-    _refuse_per_job(job.options)  # those of a draft
+    _refuse_per_job(job.options)  # a draft brings its own options
     return Schedule(
         name=check_schedule_name(name),
         cron_expr=expression,
@@ -111,7 +111,7 @@ def make_schedule(
 
 
 def check_schedule_name(name: object, *, field: str = "name") -> str:
-    """Check the name of a schedule. The rules are those of queue names."""
+    """Check a schedule name, by the same rules as a queue name."""
     return check_queue(name, field=field)
 
 

@@ -142,7 +142,7 @@ async def fire_due(conn: Connection, now: datetime | None = None) -> int:
     """
     params = {"now": now, "max_rows": DUE_MAX_SCHEDULES}
     due = await run.rows(conn, "cron/due", params)
-    # A schedule must not run as a worker declared it that has stopped since the last check.
+    # Refresh the declarations first, in case a declaring worker has stopped since the last check.
     if due and await declarations.follow_workers(conn, now):
         due = await run.rows(conn, "cron/due", params)
     is_behind = False
@@ -273,7 +273,7 @@ async def _handle_error(conn: Connection, row: Row, problem: AwaError) -> None:
 
 
 def label_of(name: str, app: str) -> str:
-    """Return the name of a schedule in metrics. The created ones are many, so they share one."""
+    """Return a schedule's metric label. Dynamic schedules share one, because there can be many."""
     return CREATED_LABEL if app == CREATED else name
 
 
@@ -388,7 +388,7 @@ async def resume(
 async def remove(
     conn: Connection, name: str, *, reason: str | None = None, app: str | None = None
 ) -> CronJob:
-    """Delete a created or a retired schedule, and return it. Raises NotFound, Conflict."""
+    """Delete a dynamic or retired schedule, and return it. Raises NotFound, Conflict."""
     params = {"name": check_schedule_name(name), "reason": check_reason(reason)}
     if (removed := await run.value(conn, "awa.unset_schedule", params)) is not None:
         return from_json(removed)
@@ -445,7 +445,7 @@ def _document(row: Row) -> CronJob:
         try:
             when = row["cron_expr"], row["timezone"]
             upcoming += next_ticks(*when, upcoming[0], NEXT_FIRES - 1, Bounds.of(row))
-        except ValidationError as problem:  # the list of the others must still open
+        except ValidationError as problem:  # one invalid schedule must not break the list
             row["last_error"] = str(problem)
     if row["offset_s"] and row["next_fire_at"] is not None:
         offset = timedelta(seconds=row["offset_s"])

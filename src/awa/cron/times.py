@@ -37,7 +37,7 @@ def past_time(value: object, field: str, schedule: Mapping[str, Any]) -> datetim
 
 
 def range_end(value: object, field: str, schedule: Mapping[str, Any]) -> datetime:
-    """Do the same for the end of a range, where a date includes its whole day."""
+    """Read the end of a range like `past_time`, except that a date includes its whole day."""
     moment = past_time(value, field, schedule)
     if not (isinstance(value, str) and _DAY.fullmatch(value)) or moment > schedule["now"]:
         return moment

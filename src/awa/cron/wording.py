@@ -116,7 +116,8 @@ def _object_of(change: Change, count: int) -> str:
 
 
 def _left_out(change: Change, result: CronChange) -> str:
-    already = {"pause": "already paused", "resume": "not paused"}.get(change.action, "already so")
+    reasons = {"pause": "already paused", "resume": "not paused"}
+    already = reasons.get(change.action, "already up to date")
     others = (result["unchanged"], already), (result["declared"], "declared in code")
     words = ", ".join(f"{count:,} {reason}" for count, reason in others if count)
     return f" Left out: {words}." if words else ""
@@ -183,7 +184,11 @@ def _jobs(row: CronJob) -> Iterator[str]:
     if row["unique_opts"] is not None:
         yield "The jobs are unique, so a tick adds no job while another one holds its key."
     if expires := row["expires"]:
-        after = f"after {format_span(expires)}" if isinstance(expires, int | float) else None
-        yield f"A job that hasn't started expires {after or f'at {expires}'}."
-    each = "one job makes up for all" if row["missed"] == "coalesce" else "it catches up on all"
-    yield f"After a time without a maintenance leader, {each} due ticks."
+        if isinstance(expires, int | float):
+            yield f"A job that hasn't started expires after {format_span(expires)}."
+        else:
+            yield f"A job that hasn't started expires at {expires}."
+    if row["missed"] == "coalesce":
+        yield "If ticks pass while no maintenance leader runs, one job makes up for all of them."
+    else:
+        yield "If ticks pass while no maintenance leader runs, each of them gets a job afterwards."

@@ -48,7 +48,7 @@ class Selection:
             "--because",
             "--reason",
             metavar="CODE",
-            help=f"Only those that are kept for this, such as {', '.join(REASONS)}.",
+            help=f"Only dead letters with this reason, such as {', '.join(REASONS)}.",
         ),
     ] = None
     before: Annotated[

@@ -9,6 +9,6 @@ from awa.dead_letters.service import MAX_ROWS, retain
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of dead letters."""
+    """Return the maintenance tasks for dead letters."""
     keep_s = settings.dlq_retention_days * DAY_S
     return [Duty("dlq-retention", 60.0, MAX_ROWS, partial(retain, keep_s=keep_s))]

@@ -193,7 +193,7 @@ _LEADER: dict[str, Any] = {
 
 
 class RuntimePage(BaseModel):
-    """Runtimes, newest first, and the maintenance leader."""
+    """Worker and maintenance processes, newest first, and the maintenance leader."""
 
     model_config = shown({"items": [_RUNTIME], "next_cursor": None, "leader": _LEADER})
 
@@ -280,7 +280,7 @@ _STATS_EXAMPLE: dict[str, Any] = {
 @stats_router.get("", summary="Overview", **like(_STATS_EXAMPLE))
 @needs(Right.READ)
 async def show_overview(request: Request) -> Response:
-    """Return throughput, backlog, latency, operations, runtimes, storage, and the diagnosis."""
+    """Return throughput, backlog, latency, operations, processes, storage, and the diagnosis."""
     context = served(request)
     # Scripts check the effect of a change here, so they don't get kept counts.
     read = partial(_read_overview, context, finished={})

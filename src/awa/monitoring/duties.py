@@ -10,14 +10,14 @@ from awa.monitoring import service
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of monitoring."""
+    """Return the maintenance tasks for monitoring."""
     return [Duty("gauges", 5.0, ONCE, update_gauges)]
 
 
 async def update_gauges(conn: Connection, now: datetime | None = None) -> int:
-    """Update the cheap gauges, or all of them for OpenTelemetry, which makes no scrape."""
+    """Update the cheap gauges, or all of them for OpenTelemetry, which doesn't scrape."""
     if has_opentelemetry():
-        # The rollback keeps the planner settings of these queries from the other duties.
+        # Roll back, so that these queries' planner settings don't affect other maintenance tasks.
         async with conn.transaction(force_rollback=True):
             await service.update_gauges(conn)
         return 0

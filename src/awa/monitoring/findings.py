@@ -20,7 +20,7 @@ SEPARATE_MAX: Final = 10
 class Severity(StrEnum):
     """The rank of a finding.
 
-    A problem means that jobs fail for good or don't run. A warning needs action soon. A note
+    A problem means that jobs fail permanently or don't run. A warning needs action soon. A note
     reports a rule that somebody made on purpose.
     """
 

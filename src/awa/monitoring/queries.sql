@@ -27,7 +27,7 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 
 
 -- name: failed_kinds
--- Returns the kinds of the jobs that have just failed for good, with the latest job of each. A kind
+-- Returns the kinds with recent permanent failures, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
 -- workflow_kind is the kind of the workflows that most of the latest jobs made fail, if any.
 -- index: finished_jobs_failed_at, finished_jobs primary key; those of awa.failed_workflow_of

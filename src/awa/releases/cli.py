@@ -59,7 +59,10 @@ def pause(
     release: ReleaseName,
     reason: Reason = None,
     allow_unknown: Annotated[
-        bool, typer.Option("--allow-unknown", help="Also if none of its workers has started yet.")
+        bool,
+        typer.Option(
+            "--allow-unknown", help="Pause it even if none of its workers has started yet."
+        ),
     ] = False,
 ) -> None:
     """Stop the workers of a release from claiming jobs. Running jobs finish."""

@@ -77,7 +77,7 @@ class RuleRequest(RulePreviewRequest):
 
 
 class RuleChange(BaseModel):
-    """The new values of a rule. Those that are left out stay."""
+    """The new values of a rule. Omitted fields keep their values."""
 
     model_config = shown({"expires_at": "48h"})
 

@@ -255,7 +255,7 @@ def change(
     observe: Observe = None,
     reason: Reason = None,
 ) -> None:
-    """Change when a rule expires, or its numbers. What you leave out stays."""
+    """Change a rule's expiry, limits or thresholds. Omitted options keep their values."""
     numbers = _limits(max_running, rate) | _thresholds(failure_rate, min_attempts, max_open)
     numbers |= _given(observe=observe)
 

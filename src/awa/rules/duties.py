@@ -26,7 +26,7 @@ log = Log("awa.rules")
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of rules. Ended rules are kept as long as operations."""
+    """Return the maintenance tasks for rules. Ended rules are kept as long as operations."""
     keep_s = settings.batch_op_retention_days * 86_400
     return [
         Duty("rules", 0.5, STEP_MAX_JOBS, serve),
@@ -57,7 +57,7 @@ class Records:
 
     async def review(self, conn: Connection, now: datetime | None = None) -> int:
         """Log the rules that can't be evaluated, and delete the records that a rule no longer
-        needs. Returns 1 if there are many.
+        needs. Returns 1 if it deleted so many that it should run again at once.
         """
         active = await run.value(conn, "rules/active_ids")
         self._after = {rule: self._after.get(rule, 0) for rule in active}

@@ -126,7 +126,7 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
 @router.post("/rules/{id}/change")
 @needs(Right.CHANGE)
 async def change(request: Request, id: str) -> Response:
-    """Change its expiry or its numbers."""
+    """Change a rule's expiry, limits or thresholds."""
     posted = await read_form(request)
     stored = await service.get(target_of(request), id)
     names = [name for name, _, _ in _changeable(stored["action"])]
@@ -146,7 +146,7 @@ async def change(request: Request, id: str) -> Response:
 @router.post("/rules/{id}/end")
 @needs(Right.CHANGE)
 async def end(request: Request, id: str) -> Response:
-    """End it."""
+    """End a rule."""
     posted = await read_form(request)
     text = posted.get("spread").strip()
     spread = duration(text) if text else None

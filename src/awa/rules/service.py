@@ -168,7 +168,7 @@ async def create(
     allow_all: bool = False,
     settings: Settings | None = None,
 ) -> StoredRule:
-    """Create a rule, and return it when no job can start against it.
+    """Create a rule, and return it once no job can start in violation of it.
 
     `unconfirmed` lists the workers that didn't confirm in time. Raises ValidationError, and
     Conflict if too many rules are active.

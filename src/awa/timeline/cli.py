@@ -36,7 +36,10 @@ def events(
     ] = None,
     action: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help=f"Only {', '.join(TYPES)}, or such as queue.paused."),
+        typer.Option(
+            metavar="NAME",
+            help=f"Only this action (such as queue.paused) or type: {', '.join(TYPES)}.",
+        ),
     ] = None,
     subject: Annotated[
         str | None, typer.Option(metavar="NAME", help="Only about this name or id.")

@@ -84,7 +84,7 @@ class Wanted:
         subject: object = None,
         zone: tzinfo | None = UTC,
     ) -> Self:
-        """Check the conditions. A time of day is in `zone`; None is that of this machine."""
+        """Check the conditions. A time of day is in `zone`, or in local time if that is None."""
         start, end = _time(since, "since", zone), _time(until, "until", zone)
         if start and end and start >= end:
             raise invalid_field("until", f"must be later than since, {with_zone(start)}")
@@ -131,7 +131,7 @@ async def page(
 
 
 async def export(databases: Databases, conditions: Wanted, form: Format) -> AsyncIterator[bytes]:
-    """Return the blocks of a file with all events. Raises an error before the first, if it can."""
+    """Return the blocks of a file with all events. Reads the first page now, to fail early."""
     names = ("database", *COLUMNS) if is_fleet(databases) else COLUMNS
     read = partial(page, databases, conditions, limit=PAGE_MAX_ROWS, complete=True)
 

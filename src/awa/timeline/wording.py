@@ -185,8 +185,8 @@ def _selection(details: Mapping[str, Any]) -> str:
     jobs = f"jobs {', '.join(phrases)}" if phrases else "all jobs"
     name = details.get("op_kind") or details.get("rule_action")
     continued = details.get("continues")
-    rest = f", as the rest of operation {continued[:SHORT_ID_CHARS]}" if continued else ""
-    return change_words(str(name), jobs, spec) + rest
+    continuation = f", continuing the operation {continued[:SHORT_ID_CHARS]}" if continued else ""
+    return change_words(str(name), jobs, spec) + continuation
 
 
 def _condition(field: str) -> str:

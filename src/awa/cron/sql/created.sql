@@ -29,7 +29,7 @@ END $$;
 DROP FUNCTION IF EXISTS awa.set_schedule(text, text, int, text, text, int, text, text, timestamptz,
                                          timestamptz, timestamptz, timestamptz[]);
 
--- Creates or replaces a schedule that no program declares, and returns it as awa.schedule_json.
+-- Creates or replaces a dynamic schedule, and returns it as awa.schedule_json.
 -- Returns null, and changes nothing, if the caller has to read awa.schedule_times again.
 -- moves: nothing -> available
 -- index: cron_jobs primary key
@@ -87,7 +87,7 @@ BEGIN
     RETURN awa.schedule_json(p_name, true);
 END $$;
 
--- Deletes a schedule that no program declares, and returns it as awa.schedule_json, or null.
+-- Deletes a dynamic schedule, and returns it as awa.schedule_json, or null.
 -- index: cron_jobs primary key
 -- A producer can't read jobs, so it doesn't get the job of the schedule either.
 CREATE OR REPLACE FUNCTION awa.unset_schedule(p_name text, p_reason text) RETURNS text

@@ -29,7 +29,7 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
     )
     detail = "Your application, awa serve and handlers that call the client need further ones."
     if unknown := tightest["not_counted"]:
-        processes = quantity(unknown, "runtime")
+        processes = "1 process" if unknown == 1 else f"{unknown:,} processes"
         detail += f" Not counted: {processes} behind a pooler or of an older release."
     if in_deploy < allowed:
         return [Finding("connections", Severity.OK, title, detail)]

@@ -63,7 +63,7 @@ def about_crashes(facts: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _running_kinds(crashes: list[Row]) -> str:
-    """Name the kinds that were running, those of the most crashes first."""
+    """Name the kinds that were running, ordered by their number of crashes."""
     counts = Counter(kind for crash in crashes for kind in crash["kinds"]).most_common()
     names = [f"{kind} (in {times:,})" if crashes[1:] else kind for kind, times in counts]
     return f" Kinds that were running: {some(names)}." if names else ""
@@ -131,7 +131,7 @@ def _culprits(jobs: list[Row]) -> Iterator[Finding]:
                 "culprit",
                 Severity.PROBLEM,
                 f"More jobs of the kind {kind} killed their worker",
-                f"Awa stopped {quantity(len(further), 'more job')} for good: {some(further)}.",
+                f"Awa stopped {quantity(len(further), 'more job')} permanently: {some(further)}.",
                 next_step,
                 f"awa job list {quote(word('kind', kind) + ' state:failed error:killed')}",
                 subject=f"kind:{kind}",

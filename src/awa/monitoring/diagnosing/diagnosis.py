@@ -192,7 +192,7 @@ def _maintenance(facts: Mapping[str, Any]) -> Iterator[Finding]:
             "no_leader",
             Severity.PROBLEM,
             NO_LEADER,
-            "Scheduled jobs, retries and cron jobs don't start, batch operations don't proceed, "
+            "Scheduled jobs, retries and cron jobs don't start, bulk operations don't proceed, "
             f"and the jobs of crashed workers aren't recovered.{last_run}",
             "Start a maintenance process, or a worker with the role maintenance.",
             "awa maintenance run",
@@ -201,12 +201,15 @@ def _maintenance(facts: Mapping[str, Any]) -> Iterator[Finding]:
         return
     leads_s = (facts["now"] - leader["acquired_at"]).total_seconds()
     if leads_s > statistics.STALE_S and (idle_s is None or idle_s > statistics.STALE_S):
-        latest = "There are none" if idle_s is None else f"The latest are {format_span(idle_s)} old"
+        if idle_s is None:
+            detail = "There are no statistics, so current rates are unknown."
+        else:
+            detail = f"The statistics are {format_span(idle_s)} old, so current rates are unknown."
         yield Finding(
             "old_statistics",
             Severity.WARNING,
             "The maintenance leader doesn't update the statistics",
-            f"{latest}, so current rates are unknown.",
+            detail,
             "Check the leader's log for errors.",
             page="runtimes",
         )
@@ -238,11 +241,12 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
             for row in facts["trouble"]
             if row["stale"]
         ]
+        processes = "1 process" if stale == 1 else f"{stale:,} processes"
         yield Finding(
             "stale_runtimes",
             Severity.WARNING,
-            f"{quantity(stale, 'runtime')} stopped sending heartbeats",
-            f"Silent: {some(silent)}. A runtime without heartbeats has crashed, is overloaded or "
+            f"{processes} stopped sending heartbeats",
+            f"Silent: {some(silent)}. A process without heartbeats has crashed, is overloaded or "
             "can't reach the database.",
             "Check its log. If it has crashed, the maintenance leader recovers its jobs.",
             page="runtimes",

@@ -40,7 +40,7 @@ def queries() -> dict[str, Query[Any]]:
 
 
 def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
-    """Report jobs that have failed for good, and queues in which many attempts fail."""
+    """Report jobs that have failed permanently, and queues in which many attempts fail."""
     yield from _failed(facts["failed"], facts["rules"])
     # Each queue is judged by itself, so that a busy, healthy queue can't hide a failing one.
     for queue, share in _failing(facts["recent"]).items():
@@ -74,7 +74,7 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,
-            f"{title} of the kind {row['kind']} fail for good",
+            f"{title} of the kind {row['kind']} fail permanently",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
             f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
             f"Read the errors, and retry {retried} when the cause is fixed.{why_hint}",
@@ -133,7 +133,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     kinds = _failing_kinds(queue, facts)
     if any(crash["age_s"] < FAILURE_WINDOW_S for crash in facts["crashes"]):
         detail += " Some may have been lost in the crash of a worker."
-        kinds = []  # they may only have been the neighbours of its cause
+        kinds = []  # these kinds may only have shared a process with the job that crashed
     detail += f" Kinds: {some(kinds)}." if kinds else ""
     unguarded = {name: offer for name in kinds if (offer := offers.breaker(facts["rules"], name))}
     offer = next((breaker for name, breaker in unguarded.items() if by_kind[name]["retried"]), None)

@@ -1,4 +1,4 @@
-"""The findings about sequential keys that stand still because of a failure.
+"""Findings about sequential keys that a failure has blocked.
 
 They name jobs instead of keys, because a key may be made of a secret.
 """

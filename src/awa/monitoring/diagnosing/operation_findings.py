@@ -1,4 +1,4 @@
-"""Findings about operations and rules, so that none that needs a person is forgotten."""
+"""Findings about operations and rules that need an operator's attention."""
 
 from collections.abc import Iterator, Mapping
 from datetime import datetime

@@ -108,7 +108,7 @@ def _after_a_deploy(waited_s: float) -> Severity:
 
 
 async def sample_backlogs(conn: Connection, facts: Mapping[str, Any], backlogs: Backlogs) -> Row:
-    """Return the facts that need a look at the jobs of delayed queues and of rules."""
+    """Return the facts that require reading the jobs of delayed queues and of rules."""
     return {
         "rule_values": await described_states(conn, facts["rule_values"]),
         "tags": await _dominating_tags(conn, facts, backlogs),

@@ -17,12 +17,12 @@ _STATES: Final = {
     "breaker_open": (
         Severity.PROBLEM,
         "A circuit breaker is open for {}",
-        "Check the service that they call. They start again by themselves when it is back.",
+        "Check the service that these jobs call. They resume automatically when it is back.",
     ),
     "flood": (
         Severity.NOTE,
-        "Other jobs pass a flood of {}",
-        "Nothing is needed, unless these jobs must finish sooner. Then add workers.",
+        "Other jobs are served ahead of a flood of {}",
+        "No action is needed. If these jobs must finish sooner, add workers.",
     ),
     "rule_observes": (
         Severity.NOTE,
@@ -51,7 +51,7 @@ def about_values(states: list[Row]) -> Iterator[Finding]:
 
 
 def _codes(state: Row) -> tuple[str, ...]:
-    """Return the findings of a state. An overdue breaker is still open, so that one doesn't end."""
+    """Return a state's finding codes. An overdue breaker is still open, so it has both codes."""
     if state["observe"]:
         return ("rule_observes",)
     if state["action"] == "fair":

@@ -72,7 +72,7 @@ def unserved_query() -> Query[list[Row]]:
 
 
 def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
-    """Report created schedules that a deploy has left behind, once for each kind."""
+    """Report dynamic schedules whose jobs no worker would run, once for each kind."""
     for kind in dict.fromkeys(row["kind"] for row in unserved):
         rows = [row for row in unserved if row["kind"] == kind]
         first, queues = rows[0], sorted(row["queue"] for row in rows)
@@ -85,8 +85,12 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             code, target = "schedules_of_unknown_kind", ["--to-kind", "NEW_KIND"]
             title = f"No worker knows the kind {kind} of {schedules}"
             close = nearest(kind, first["known_kinds"])
-            step = "If the task was renamed, change their kind. Otherwise remove them, or start "
-            step += f"its worker. A similar kind is {close}." if close else "its worker."
+            step = (
+                "If the task was renamed, change their kind. Otherwise remove them, or start "
+                "its worker."
+            )
+            if close:
+                step += f" A similar kind is {close}."
         words = ["change", "--kind", kind, *target]
         # Schedules can't be selected by their queue, so the change would also move these.
         elsewhere = sorted(set(first["scheduled_queues"]) - {*queues, _new_queue(first)})

@@ -42,7 +42,7 @@ SELECT u.kind, u.queue, s.*,
 
 
 -- name: dynamic_schedules
--- Returns the names of the schedules that no code declares, as one array.
+-- Returns the names of the dynamic schedules, as one array.
 -- index: cron_jobs primary key
 -- bound: max_rows
 -- params: max_rows

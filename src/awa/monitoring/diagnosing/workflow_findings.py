@@ -39,7 +39,7 @@ def about_workflows(
             "workflows_changed",
             Severity.PROBLEM,
             f"The deployed code doesn't fit {quantity(count, 'open workflow')} of the kind {kind}",
-            "They raise WorkflowChanged, and are retried until they have no attempts left.",
+            "Each replay raises WorkflowChanged, and is retried until no attempts are left.",
             "Roll back, or deploy code that passes this check.",
             "awa workflow check MODULE:CLIENT --strict",
             subject=kind,

@@ -56,7 +56,7 @@ NAMED_MAX_FINDINGS: Final = 100
 RETRY_FIRST_S: Final = 4.0
 RETRY_MAX_S: Final = 300.0
 KEEP_S: Final = 24 * 60 * 60.0
-# How long the end of a term waits for a notice that is on its way.
+# How long a leader that steps down waits for a notice that is being sent.
 STOP_MAX_S: Final = 2.0
 
 log = Log("awa")
@@ -183,7 +183,7 @@ async def _outcome(conn: Connection, notice: Row) -> str | None:
         return last
     return (
         f"It opened {event['openings']:,} times. Most jobs delayed at one time: "
-        f"{event['most_delayed']:,}. Failed in all: {event['failed']:,}. The last time: {last}"
+        f"{event['most_delayed']:,}. Failed in total: {event['failed']:,}. The last time: {last}"
     )
 
 

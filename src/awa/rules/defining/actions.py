@@ -24,7 +24,7 @@ Expiry: TypeAlias = datetime | timedelta | Literal["never"] | str | None
 
 NEVER: Final = "never"
 LIFETIME_MAX: Final = timedelta(days=365_250)
-# Each claim compares its jobs with them. `awa.check_rule` has the same number.
+# Lists are short, because each claim compares its jobs with them. `awa.check_rule` has this limit.
 LIST_MAX_COUNT: Final = 100
 
 REFUSED_FIELDS: Final = {

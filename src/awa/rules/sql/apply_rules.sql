@@ -93,7 +93,7 @@ BEGIN
 END $$;
 
 -- Parks locked available jobs for a rule. They keep their state, and with it their unique keys, and
--- give up the places of their concurrency keys. Jobs that aren't due yet are left as they are.
+-- give up the permits of their concurrency keys. Jobs that aren't due yet are left as they are.
 -- moves: available -> available (held)
 -- index: ready_entries (lane_id, lane_seq), deferred_jobs and rule_jobs primary keys
 -- bound: the given rows

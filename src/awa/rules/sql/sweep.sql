@@ -171,7 +171,7 @@ BEGIN
 END $$;
 
 -- Puts held jobs, locked by the caller, at the end of their lanes, in the order in which they were
--- due. Jobs with a concurrency key wait for a place again.
+-- due. Jobs with a concurrency key wait for a permit again.
 -- moves: available (held) -> available
 -- index: those of awa.make_ready
 -- bound: the given rows
