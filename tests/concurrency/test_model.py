@@ -40,7 +40,7 @@ async def test_features_keep_their_promises_in_random_combinations(database_url,
 @pytest.mark.storage
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-async def test_created_schedules_keep_their_promises_among_other_features(
+async def test_dynamic_schedules_keep_their_promises_among_other_features(
     database_url, conn
 ) -> None:
     async with open_stage(database_url, conn) as stage:

@@ -6,7 +6,7 @@ import pytest
 
 import awa
 from awa.core.db import run
-from awa.cron import backfill, created, history
+from awa.cron import backfill, dynamic, history
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from tests.cron.kit import START, created_at, enqueued, hours
@@ -24,7 +24,7 @@ def store(request, conn):
     async def store(expr, **times):
         schedule = make_schedule("r", expr, JOB, options={}, **times)
         if request.param == "created":
-            await created.store(conn, schedule)
+            await dynamic.store(conn, schedule)
         else:
             await cron.declare(conn, "shop", [schedule])
         return await cron.get(conn, "r")

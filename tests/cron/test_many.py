@@ -16,7 +16,7 @@ TOKENS = parse_tokens(["olga:operator:operator-token-0123456789"])
 
 @pytest.fixture
 async def schedules(client, conn):
-    """Three created schedules, and the declared one `report`."""
+    """Three dynamic schedules, and the declared one `report`."""
     await declare(conn)
     for name in "Acme-1", "acme-2":
         await client.set_cron_job(name, "@hourly", JOB)
@@ -120,7 +120,7 @@ def test_commands_show_the_schedules_and_ask(awa):
     )
 
 
-async def test_operator_removes_created_schedules_and_chooses_no_kind(new_api, conn, schedules):
+async def test_operator_removes_dynamic_schedules_and_chooses_no_kind(new_api, conn, schedules):
     api = new_api(tokens=TOKENS, token="operator")
     await conn.execute("UPDATE awa.cron_jobs SET retired_at = now() WHERE app <> ''")
     assert (await api.delete("/api/cron/report")).status_code == 403

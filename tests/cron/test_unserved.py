@@ -1,4 +1,4 @@
-"""The diagnosis reports created schedules that a deploy has left behind, before their tick."""
+"""The diagnosis reports dynamic schedules that a deploy has left behind, before their tick."""
 
 import pytest
 

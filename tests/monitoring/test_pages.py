@@ -11,7 +11,7 @@ from tests.fixtures.pages import Visitor
 EMPTY = {
     "/queues": "No queues yet",
     "/kinds": "No kinds yet",
-    "/runtimes": "No runtimes",
+    "/runtimes": "No processes",
     "/queues?search=x": "No queue has “x” in its name",
     "/kinds?search=x": "No kind has “x” in its name",
 }

@@ -32,7 +32,7 @@ OLDER_COMMIT = RELEASES[-1]
 # The releases that began a format of the data.
 FORMATS = tuple(RELEASES[number] for number in (0, 1, 3, 5, 9, 10, 11))
 WITH_WORKFLOWS = RELEASES[3:]
-# The last release without strict order and created schedules.
+# The last release without strict order and dynamic schedules.
 BEFORE_STRICT_ORDER = RELEASES[9]
 # The last release without `set_kind`, `dedupe` and `set_concurrency`.
 BEFORE_REPAIR_KINDS = RELEASES[4]

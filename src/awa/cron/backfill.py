@@ -20,7 +20,7 @@ from awa.core.fleet.gather import Gathered
 from awa.core.logs import Log
 from awa.core.rows import Result
 from awa.cron import history, service
-from awa.cron.schedule import CREATED, check_schedule_name
+from awa.cron.schedule import DYNAMIC_APP, check_schedule_name
 from awa.cron.service import CronJob
 from awa.cron.ticks import Bounds, ticks_between
 from awa.cron.times import local_time, past_time, range_end
@@ -166,7 +166,7 @@ async def _enqueue(conn: Connection, name: str) -> tuple[list[int], bool]:
         log.info("the backfill of the schedule %s will be continued: %s", name, problem)
         return [], False
     if ids:
-        app = await service.app_of(conn, name) or CREATED
+        app = await service.app_of(conn, name) or DYNAMIC_APP
         service.FIRED.add(len(ids), service.label_of(name, app))
     return ids, more
 

@@ -12,7 +12,7 @@ from awa.core.json import with_long_integers
 from awa.core.query.searching.search_words import instant
 from awa.core.units.formatting import quantity
 from awa.cron import backfill as backfills
-from awa.cron import created, history, many, service, wording
+from awa.cron import dynamic, history, many, service, wording
 from awa.cron.history import SHOWN_TICKS, CronHistory
 from awa.cron.many import Action, Change, CronChange
 from awa.cron.schedule import check_schedule_name, make_schedule
@@ -144,7 +144,7 @@ def set_schedule(
     require_choice(context, allow_all=False)
 
     async def work(session: Session) -> None:
-        for out, row in await session.parts(created.store_by_kind, schedule, job_options):
+        for out, row in await session.parts(dynamic.store_by_kind, schedule, job_options):
             out.result(row, wording.schedule_words(row)[0])
 
     run(context, work)

@@ -20,14 +20,14 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
     from awa.core.fleet.placement import Key
-    from awa.cron import backfill, created, history, many, service, times
+    from awa.cron import backfill, dynamic, history, many, service, times
     from awa.cron.backfill import Backfill
     from awa.cron.history import CronHistory
     from awa.cron.many import CronChange
     from awa.cron.service import CronJob
 else:
     backfill = lazy.module("awa.cron.backfill")
-    created = lazy.module("awa.cron.created")
+    dynamic = lazy.module("awa.cron.dynamic")
     Connection = lazy.hint("awa.core.db.run", "Connection")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
     history = lazy.module("awa.cron.history")
@@ -193,7 +193,7 @@ class CronMethods(ClientBase):
             options=options,
         )
         if name in self.schedules:
-            raise created.declared_in_code(name, self.app)
+            raise dynamic.declared_in_code(name, self.app)
         for pitfall in schedule.pitfalls():
             warn(UserWarning(f"the expression {cron_expr!r} of a schedule: {pitfall}"))
         if connection is None:
@@ -201,7 +201,7 @@ class CronMethods(ClientBase):
         if database is not None:
             raise invalid_field("database", "can't be combined with connection")
         async with self._callers_connection(connection) as conn:
-            return await created.store(conn, schedule)
+            return await dynamic.store(conn, schedule)
 
     async def _place_schedule(
         self, schedule: Schedule, key: Key | None, database: str | None
@@ -209,7 +209,7 @@ class CronMethods(ClientBase):
         if database is not None:
             raise invalid_field("database", "needs a fleet, and this client has one database")
         async with self.connection() as conn:
-            return await created.store(conn, schedule)
+            return await dynamic.store(conn, schedule)
 
     def _callers_connection(self, connection: object) -> AbstractAsyncContextManager[Connection]:
         """Use the argument `connection`. `AsyncClient` knows the libraries that it may be from."""

@@ -19,7 +19,7 @@ UPDATE awa.cron_ticks t
    AND t.check_at <= coalesce(%(now)s::timestamptz, now())  -- so that the join reads no old ticks
 
 
--- name: forget_created_ticks
+-- name: forget_dynamic_ticks
 -- Deletes all but the last ticks of locked schedules. Each is pruned once every `keep` ticks.
 -- index: cron_jobs and cron_ticks primary keys
 -- params: names, keep
@@ -50,7 +50,7 @@ WITH crowded AS MATERIALIZED (
      WHERE c.fired_count + c.skipped_count > %(keep)s
        AND NOT EXISTS (SELECT FROM awa.cron_ticks q WHERE q.name = c.name AND q.state = 'queued')
      LIMIT 1 FOR UPDATE OF c SKIP LOCKED
-), noted AS (
+), updated_schedule AS (
     UPDATE awa.cron_jobs c
        SET recorded_since = greatest(c.recorded_since, k.tick + interval '1 second')
       FROM crowded k WHERE c.name = k.name

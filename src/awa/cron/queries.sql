@@ -26,8 +26,8 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_
  ORDER BY c.next_fire_at LIMIT %(max_rows)s
 
 
--- name: due_created
--- Locks and returns created schedules that are due, except those of an open transaction.
+-- name: due_dynamic
+-- Locks and returns dynamic schedules that are due, except those of an open transaction.
 -- index: cron_jobs_due
 -- bound: max_rows
 -- params: now (null: the clock), max_rows

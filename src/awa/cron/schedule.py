@@ -25,7 +25,7 @@ from awa.cron.pitfalls import pitfalls
 from awa.cron.ticks import EPOCH, UNBOUNDED, Bounds, next_tick
 
 # The value of `app` for dynamic schedules, which no program declares.
-CREATED: Final = ""
+DYNAMIC_APP: Final = ""
 JITTER_MAX_S: Final = 7 * 24 * 3600
 BOUND_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)  # so that the ticks after it are valid dates
 

@@ -30,7 +30,7 @@ from awa.core.rows import Result
 from awa.core.telemetry.metrics import Counter
 from awa.cron import declarations
 from awa.cron.declarations import expression_of, tick_after
-from awa.cron.schedule import CREATED, Missed, check_schedule_name, explain
+from awa.cron.schedule import DYNAMIC_APP, Missed, check_schedule_name, explain
 from awa.cron.ticks import Bounds, latest_tick, next_ticks
 from awa.toolkit import merge
 from awa.toolkit.fleet import takes_target
@@ -49,8 +49,8 @@ BATCH_MAX_SCHEDULES: Final = 500
 BATCH_MAX_TICKS: Final = 2_000
 # After this time, the rest of a batch with errors is left for the next one.
 BATCH_MAX_S: Final = 2.0
-CREATED_KEEP_TICKS: Final = 100
-CREATED_LABEL: Final = "(created)"
+DYNAMIC_KEEP_TICKS: Final = 100
+DYNAMIC_LABEL: Final = "(created)"
 CATCH_UP_MAX_TICKS: Final = 100
 NEXT_FIRES: Final = 5
 
@@ -149,7 +149,7 @@ async def fire_due(conn: Connection, now: datetime | None = None) -> int:
     for row in due:
         is_behind = await _fire(conn, row) or is_behind
     async with conn.transaction():
-        dynamic_count = await _fire_created(conn, now)
+        dynamic_count = await _fire_dynamic(conn, now)
     return DUE_MAX_SCHEDULES if is_behind else min(len(due) + dynamic_count, DUE_MAX_SCHEDULES)
 
 
@@ -159,17 +159,17 @@ class _Firing(NamedTuple):
     following: datetime | None
 
 
-async def _fire_created(conn: Connection, now: datetime | None) -> int:
-    """Run a batch of created schedules, and return the same as `fire_due`."""
-    due = await run.rows(conn, "cron/due_created", {"now": now, "max_rows": BATCH_MAX_SCHEDULES})
+async def _fire_dynamic(conn: Connection, now: datetime | None) -> int:
+    """Run a batch of dynamic schedules, and return the same as `fire_due`."""
+    due = await run.rows(conn, "cron/due_dynamic", {"now": now, "max_rows": BATCH_MAX_SCHEDULES})
     if not due:
         return 0
     batch, invalid = await asyncio.to_thread(_plan_batch, due)
     for row, problem in invalid:
         await _handle_error(conn, row, problem)
     await _fire_together(conn, batch, time.monotonic() + BATCH_MAX_S)
-    params = {"names": [firing.row["name"] for firing in batch], "keep": CREATED_KEEP_TICKS}
-    await run.count(conn, "cron/forget_created_ticks", params)
+    params = {"names": [firing.row["name"] for firing in batch], "keep": DYNAMIC_KEEP_TICKS}
+    await run.count(conn, "cron/forget_dynamic_ticks", params)
     is_behind = any(following and following <= row["now"] for row, _, following in batch)
     return DUE_MAX_SCHEDULES if is_behind else len(due)
 
@@ -211,7 +211,7 @@ async def _fire_together(conn: Connection, batch: list[_Firing], until_s: float)
     }
     try:
         async with conn.transaction():
-            FIRED.add(await run.value(conn, "awa.fire_schedules", params), CREATED_LABEL)
+            FIRED.add(await run.value(conn, "awa.fire_schedules", params), DYNAMIC_LABEL)
     except AwaError as problem:
         if not batch or not _is_of_one_schedule(problem):
             raise
@@ -274,7 +274,7 @@ async def _handle_error(conn: Connection, row: Row, problem: AwaError) -> None:
 
 def label_of(name: str, app: str) -> str:
     """Return a schedule's metric label. Dynamic schedules share one, because there can be many."""
-    return CREATED_LABEL if app == CREATED else name
+    return DYNAMIC_LABEL if app == DYNAMIC_APP else name
 
 
 async def retire_unused(conn: Connection, now: datetime | None = None) -> int:
@@ -296,7 +296,7 @@ async def follow_clock(conn: Connection, now: datetime | None = None) -> int:
         except ValidationError as problem:
             await _handle_error(conn, row, problem)
             continue
-        if following < due_at or row["app"] == CREATED:
+        if following < due_at or row["app"] == DYNAMIC_APP:
             tick = {"name": row["name"], "seen": due_at, "next": following, "now": row["now"]}
             changed += await run.count(conn, "cron/follow_clock", tick)
     return changed

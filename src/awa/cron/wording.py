@@ -79,7 +79,8 @@ def backfill_words(result: Backfill) -> str:
     """Describe what a backfill has done."""
     if not result["ticks"]:
         return (
-            f"No job was enqueued, because the schedule {result['name']} has no missed ticks here."
+            f"No job was enqueued, because the schedule {result['name']} has no missed ticks in "
+            "this range."
         )
     words = f"Backfilled {quantity(len(result['ticks']), 'tick')} of the schedule {result['name']}"
     words += f": enqueued {quantity(len(result['job_ids']))} into the queue {result['queue']}."

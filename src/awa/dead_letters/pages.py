@@ -107,8 +107,8 @@ async def purge(request: Request) -> Response:
         current = await service.count_to_change(conn, chosen)
     if current > previewed:
         changed = (
-            f"There are now {formatting.quantity(current, 'dead letter')}, not {previewed:,}. Nothing was "
-            "changed. Check the new number."
+            f"There are now {formatting.quantity(current, 'dead letter')}, not {previewed:,}. "
+            "Nothing was changed. Check the new number."
         )
         return await _ask(request, chosen, status=409, refusal=changed)
     if not is_typed(form, previewed):

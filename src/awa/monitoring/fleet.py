@@ -128,23 +128,21 @@ def joined(findings: Sequence[Finding]) -> list[Finding]:
             groups += [[finding] for finding in group]
         else:
             groups.append(group)
-    return [
-        replace(
-            _for_all(first),
-            title=f"{', '.join(str(finding.database) for finding in (first, *others))}: {first.title}",
-            detail=" ".join(
-                f"{finding.database}: {finding.detail}" for finding in (first, *others)
-            ),
-            queues=tuple(
-                dict.fromkeys(name for finding in (first, *others) for name in finding.queues)
-            ),
-            database=None,
-            job_id=None,
-        )
-        if others
-        else first
-        for first, *others in groups
-    ]
+    return [_merged(group) for group in groups]
+
+
+def _merged(group: list[Finding]) -> Finding:
+    first = group[0]
+    if len(group) == 1:
+        return first
+    return replace(
+        _for_all(first),
+        title=f"{', '.join(str(finding.database) for finding in group)}: {first.title}",
+        detail=" ".join(f"{finding.database}: {finding.detail}" for finding in group),
+        queues=tuple(dict.fromkeys(name for finding in group for name in finding.queues)),
+        database=None,
+        job_id=None,
+    )
 
 
 def _for_all(finding: Finding) -> Finding:

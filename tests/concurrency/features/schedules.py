@@ -1,4 +1,4 @@
-"""Episodes in which created schedules enqueue the jobs that the other features act on."""
+"""Episodes in which dynamic schedules enqueue the jobs that the other features act on."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,6 +1,6 @@
 """Guards of schedules."""
 
-from tests.concurrency import test_backfill_races, test_created_races, test_cron_races
+from tests.concurrency import test_backfill_races, test_cron_races, test_dynamic_races
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
@@ -50,45 +50,45 @@ MUTATIONS = (
         test_backfill_races.test_two_leaders_enqueue_the_ticks_of_an_interrupted_backfill_once,
     ),
     Mutation(
-        "a leader locks the created schedules that it fires",
-        (Rewrite("cron/due_created", "FOR UPDATE SKIP LOCKED", ""),),
-        test_created_races.test_two_leaders_fire_a_created_schedule_once,
+        "a leader locks the dynamic schedules that it fires",
+        (Rewrite("cron/due_dynamic", "FOR UPDATE SKIP LOCKED", ""),),
+        test_dynamic_races.test_two_leaders_fire_a_dynamic_schedule_once,
     ),
     Mutation(
-        "a paused created schedule doesn't fire",
-        (Rewrite("cron/due_created", "AND c.paused_at IS NULL", ""),),
-        test_created_races.test_other_schedules_tick_while_many_are_paused,
+        "a paused dynamic schedule doesn't fire",
+        (Rewrite("cron/due_dynamic", "AND c.paused_at IS NULL", ""),),
+        test_dynamic_races.test_other_schedules_tick_while_many_are_paused,
     ),
     Mutation(
         "a change of many schedules checks each again when it locks it",
-        (Rewrite("cron/created", "ORDER BY c.name FOR UPDATE", ""),),
-        test_created_races.test_change_of_many_leaves_a_schedule_that_no_longer_matches,
+        (Rewrite("cron/dynamic", "ORDER BY c.name FOR UPDATE", ""),),
+        test_dynamic_races.test_change_of_many_leaves_a_schedule_that_no_longer_matches,
     ),
     Mutation(
         "a confirmed change of many schedules compares the locked ones with its preview",
-        (Rewrite("cron/created", "checksum <> p_checksum", "false"),),
-        test_created_races.test_confirmed_change_compares_its_schedules_again_under_their_locks,
+        (Rewrite("cron/dynamic", "checksum <> p_checksum", "false"),),
+        test_dynamic_races.test_confirmed_change_compares_its_schedules_again_under_their_locks,
     ),
     Mutation(
         "a schedule is resumed only with a tick of its present times",
-        (Rewrite("cron/created", "AND nexts ? awa.times_key(c)", ""),),
-        test_created_races.test_resume_leaves_a_schedule_whose_times_have_just_changed,
+        (Rewrite("cron/dynamic", "AND nexts ? awa.times_key(c)", ""),),
+        test_dynamic_races.test_resume_leaves_a_schedule_whose_times_have_just_changed,
     ),
     Mutation(
         "new times enqueue the due ticks only if the leader hasn't",
         (
             Rewrite(
-                "cron/created",
+                "cron/dynamic",
                 "(p_seen_next, p_seen_declared)",
                 "(stored.next_fire_at, stored.declared_at)",
             ),
         ),
-        test_created_races.test_new_times_do_not_repeat_the_tick_that_the_leader_fires,
+        test_dynamic_races.test_new_times_do_not_repeat_the_tick_that_the_leader_fires,
     ),
     Mutation(
         "no tick is before the start",
         (Rewrite("cron/cron", "greatest(g.due, g.start_at)", "g.due"),),
-        test_created_races.test_older_leader_fires_no_tick_outside_the_bounds,
+        test_dynamic_races.test_older_leader_fires_no_tick_outside_the_bounds,
     ),
     Mutation(
         "no tick is after the end",
@@ -99,6 +99,6 @@ MUTATIONS = (
                 "c.start_at, NULL::timestamptz AS end_at, i.every",
             ),
         ),
-        test_created_races.test_older_leader_fires_no_tick_outside_the_bounds,
+        test_dynamic_races.test_older_leader_fires_no_tick_outside_the_bounds,
     ),
 )

@@ -130,7 +130,7 @@ async def test_every_table_can_be_replicated_and_restored_anywhere(world: World)
     """) == (None,)
 
 
-async def test_halted_key_and_created_schedule_survive_a_dump(
+async def test_halted_key_and_dynamic_schedule_survive_a_dump(
     world, client, database_url, own_server, tmp_path
 ):
     first, second, _ = await world.enqueue_keyed(3, metadata={"_awa_sequential": True})

@@ -44,7 +44,7 @@ from awa.core.outcome import Backoff
 from awa.core.settings import Settings
 from awa.core.tasks.prepare import prepare, prepare_alike, prepare_many
 from awa.core.tasks.task import UnknownArgs
-from awa.cron import created
+from awa.cron import dynamic
 from awa.cron.schedule import Schedule
 from awa.cron.service import CronJob
 from awa.jobs.client import Transaction
@@ -422,7 +422,7 @@ class Fleet(AsyncClient):
         chosen = await self._members.chosen(key, database)
         member = chosen or await self._home()
         name = next(name for name, client in self.databases.items() if client is member)
-        return await created.store_in_fleet(
+        return await dynamic.store_in_fleet(
             self._databases, schedule, name if chosen else None, name
         )
 

@@ -5,7 +5,7 @@ from pydantic import Field, StrictInt, StrictStr
 
 from awa.core.errors import invalid_field
 from awa.core.json import with_long_integers
-from awa.cron import created
+from awa.cron import dynamic
 from awa.cron.api import SCHEDULE, ScheduleName
 from awa.cron.schedule import make_schedule
 from awa.cron.service import CronJob
@@ -42,4 +42,4 @@ async def set_schedule(request: Request, name: ScheduleName, body: NewSchedule) 
         raise invalid_field("kind", "is missing")
     schedule = make_schedule(name, args=with_long_integers(body.args), options=options, **times)
     async with changing(request) as conn:
-        return await created.store_by_kind(conn, schedule, options)
+        return await dynamic.store_by_kind(conn, schedule, options)

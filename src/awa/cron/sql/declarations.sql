@@ -127,7 +127,7 @@ BEGIN
     RETURN true;
 END $$;
 
--- Deletes a created schedule, or a retired one with its declarations. Returns whether it did.
+-- Deletes a dynamic schedule, or a retired one with its declarations. Returns whether it did.
 -- index: cron_jobs and cron_declarations primary keys
 -- params: name; actor and reason (null: those of the transaction)
 CREATE OR REPLACE FUNCTION awa.remove_schedule(p_name text, p_actor text, p_reason text)

@@ -20,8 +20,7 @@ SMALL_DIFFERENCES: Final = (
 _STRANDED: Final = {
     "another_backend": (
         "A Celery chord that began with another result backend can't end",
-        "That backend stores the chord's size and earlier parts. Change backends only while no "
-        "chord is open.",
+        "That backend has its size and earlier parts. Switch backends only while no chord is open.",
     ),
     "missing": (
         "A Celery chord waits for tasks that have no job",

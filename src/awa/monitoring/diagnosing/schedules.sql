@@ -1,5 +1,5 @@
 -- name: unserved_schedules
--- Returns the kinds and queues of created schedules whose next job no live worker would run, with
+-- Returns the kinds and queues of dynamic schedules whose next job no live worker would run, with
 -- what the workers offer instead. Without any worker, it returns nothing.
 -- index: cron_jobs_targets, cron_jobs_paused; seq scan of runtimes, a small table
 -- bound: max_rows pairs of a kind and a queue; counts only the schedules that it reports, and

@@ -58,7 +58,7 @@ WITH due AS MATERIALIZED (
       FROM awa.findings f, jsonb_each(%(receivers)s::jsonb) r
      WHERE f.episode IS NOT NULL AND f.seen_at = %(now)s AND f.rank >= r.value::int
        AND f.rank > coalesce((f.announced -> r.key)::int, 0)
-), noted AS (
+), updated_findings AS (
     UPDATE awa.findings f SET announced = f.announced || d.ranks
       FROM (SELECT k.key, jsonb_object_agg(k.receiver, k.rank) AS ranks FROM due k GROUP BY 1) d
      WHERE f.key = d.key
@@ -88,7 +88,7 @@ WITH ended AS MATERIALIZED (
      WHERE f.finding IS NOT NULL AND f.seen_at <> %(now)s
        AND (f.episode IS NULL OR abs(extract(epoch FROM %(now)s - f.seen_at))
                                  >= least(%(quiet_s)s * 4 ^ least(f.endings, 9), %(quiet_max_s)s))
-), noted AS (
+), updated_findings AS (
     UPDATE awa.findings f
        SET finding = NULL, episode = NULL, announced = '{}', is_shared = false,
            endings = f.endings + (f.episode IS NOT NULL)::int
@@ -229,4 +229,5 @@ SELECT j.subject, true AS is_job, CASE WHEN awa.args_are_small(j.args) THEN j.ar
   FROM jobs j
 UNION ALL
 SELECT k.subject, false, (k.filter -> 'args_contains')::json, NULL, NULL
-  FROM (SELECT v.subject, v.filter FROM quoted_values v UNION ALL SELECT r.id::text, r.filter FROM rules r) k
+  FROM (SELECT v.subject, v.filter FROM quoted_values v
+        UNION ALL SELECT r.id::text, r.filter FROM rules r) k

@@ -28,7 +28,8 @@ DECLARE
     has_opened boolean := false;
 BEGIN
     FOR verdict IN SELECT * FROM awa.breaker_verdicts(p_rule, ARRAY(
-            SELECT u.key FROM unnest(new_tallies.keys, new_tallies.failed) u(key, jobs) WHERE u.jobs > 0
+            SELECT u.key FROM unnest(new_tallies.keys, new_tallies.failed) u(key, jobs)
+             WHERE u.jobs > 0
             UNION SELECT v.value_key FROM awa.rule_values v
              WHERE v.rule_id = p_rule.id AND v.state = 'recovering'
                AND (awa.last_failure(v.rule_id, v.value_key)).at

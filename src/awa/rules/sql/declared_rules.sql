@@ -77,7 +77,8 @@ BEGIN
     FOR changed IN SELECT * FROM awa.rules r
                     WHERE r.id = ANY (p_rules) AND r.action = 'breaker' LOOP
         successors := ARRAY(SELECT r.id FROM awa.active_rules r
-                        WHERE r.app = changed.app AND r.action = 'breaker' AND r.id <> changed.id);
+                             WHERE r.app = changed.app AND r.action = 'breaker'
+                               AND r.id <> changed.id);
         CONTINUE WHEN successors = '{}';
         ids := ARRAY(SELECT k.job_id FROM awa.rule_values v, LATERAL (
                          (SELECT h.job_id FROM awa.held_by_value h

@@ -62,7 +62,8 @@ BEGIN
             AND CASE jsonb_typeof(operand -> 'values') WHEN 'array' THEN (
                 SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
                   FROM jsonb_array_elements(operand -> 'values') e) END
-        WHEN p_field ~ '^ties' THEN operand <> '[]' AND operand <@ to_jsonb(awa.filter_fields('ties'))
+        WHEN p_field ~ '^ties' THEN operand <> '[]'
+            AND operand <@ to_jsonb(awa.filter_fields('ties'))
         WHEN p_field = 'exclude' THEN jsonb_array_length(operand) BETWEEN 1 AND 20
         WHEN p_field = 'large_args' THEN words = 'include'
         WHEN p_field = 'priority' THEN awa.is_number(operand, 1, 4, true)
@@ -345,7 +346,7 @@ BEGIN
         RETURN;
     END IF;
     jobs := (SELECT count(*) FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed');
-    WITH noted AS (
+    WITH recorded_event AS (
         INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
         VALUES (p_id, rule.created_by, 'completed', 'the changes of the rule with this id')
     )

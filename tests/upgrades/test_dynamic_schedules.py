@@ -1,4 +1,4 @@
-"""Workers of the previous release run created schedules, and neither retire nor overwrite them."""
+"""Workers of the previous release run dynamic schedules, and neither retire nor overwrite them."""
 
 import asyncio
 
@@ -24,7 +24,7 @@ asyncio.run(main())
 """
 
 
-def test_older_worker_runs_created_schedules(database_url):
+def test_older_worker_runs_dynamic_schedules(database_url):
     with awa.Client(database_url) as client:
         client.set_cron_job("often", "@every 1s", {}, kind="report", jitter=600)
         client.set_cron_job("same", "@yearly", {}, kind="kept")

@@ -1,6 +1,6 @@
 """Store dynamic schedules, which an application creates while it runs, for example per customer.
 
-They share a table with declared schedules, and have the app `CREATED`. `store` writes in a
+They share a table with declared schedules, and have the app `DYNAMIC_APP`. `store` writes in a
 single statement, so it works on the connection of any library, with or without a transaction.
 """
 
@@ -19,7 +19,7 @@ from awa.core.fleet.gather import Databases, gather
 from awa.core.query.advising import remarks
 from awa.cron import service
 from awa.cron.declarations import columns_of, expression_of
-from awa.cron.schedule import CREATED, Missed, Schedule
+from awa.cron.schedule import DYNAMIC_APP, Missed, Schedule
 from awa.cron.service import CronJob
 from awa.cron.ticks import Bounds, latest_tick, ticks_between
 from awa.toolkit.fleet import log_gaps, takes_target
@@ -95,7 +95,7 @@ async def store_in_fleet(
 
 async def _stored_times(conn: Connection, name: str) -> Row:
     (times,) = await run.rows(conn, "awa.schedule_times", {"name": name})
-    if times["app"] not in (None, CREATED):
+    if times["app"] not in (None, DYNAMIC_APP):
         raise declared_in_code(name, times["app"])
     return times
 

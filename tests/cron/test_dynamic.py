@@ -9,7 +9,7 @@ import pytest
 
 import awa
 from awa.core.db import run
-from awa.cron import created
+from awa.cron import dynamic
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.monitoring.diagnosing import schedule_findings
@@ -24,7 +24,7 @@ TWO_YEARS_BEHIND = """UPDATE awa.cron_jobs SET next_fire_at =
 
 async def store(conn, name="r", expr="@hourly", *, missed="coalesce", jitter=0, **options):
     made = make_schedule(name, expr, JOB, missed=missed, jitter=jitter, options=options)
-    return await created.store(conn, made)
+    return await dynamic.store(conn, made)
 
 
 async def test_schedule_is_committed_with_its_transaction(client):
@@ -93,14 +93,14 @@ async def test_change_keeps_due_ticks_and_replays_none(conn, missed, jobs, expr)
 async def test_tick_that_fires_during_a_change_is_not_repeated(conn, connect, monkeypatch):
     await store(conn, expr="@yearly")
     await conn.execute(TWO_YEARS_BEHIND)
-    leader, read = await connect(), created._stored_times
+    leader, read = await connect(), dynamic._stored_times
 
     async def read_then_fire(*args):
         seen = await read(*args)
         await cron.fire_due(leader)
         return seen
 
-    monkeypatch.setattr(created, "_stored_times", read_then_fire)
+    monkeypatch.setattr(dynamic, "_stored_times", read_then_fire)
     assert (await store(conn, expr="@monthly"))["fired_count"] == 1
 
 
@@ -180,7 +180,7 @@ async def test_each_tick_has_one_job_with_two_leaders_and_a_rollback(conn, conne
 
 
 async def test_old_ticks_are_forgotten_and_not_missed(conn, monkeypatch):
-    monkeypatch.setattr(cron, "CREATED_KEEP_TICKS", 2)
+    monkeypatch.setattr(cron, "DYNAMIC_KEEP_TICKS", 2)
     await store(conn)
     await created_at(conn)
     for now in hours(*range(8)):

@@ -1,4 +1,4 @@
-"""Created schedules with leaders, applications and operators: each allowed tick fires once."""
+"""Dynamic schedules with leaders, applications and operators: each allowed tick fires once."""
 
 from datetime import timedelta
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from awa import PlanDrifted
-from awa.cron import created, many
+from awa.cron import dynamic, many
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from tests.concurrency.stage import Actor, Stage
@@ -19,10 +19,10 @@ PAUSE = many.Change("pause", kind="tick")
 async def store(
     actor: Actor, name: str = "r", expr: str = "@hourly", kind: str = "tick", **times: Any
 ) -> None:
-    await created.store(actor.conn, make_schedule(name, expr, {}, options={"kind": kind}, **times))
+    await dynamic.store(actor.conn, make_schedule(name, expr, {}, options={"kind": kind}, **times))
 
 
-async def test_two_leaders_fire_a_created_schedule_once(stage: Stage) -> None:
+async def test_two_leaders_fire_a_dynamic_schedule_once(stage: Stage) -> None:
     first, second = await stage.actors(2)
     await store(first)
     await created_at(first.conn)
