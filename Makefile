@@ -144,6 +144,7 @@ surface: $(STAMP) ## Add new public names to tests/upgrades/surface.txt
 .PHONY: wording
 wording: $(STAMP) ## Update tests/conventions/wording.txt and the generated parts of the documentation
 	$(BIN)/python -c "from awa.batch.kinds import traits; traits.write()"
+	$(BIN)/python -m awa.apps.client.generate
 	AWA_RENEW_WORDING=1 $(BIN)/python -m pytest -q tests/conventions/test_wording.py
 	$(BIN)/python -m docs.tools.reference
 

@@ -86,7 +86,7 @@ class Spelling(NamedTuple):
             return text
         return re.sub(
             rf'{re.escape(self.prefix)}|{_QUOTED}|"[^"\n]*"|(?P<program>{_BARE_PROGRAM})',
-            lambda found: self.prefix if found["program"] else found[0],
+            lambda match: self.prefix if match["program"] else match[0],
             _inserted(_WITH_DATABASE, text, self.option) if self.option else text,
         )
 
@@ -139,8 +139,8 @@ def script_prefix(path: str, module: str | None = None) -> str:
 
 
 def _is_awa_on_path(script: Path) -> bool:
-    found = _find_in_shell("awa")
-    return found is not None and Path(found).resolve() == script.resolve()
+    on_path = _find_in_shell("awa")
+    return on_path is not None and Path(on_path).resolve() == script.resolve()
 
 
 def _find_in_shell(name: str) -> str | None:
@@ -192,4 +192,4 @@ def in_document(document: T, rewrite: Callable[[str], str]) -> T:
 
 
 def _inserted(commands: re.Pattern[str], text: str, option: str) -> str:
-    return commands.sub(lambda found: f"{found[0]} {option}" if found["start"] else found[0], text)
+    return commands.sub(lambda match: f"{match[0]} {option}" if match["start"] else match[0], text)
