@@ -133,14 +133,14 @@ class Leader:
         """
         asked_at, holder = time.monotonic(), self._identity()
         async with self._contact() as conn:
-            seen = await run.row(conn, "maintenance/lease_left", {"name": LEASE_NAME})
-            if seen and seen["left_s"] > 0 and seen["holder"] != holder:
+            previous = await run.row(conn, "maintenance/lease_left", {"name": LEASE_NAME})
+            if previous and previous["left_s"] > 0 and previous["holder"] != holder:
                 self.led_since_s = None
                 return None
             async with conn.transaction():
                 candidate = {"name": LEASE_NAME, "holder": holder}
                 if await run.value(conn, "maintenance/close_barrier", candidate):
-                    if seen and not seen["is_released"]:  # its holder may have lost contact
+                    if previous and not previous["is_released"]:  # its holder may have lost contact
                         await self._extend_heartbeats(conn)
                     ttl_s = self._timing.lease_ttl_s
                     lease = await leases.take(conn, LEASE_NAME, holder, ttl_s=ttl_s)
@@ -173,9 +173,9 @@ class Leader:
             return
         asked_at = time.monotonic()
         ttl_s = self._timing.lease_ttl_s
-        mine = {"name": LEASE_NAME, "holder": term.holder, "fence": term.fence, "ttl_s": ttl_s}
+        params = {"name": LEASE_NAME, "holder": term.holder, "fence": term.fence, "ttl_s": ttl_s}
         async with self._contact() as conn:
-            check_locks = await run.value(conn, "maintenance/renew_lease", mine)
+            check_locks = await run.value(conn, "maintenance/renew_lease", params)
         if check_locks is None:
             term.end()
         else:

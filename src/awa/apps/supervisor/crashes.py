@@ -63,9 +63,9 @@ class CrashReports:
             ]
             if not self._pending:
                 await self._added.wait()
-            elif not (working := [one for one in self._processes if one.is_working]):
+            elif not (working := [process for process in self._processes if process.is_working]):
                 await asyncio.sleep(RETRY_S)
-            elif not await self.send(min(working, key=lambda one: one.number)):
+            elif not await self.send(min(working, key=lambda process: process.number)):
                 await asyncio.sleep(RETRY_AFTER_FAILURE_S)
 
     async def send(self, process: WorkerProcess) -> bool:

@@ -61,9 +61,9 @@ class Health:
         idle_s = monotonic() - self._supervisor.healthy_s
         if idle_s > UNHEALTHY_AFTER_S:
             return _unavailable(f"no worker process has worked for {format_span(idle_s)}")
-        working = [one for one in self._supervisor.current.values() if one.is_working]
-        asked = [one.request("is_locked_out", REPLY_TIMEOUT_S) for one in working]
-        if asked and all(await asyncio.gather(*asked)):
+        working = [process for process in self._supervisor.current.values() if process.is_working]
+        requests = [process.request("is_locked_out", REPLY_TIMEOUT_S) for process in working]
+        if requests and all(await asyncio.gather(*requests)):
             return _unavailable("the worker can't reconnect: it has no valid database password")
         return json_response(HTTPStatus.OK, {"status": "ok"})
 
@@ -72,22 +72,24 @@ class Health:
         numbers = range(1, self._supervisor.size + 1)
         current = self._supervisor.current
         problems = await asyncio.gather(*(_problem(current.get(number)) for number in numbers))
-        found = [
+        messages = [
             f"worker process {number} {problem}"
             for number, problem in zip(numbers, problems, strict=True)
             if problem
         ]
-        if not found and self._supervisor.lacks_maintenance:
-            found.append("the maintenance process isn't running")
-        if found:
-            return _unavailable("; ".join(found))
+        if not messages and self._supervisor.lacks_maintenance:
+            messages.append("the maintenance process isn't running")
+        if messages:
+            return _unavailable("; ".join(messages))
         return json_response(HTTPStatus.OK, {"status": "ready", "processes": len(numbers)})
 
     async def metrics(self) -> Response:
         """Return the metrics of all processes together, and those of the database."""
         until_s = monotonic() + SCRAPE_MAX_S
         processes = list(self._supervisor.processes)
-        await asyncio.gather(*(one.request("metrics", REPLY_TIMEOUT_S) for one in processes))
+        await asyncio.gather(
+            *(process.request("metrics", REPLY_TIMEOUT_S) for process in processes)
+        )
         body = self._supervisor.metrics_text(await self._of_database(until_s))
         return Response(HTTPStatus.OK, body, CONTENT_TYPE_LATEST)
 
@@ -101,11 +103,13 @@ class Health:
 
     async def _read_database(self) -> None:
         """Ask one process after the other, beginning with the one that has responded last."""
-        found = None
-        for process in sorted(self._supervisor.current.values(), key=lambda one: -one.responded_s):
-            if found := await process.request("database", DATABASE_TIMEOUT_S):
+        families = None
+        for process in sorted(
+            self._supervisor.current.values(), key=lambda candidate: -candidate.responded_s
+        ):
+            if families := await process.request("database", DATABASE_TIMEOUT_S):
                 break
-        self._database = [Family(*family) for family in found or ()]
+        self._database = [Family(*family) for family in families or ()]
         self._database_read_s = monotonic()
 
 
@@ -128,7 +132,9 @@ async def _problem(process: WorkerProcess | None) -> str | None:
         return f"can't write, because {cause}"
     if not await process.request("sees_database", REPLY_TIMEOUT_S):
         return "can't reach the database"
-    if failing := [one.queue for one in status.queues if one.claims_fail]:
+    if failing := [
+        queue_status.queue for queue_status in status.queues if queue_status.claims_fail
+    ]:
         return f"can't claim jobs of {', '.join(failing)}; its log has the error"
     return None
 

@@ -51,18 +51,18 @@ class Totals:
 
 def combine(processes: Iterable[Sequence[Family]]) -> list[Family]:
     """Combine the metrics of several processes, each in its own way."""
-    found: dict[str, Family] = {}
+    by_name: dict[str, Family] = {}
     values: dict[str, dict[tuple[str, tuple[tuple[str, str], ...]], float]] = {}
     for family in (family for families in processes for family in families):
-        found.setdefault(family.name, family)
+        by_name.setdefault(family.name, family)
         merged = values.setdefault(family.name, {})
         for name, labels, value in family.samples:
             key = name, tuple(labels.items())
-            known = merged.get(key)
-            merged[key] = value if known is None else _COMBINE[family.across](known, value)
+            previous = merged.get(key)
+            merged[key] = value if previous is None else _COMBINE[family.across](previous, value)
     return [
         family._replace(
             samples=[(name, dict(labels), value) for (name, labels), value in values[key].items()]
         )
-        for key, family in found.items()
+        for key, family in by_name.items()
     ]

@@ -133,8 +133,8 @@ class WorkerProcess:
 
     async def status(self, timeout_s: float = REPLY_TIMEOUT_S) -> WorkerStatus | None:
         """Return what the worker is doing, or None if it isn't running or doesn't reply."""
-        found = await self.request("status", timeout_s) if self.is_working else None
-        return None if found is None else _STATUS.validate_python(found)
+        reply = await self.request("status", timeout_s) if self.is_working else None
+        return None if reply is None else _STATUS.validate_python(reply)
 
     def terminate(self) -> None:
         """Tell the worker to shut down gracefully."""

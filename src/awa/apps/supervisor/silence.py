@@ -48,7 +48,7 @@ class Silence:
 
     async def _check(self, timeout_s: float) -> None:
         processes = sorted(self._processes, key=lambda process: process.number)
-        replies = await asyncio.gather(*(each.request("ping", timeout_s) for each in processes))
+        replies = await asyncio.gather(*(child.request("ping", timeout_s) for child in processes))
         awake = [process for process, reply in zip(processes, replies, strict=True) if reply]
         silent = [
             process

@@ -143,7 +143,7 @@ class Supervisor:
             await self._report_last_crashes()
         return Stopped(
             sum(process.handed_back for process in processes),
-            [one.number for one in processes if one.killed and not one.is_maintenance],
+            [child.number for child in processes if child.killed and not child.is_maintenance],
         )
 
     async def kill(self) -> None:
@@ -197,7 +197,7 @@ class Supervisor:
                 if await replacement.start():
                     _count_replacement(process)
                     self._spawn(self._retire(process))
-                    retiring = [one for one in (*retiring, process) if not one.exited.done()]
+                    retiring = [old for old in (*retiring, process) if not old.exited.done()]
                     process = replacement
                 else:
                     self._overlapping.discard(process)
@@ -246,7 +246,7 @@ class Supervisor:
             else:
                 await process.wait_for_limit(self._policy.check_interval_s)
             if os.getpid() == 1:
-                reap_orphans({one.pid for one in self.processes})
+                reap_orphans({child.pid for child in self.processes})
             status = await self._check(process)
             if status and "limit" in process.received and await self._has_room(status, retiring):
                 log.info("%s %s. Recycling it.", process, process.received["limit"][1])
@@ -255,7 +255,7 @@ class Supervisor:
                 lost_since_s = None
                 continue
             lost_since_s = lost_since_s or monotonic()
-            if not all(one.exited.done() for one in retiring):
+            if not all(predecessor.exited.done() for predecessor in retiring):
                 continue
             if monotonic() - lost_since_s >= self._policy.lost_slots_max_s:
                 log.warning(
@@ -275,7 +275,7 @@ class Supervisor:
         """
         if not (running := status.busy - status.lost):
             return True
-        others = [jobs for one in retiring if (jobs := await one.running_jobs())]
+        others = [jobs for process in retiring if (jobs := await process.running_jobs())]
         few = len(others) < self._policy.draining_max_processes
         return few and running + sum(others) < status.slots
 
@@ -375,16 +375,18 @@ def _count_replacement(process: WorkerProcess) -> None:
         metrics.REPLACED.add(1, "lost_slots")
 
 
-def _kill(process: WorkerProcess, why: str, running: int | None) -> None:
+def _kill(process: WorkerProcess, reason: str, running: int | None) -> None:
     """Kill a process, and log what happens to its running jobs. Their number may be unknown."""
     if process.exited.done():
         return
     process.kill()
     jobs = "running jobs" if running is None else quantity(running, "running job")
-    what = f"The maintenance leader rescues its {jobs}."
+    consequence = f"The maintenance leader rescues its {jobs}."
     if running == 0:
-        what = "Its jobs were requeued." if process.handed_back else "No job was still running."
-    log.error("%s %s. %s", process, why, what)
+        consequence = (
+            "Its jobs were requeued." if process.handed_back else "No job was still running."
+        )
+    log.error("%s %s. %s", process, reason, consequence)
 
 
 def _reason(process: WorkerProcess) -> str:

@@ -134,16 +134,16 @@ class PendingFollowUps:
             )
             return []
 
-    async def _insert(self, conn: Connection, row: Row, wanted: list[NewJob]) -> None:
+    async def _insert(self, conn: Connection, row: Row, follow_ups: list[NewJob]) -> None:
         """Insert the follow-ups of one job.
 
         If they can't be stored, those of other jobs still are.
         """
-        if not wanted:
+        if not follow_ups:
             return
         try:
             async with conn.transaction():
-                await insert_follow_ups(conn, wanted)
+                await insert_follow_ups(conn, follow_ups)
         except AwaError as problem:
             if not is_unstorable(problem):
                 raise

@@ -111,7 +111,8 @@ class Worker:
         self.queues = self._make_queues(queues)
         self._new_rules = NewRules(self, self.queues.values(), self.processes)
         self._sleepers = {
-            one.name: one for one in (*sleepers, *(q.wake for q in self.queues.values()))
+            sleeper.name: sleeper
+            for sleeper in (*sleepers, *(q.wake for q in self.queues.values()))
         }
         self.ledger: HeldAttempts
         self.stopping = False
@@ -136,9 +137,9 @@ class Worker:
         queues = tuple(loop.status(self.settings.cancel_grace_s) for loop in self.queues.values())
         return WorkerStatus(
             self.runtime_id if hasattr(self, "ledger") else None,
-            self._max_workers or sum(one.slots for one in queues),
-            sum(one.busy for one in queues),
-            sum(one.lost for one in queues),
+            self._max_workers or sum(queue.slots for queue in queues),
+            sum(queue.busy for queue in queues),
+            sum(queue.lost for queue in queues),
             self.watchdog.blocked_s,
             self.stopping,
             queues,

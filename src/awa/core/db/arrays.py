@@ -110,7 +110,7 @@ def _escaped(text: bytes) -> bytes:
     """Return a JSON document in ASCII."""
     if text.isascii():
         return text
-    return _BEYOND_ASCII.sub(lambda found: json.dumps(found[0])[1:-1], text.decode()).encode()
+    return _BEYOND_ASCII.sub(lambda match: json.dumps(match[0])[1:-1], text.decode()).encode()
 
 
 def register_dumpers(context: AdaptersMap) -> None:

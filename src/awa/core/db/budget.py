@@ -23,7 +23,7 @@ class Layout(NamedTuple):
     @property
     def processes(self) -> int:
         """The number of processes that connect."""
-        return self.workers + self.maintenance_apart
+        return self.workers + 1 if self.maintenance_apart else self.workers
 
     def overlaps(self, budget: int) -> int | None:
         """Return how many replaced processes may still run beside the others. None: any number."""

@@ -79,21 +79,21 @@ def migrations(storage: Storage = LANES) -> tuple[tuple[str, str], ...]:
     """Return (name, SQL) of each migration of a storage, in order."""
     folder = _SCHEMA.joinpath("migrations")
     entries = [*folder.iterdir(), *folder.joinpath(storage).iterdir()]
-    found = (file for file in entries if file.name.endswith(".sql"))
-    return tuple(sorted((file.name.removesuffix(".sql"), _read(file)) for file in found))
+    sql_files = (file for file in entries if file.name.endswith(".sql"))
+    return tuple(sorted((file.name.removesuffix(".sql"), _read(file)) for file in sql_files))
 
 
 @cache
 def definitions(storage: Storage = LANES) -> tuple[tuple[str, str], ...]:
     """Return (`folder/name`, SQL) of each file of functions or views of a storage, in order."""
-    found = []
+    sources = []
     for line in _read(_SCHEMA.joinpath("order.txt")).splitlines():
         if line and not line.startswith("#"):
             path = line.format(storage=storage)
             *_, folder, name = path.replace("/sql/", "/").removesuffix(".sql").split("/")
             if folder == storage or folder not in STORAGES:
-                found.append((f"{folder}/{name}", _read(_PACKAGE.joinpath(path))))
-    return tuple(found)
+                sources.append((f"{folder}/{name}", _read(_PACKAGE.joinpath(path))))
+    return tuple(sources)
 
 
 def upgrade(name: str) -> str:
@@ -119,12 +119,12 @@ def checksum(source: str) -> str:
 
 @cache
 def _statements() -> dict[str, str]:
-    found: dict[str, str] = {}
+    statements: dict[str, str] = {}
     for file, folder in _statement_files():
         _, *parts = _NAME.split(_read(file))
         for name, source in zip(parts[::2], parts[1::2], strict=True):
-            found[f"{folder}/{name}"] = _UNLESS_LARGE.sub(_size_check, _without_header(source))
-    return found
+            statements[f"{folder}/{name}"] = _UNLESS_LARGE.sub(_size_check, _without_header(source))
+    return statements
 
 
 def _size_check(call: re.Match[str]) -> str:
@@ -167,7 +167,7 @@ def _read(file: Traversable) -> str:
     if "kept_columns" not in source:  # the pattern is slow, and every program reads all files
         return source
     return _KEPT.sub(
-        lambda found: ", ".join((found[1] or "") + column for column in KEPT_COLUMNS), source
+        lambda match: ", ".join((match[1] or "") + column for column in KEPT_COLUMNS), source
     )
 
 

@@ -41,7 +41,7 @@ async def convert_to_lanes(
         raise Conflict("this schema already uses lanes", hint="nothing needs to be converted")
     async with conn.transaction():
         await run.script(conn, "db/lock")
-        await _refuse_if_at_work(conn, stale_s)
+        await _refuse_if_in_use(conn, stale_s)
         if dependents := await run.rows(conn, "db/dependents"):
             names = ", ".join(row["name"].removeprefix("rule _RETURN on ") for row in dependents)
             raise Conflict(
@@ -71,17 +71,17 @@ async def convert_to_lanes(
     return Converted(by_state.total(), dict(by_state))
 
 
-async def _refuse_if_at_work(conn: Connection, stale_s: float) -> None:
-    (found,) = await run.rows(conn, "db/in_the_way", {"stale_s": stale_s})
-    words = {
+async def _refuse_if_in_use(conn: Connection, stale_s: float) -> None:
+    (counts,) = await run.rows(conn, "db/in_the_way", {"stale_s": stale_s})
+    obstacles = {
         "runtimes": ("live runtimes", "stop every worker and every awa maintenance run"),
         "running": ("running jobs", "wait until they end or are rescued, or cancel them"),
         "operations": ("active batch operations", "wait for them, or cancel them"),
     }
-    for name, (what, hint) in words.items():
-        if found[name]:
+    for name, (label, hint) in obstacles.items():
+        if counts[name]:
             raise Conflict(
-                f"the storage is in use: {what}: {found[name]}",
+                f"the storage is in use: {label}: {counts[name]}",
                 hint=f"{hint}, then run: awa storage convert",
             )
 

@@ -32,13 +32,13 @@ class EagerConnection(psycopg.AsyncConnection[Any]):
 def _reading_on(steps: Generator[Any, Any, T], conn: EagerConnection) -> Generator[Any, Any, T]:
     """Pass on what psycopg's steps wait for, unless it is input that has already arrived."""
     try:
-        wanted = next(steps)
+        event = next(steps)
         while True:
-            wanted = steps.send((yield wanted))
+            event = steps.send((yield event))
             for _ in range(READS_MAX):
-                if wanted != EVENT_READ or not has_input(conn):
+                if event != EVENT_READ or not has_input(conn):
                     break
-                wanted = steps.send(EVENT_READ)
+                event = steps.send(EVENT_READ)
     except StopIteration as end:
         result: T = end.value
         return result

@@ -264,8 +264,8 @@ def _first_line(error: Exception) -> str:
 
 
 def _server_hint(error: Exception) -> str | None:
-    found = error.diag.message_hint if isinstance(error, psycopg.Error) else None
-    return found or _HINTS.get(type(error))
+    hint = error.diag.message_hint if isinstance(error, psycopg.Error) else None
+    return hint or _HINTS.get(type(error))
 
 
 def _without_secrets(message: str) -> str:
@@ -284,11 +284,11 @@ class Failure(Enum):
 
 def sqlstate(error: BaseException) -> str | None:
     """Return the SQLSTATE of an error, if the server sent one."""
-    seen: BaseException | None = error
-    while seen is not None:
-        if isinstance(seen, psycopg.Error) and seen.sqlstate:
-            return seen.sqlstate
-        seen = seen.__cause__
+    cause: BaseException | None = error
+    while cause is not None:
+        if isinstance(cause, psycopg.Error) and cause.sqlstate:
+            return cause.sqlstate
+        cause = cause.__cause__
     return None
 
 

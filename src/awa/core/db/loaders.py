@@ -53,10 +53,10 @@ def load_json(text: str | bytes) -> Any:
         plain = text if isinstance(text, str) else text.decode(errors="replace")
     try:
         written = json.dumps(json.loads(plain, parse_int=_integer), ensure_ascii=False)
-        found = json.loads(written.encode(errors="replace"))
+        document = json.loads(written.encode(errors="replace"))
     except RecursionError:
         return InexactText(plain)
-    return InexactObject(found) if isinstance(found, dict) else found
+    return InexactObject(document) if isinstance(document, dict) else document
 
 
 def _integer(digits: str) -> int | str:

@@ -63,27 +63,29 @@ async def migrate(
     attempt = partial(_migrate, conn, storage, is_replacement)
     enable_loggers()  # Alembic's template disables them
     async with _step(conn, report, "Still changing tables and functions"):
-        chosen, before, missing, left = await schema_locks.patiently(conn, attempt)
+        chosen, before, missing, remaining = await schema_locks.patiently(conn, attempt)
     for flaw in await schema_name.flaws(conn):
         log.warning("%s. %s To repair it, run: %s", flaw.title, flaw.detail, flaw.repair)
-    if left and (run.in_transaction(conn) or not conn.autocommit):
-        log.warning("%s can't be applied in a transaction; run `awa migrate`", ", ".join(left))
-        return [name for name in missing if name not in left]
-    for number, name in enumerate(left, 1):
-        async with _step(conn, report, f"Still building indexes, step {number} of {len(left)}"):
+    if remaining and (run.in_transaction(conn) or not conn.autocommit):
+        log.warning("%s can't be applied in a transaction; run `awa migrate`", ", ".join(remaining))
+        return [name for name in missing if name not in remaining]
+    for number, name in enumerate(remaining, 1):
+        async with _step(
+            conn, report, f"Still building indexes, step {number} of {len(remaining)}"
+        ):
             await _apply_concurrently(conn, name, chosen)
     report(_result(before, missing))
     return missing
 
 
 @asynccontextmanager
-async def _step(conn: Connection, report: Report, words: str) -> AsyncIterator[None]:
+async def _step(conn: Connection, report: Report, message: str) -> AsyncIterator[None]:
     """Report that the block still runs, and log the sessions for which it waits."""
 
     async def keep_reporting(began_s: float) -> None:
         while True:
             await asyncio.sleep(PROGRESS_EVERY_S)
-            report(f"{words} ({monotonic() - began_s:.0f} s) …")
+            report(f"{message} ({monotonic() - began_s:.0f} s) …")
 
     reporting = asyncio.create_task(keep_reporting(monotonic()), name="awa-migration-progress")
     try:
@@ -113,32 +115,34 @@ async def _migrate(
     async with conn.transaction():
         await _run_script(conn, catalog.text("db/refuse_foreign"))
         await _run_script(conn, catalog.text("db/migrations_table"))
-        found = await storage_of(conn)
-        if found is None and await citus.is_coordinator(conn):
+        existing = await storage_of(conn)
+        if existing is None and await citus.is_coordinator(conn):
             log.warning(
                 "this database is the coordinator of Citus, and jobs that it stores only run if "
                 "workers connect to it. Unless that is intended, %s",
                 citus.USE_THE_NODES,
             )
-        chosen = _choose_storage(storage, found)
-        before = await _version(conn) if found else None
+        chosen = _choose_storage(storage, existing)
+        before = await _version(conn) if existing else None
         missing = await _missing(conn, chosen)
-        now = [name for name in missing if not _is_concurrent(name)]
-        left = [name for name in missing if name not in now]
-        if now or (not await is_newer(conn) and await run.value(conn, "db/needs_repair")):
-            scripts = _scripts(now, chosen, postpones=found is not None and LAST_BLOCKING in now)
+        immediate = [name for name in missing if not _is_concurrent(name)]
+        remaining = [name for name in missing if name not in immediate]
+        if immediate or (not await is_newer(conn) and await run.value(conn, "db/needs_repair")):
+            scripts = _scripts(
+                immediate, chosen, postpones=existing is not None and LAST_BLOCKING in immediate
+            )
             # Producers wait from the locks to the commit, so the changes take one round trip.
-            whole = _script(scripts, chosen, is_empty=not found)
-            if found:
+            script = _script(scripts, chosen, is_empty=not existing)
+            if existing:
                 changing = [*scripts.values(), *dict(catalog.definitions(chosen)).values()]
                 await schema_locks.lock(conn, None if POSTPONED in scripts else changing, wait_ms)
             else:
-                left = []
-            await _run_script(conn, whole)
-            if not (found or is_replacement):
+                remaining = []
+            await _run_script(conn, script)
+            if not (existing or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
         await run.value(conn, "awa.recover_after_restore")
-    return chosen, before, missing, left
+    return chosen, before, missing, remaining
 
 
 def _scripts(names: list[str], storage: Storage, *, postpones: bool) -> dict[str, str]:
@@ -148,7 +152,7 @@ def _scripts(names: list[str], storage: Storage, *, postpones: bool) -> dict[str
         return scripts
     first = {FORMAT_2: catalog.upgrade(FORMAT_2)} if FORMAT_2 in names else {}
     first[POSTPONED] = catalog.upgrade("postpone_indexes")
-    return first | {name: formats.without_blocking(name, one) for name, one in scripts.items()}
+    return first | {name: formats.without_blocking(name, text) for name, text in scripts.items()}
 
 
 def _script(migrations: dict[str, str], storage: Storage, *, is_empty: bool) -> str:
@@ -271,9 +275,14 @@ def render_sql(storage: Storage = LANES) -> str:
     """Return the whole schema as one SQL script, for an empty database."""
     checks = ("db/refuse_foreign", "db/migrations_table", "db/require_empty")
     first = [catalog.text(name) + ";" for name in checks]
-    plain = {name: one for name, one in catalog.migrations(storage) if not is_concurrent(one)}
-    whole, last = _script(plain, storage, is_empty=True), schema_name.refusal_of_shadowing() + ";"
-    return "\n".join(["BEGIN;", *first, whole, last, "COMMIT;\n"])
+    transactional = {
+        name: source for name, source in catalog.migrations(storage) if not is_concurrent(source)
+    }
+    script, last = (
+        _script(transactional, storage, is_empty=True),
+        schema_name.refusal_of_shadowing() + ";",
+    )
+    return "\n".join(["BEGIN;", *first, script, last, "COMMIT;\n"])
 
 
 async def _missing(conn: Connection, storage: Storage) -> list[str]:
@@ -282,33 +291,43 @@ async def _missing(conn: Connection, storage: Storage) -> list[str]:
         _check_program(rows)
         return []
     applied = {row["name"]: row["checksum"] for row in rows}
-    ours = _checksums(storage)
+    expected = _checksums(storage)
     if formats.is_format_1(applied, storage):
-        done = formats.baseline(storage)
-        return [FORMAT_2, *_in_order([name for name in ours if name not in done], storage, True)]
+        baseline = formats.baseline(storage)
+        return [
+            FORMAT_2,
+            *_in_order([name for name in expected if name not in baseline], storage, True),
+        ]
     postpones = POSTPONED in applied or (bool(applied) and LAST_BLOCKING not in applied)
-    applied = {name: one for name, one in applied.items() if not one.startswith(UNFINISHED)}
-    unknown = sorted(set(applied) - set(ours))
+    applied = {
+        name: checksum for name, checksum in applied.items() if not checksum.startswith(UNFINISHED)
+    }
+    unknown = sorted(set(applied) - set(expected))
     if unknown:
         raise SchemaNotMigrated(
             "the database schema is newer than this program; unknown migrations: "
             f"{', '.join(unknown)}",
             hint="upgrade awa-jobs, or connect to another database",
         )
-    changed = [name for name in applied if name != DEFINITIONS and applied[name] != ours[name]]
+    changed = [name for name in applied if name != DEFINITIONS and applied[name] != expected[name]]
     if changed:
         raise SchemaNotMigrated(
             f"migration {changed[0]} in the database differs from the one in this program",
             hint="the schema may come from a development version; create it again, or restore the "
             "original",
         )
-    return _in_order([name for name in ours if applied.get(name) != ours[name]], storage, postpones)
+    return _in_order(
+        [name for name in expected if applied.get(name) != expected[name]], storage, postpones
+    )
 
 
 def _in_order(names: list[str], storage: Storage, postpones: bool = False) -> list[str]:
     """Put the concurrent migrations last."""
     last = [name for name in names if name in _concurrent(storage)]
-    return [name for name in names if name not in last] + [POSTPONED] * postpones + last
+    first = [name for name in names if name not in last]
+    if postpones:
+        first.append(POSTPONED)
+    return first + last
 
 
 def _concurrent(storage: Storage) -> dict[str, str]:
@@ -338,17 +357,17 @@ def _check_program(applied: list[Row]) -> None:
         )
 
 
-def _choose_storage(asked: Storage | None, found: Storage | None) -> Storage:
-    if asked and found and asked != found:
+def _choose_storage(requested: Storage | None, existing: Storage | None) -> Storage:
+    if requested and existing and requested != existing:
         hint = "the storage engine of a schema can't be changed this way"
-        if (found, asked) == (CANONICAL, LANES):
+        if (existing, requested) == (CANONICAL, LANES):
             hint = "run: awa storage convert"
         raise ValidationError(
-            f"this database's schema has the storage {found}, not {asked}",
+            f"this database's schema has the storage {existing}, not {requested}",
             hint=hint,
-            fields=[FieldProblem("storage", f"is {found} here")],
+            fields=[FieldProblem("storage", f"is {existing} here")],
         )
-    return found or asked or LANES
+    return existing or requested or LANES
 
 
 def _own_migrations(storage: Storage) -> set[str]:

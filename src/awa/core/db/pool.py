@@ -62,10 +62,10 @@ def connection_string(
     """Add time limits and an application name to a URL. Raises ValidationError."""
     timeout_s = math.ceil(connect_timeout_s or CONNECT_TIMEOUT_S)
     defaults = {"connect_timeout": str(timeout_s), "application_name": application_name}
-    given = conninfo_to_dict(checked(url))
-    if "service" not in given and _seeks_certificate_in_locked_home():
+    url_params = conninfo_to_dict(checked(url))
+    if "service" not in url_params and _seeks_certificate_in_locked_home():
         defaults["sslcert"] = NO_CERTIFICATE
-    return make_conninfo("", **SILENT_NETWORK | defaults | given)
+    return make_conninfo("", **SILENT_NETWORK | defaults | url_params)
 
 
 def _seeks_certificate_in_locked_home() -> bool:
@@ -87,8 +87,8 @@ def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
     async def current() -> str:
         try:
             # A plain function may wait for a token service.
-            made = url() if inspect.iscoroutinefunction(url) else await in_daemon_thread(url)
-            text = await made if inspect.isawaitable(made) else made
+            returned = url() if inspect.iscoroutinefunction(url) else await in_daemon_thread(url)
+            text = await returned if inspect.isawaitable(returned) else returned
             if not isinstance(text, str):
                 raise TypeError(f"expected a URL, got {type(text).__name__}")
             return connection_string(text, **options)

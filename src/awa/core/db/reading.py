@@ -30,17 +30,18 @@ class Query(Generic[T]):
         return run.statement(self.source) if isinstance(self.source, str) else self.source
 
 
-async def run_query(conn: Connection, one: Query[T]) -> T:
+async def run_query(conn: Connection, query: Query[T]) -> T:
     """Return the result of one query."""
-    return one.convert(await run.rows_of(conn, one.statement, one.params))
+    return query.convert(await run.rows_of(conn, query.statement, query.params))
 
 
 async def run_queries(conn: Connection, queries: Mapping[str, Query[Any]]) -> dict[str, Any]:
     """Run several queries in one round trip. Returns their results by name."""
-    asked = [(one.statement, one.params) for one in queries.values()]
-    results = await run.rows_of_all(conn, asked)
+    statements = [(query.statement, query.params) for query in queries.values()]
+    results = await run.rows_of_all(conn, statements)
     return {
-        name: one.convert(rows) for (name, one), rows in zip(queries.items(), results, strict=True)
+        name: query.convert(rows)
+        for (name, query), rows in zip(queries.items(), results, strict=True)
     }
 
 

@@ -51,14 +51,14 @@ async def rows(conn: Connection, name: str, params: Params | None = None) -> lis
 
 async def row(conn: Connection, name: str, params: Params | None = None) -> Row | None:
     """Return the first row of a statement, or None."""
-    found = await rows(conn, name, params)
-    return found[0] if found else None
+    all_rows = await rows(conn, name, params)
+    return all_rows[0] if all_rows else None
 
 
 async def value(conn: Connection, name: str, params: Params | None = None) -> Any:
     """Return the first column of the first row, or None."""
-    found = await row(conn, name, params)
-    return next(iter(found.values())) if found else None
+    first_row = await row(conn, name, params)
+    return next(iter(first_row.values())) if first_row else None
 
 
 async def count(conn: Connection, name: str, params: Params | None = None) -> int:
@@ -93,14 +93,14 @@ async def frequent_tuples(conn: Connection, name: str, params: Params) -> Sequen
     """
     if conn in needs_transaction:
         return await tuples(conn, name, params, binary=True)
-    kept = vars(conn).setdefault("_awa_cursors", {})
+    cursors = vars(conn).setdefault("_awa_cursors", {})
     with mapped_own_errors():
-        cursor = kept.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
+        cursor = cursors.pop(name, None) or conn.cursor(binary=True, row_factory=tuple_row)
         await _execute(conn, cursor, catalog.text(name), params)
-        found: list[tuple[Any, ...]] = await cursor.fetchall()
-    if len(found) <= KEPT_MAX_ROWS:
-        kept[name] = cursor
-    return found
+        all_rows: list[tuple[Any, ...]] = await cursor.fetchall()
+    if len(all_rows) <= KEPT_MAX_ROWS:
+        cursors[name] = cursor
+    return all_rows
 
 
 async def rows_of(
@@ -114,20 +114,20 @@ async def rows_of(
 
 
 async def rows_of_all(
-    conn: Connection, asked: Sequence[tuple[sql.Composable, Params | None]]
+    conn: Connection, statements: Sequence[tuple[sql.Composable, Params | None]]
 ) -> list[list[Row]]:
     """Return the rows of several composed statements, sent together. The first error ends them."""
     with mapped_own_errors():
         cursors = []
         async with _transaction(conn), conn.pipeline():
-            for composed, params in asked:
+            for composed, params in statements:
                 cursor = conn.cursor(row_factory=dict_row)
                 await cursor.execute(cast("sql.Composed", composed), params)
                 cursors.append(cursor)
         return [await cursor.fetchall() for cursor in cursors]
 
 
-async def together(conn: Connection, asked: Sequence[Statement]) -> list[list[Row]]:
+async def together(conn: Connection, statements: Sequence[Statement]) -> list[list[Row]]:
     """As `rows_of_all`, for transactions that hold locks. May contain `BEGIN` and `COMMIT`.
 
     The statements are one message, so the driver quotes their values. A pipeline consists of many
@@ -136,9 +136,9 @@ async def together(conn: Connection, asked: Sequence[Statement]) -> list[list[Ro
     """
     with mapped_own_errors():
         async with psycopg.AsyncClientCursor(conn, row_factory=dict_row) as cursor:
-            await cursor.execute("\n;".join(cursor.mogrify(*one) for one in asked))
+            await cursor.execute("\n;".join(cursor.mogrify(*query) for query in statements))
             results = []
-            for _ in asked:
+            for _ in statements:
                 results.append(await _fetch(cursor))
                 cursor.nextset()
             return results

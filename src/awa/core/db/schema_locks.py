@@ -99,11 +99,11 @@ async def _name_blockers(info: psycopg.ConnectionInfo) -> None:
     while True:
         await asyncio.sleep(pause.advance())
         try:
-            own = {"pid": info.backend_pid, "waited_s": BLOCKERS_CHECK_S / 2}
+            params = {"pid": info.backend_pid, "waited_s": BLOCKERS_CHECK_S / 2}
             observer = await _connect_again(info)
             try:
                 await run.rows(observer, "db/pin_search_path", {"pid": observer.info.backend_pid})
-                blockers = await run.rows(observer, "db/migration_blockers", own)
+                blockers = await run.rows(observer, "db/migration_blockers", params)
             finally:  # `async with` doesn't close it if its commit is cancelled
                 await observer.close()
         except (AwaError, psycopg.Error) as problem:

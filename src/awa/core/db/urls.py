@@ -53,19 +53,19 @@ def _parsed(url: str) -> str:
         assert parts is not None
         if _CUT_PASSWORD.match(url, scheme.end()):
             raise _invalid("the database URL is invalid", "write / in a password as %2F")
-        query = "&".join(filter(None, (_parameter(one, parts[2]) for one in parts[2].split("&"))))
+        query = "&".join(filter(None, (_parameter(pair, parts[2]) for pair in parts[2].split("&"))))
         start = "postgres://" if scheme[0] == "postgres://" else "postgresql://"
         url = f"{start}{parts[1]}{'?' if query else ''}{query}"
-    given: dict[str, Any] | None = None
+    params: dict[str, Any] | None = None
     with suppress(psycopg.ProgrammingError, UnicodeError):
-        given = conninfo_to_dict(url)
-    if given is None:
+        params = conninfo_to_dict(url)
+    if params is None:
         raise _invalid("the database URL is invalid")
     # Connection errors name the host and the port, which would contain a part of the password.
-    hosts = given.get("host", "").split(",")
+    hosts = params.get("host", "").split(",")
     if any("@" in host[1:] and host[0] != "/" for host in hosts):
         raise _invalid("the database URL is invalid", "write @ in a password as %40")
-    if not re.fullmatch(r"[\d\s,]*", given.get("port", "")):
+    if not re.fullmatch(r"[\d\s,]*", params.get("port", "")):
         raise _invalid("the port of the database URL isn't a number")
     return url
 

@@ -169,9 +169,9 @@ def check_retried(job_id: int, retried: Sequence[Retried]) -> None:
     """
     for job in retried:
         if job.outcome in _OF_WORKFLOW and (job.outcome, job.holder) != ("locked", None):
-            why, hint = _OF_WORKFLOW[job.outcome]
+            reason, hint = _OF_WORKFLOW[job.outcome]
             raise Conflict(
-                f"job {job_id} can't be retried: {why.format(job.holder)}",
+                f"job {job_id} can't be retried: {reason.format(job.holder)}",
                 hint=hint,
                 details={"reason": job.outcome, "workflow_id": job.holder},
             )

@@ -17,9 +17,9 @@ class Admitted(NamedTuple):
 async def admit_waiting(conn: Connection, *, after: str | None, max_keys: int) -> Admitted:
     """Admit parked jobs whose concurrency key has a free place."""
     params = {"after": after, "keys_max": max_keys}
-    found = await run.row(conn, "awa.admit_waiting", params)
-    assert found is not None
-    return Admitted(found["admitted"], found["last_key"], found["more"])
+    row = await run.row(conn, "awa.admit_waiting", params)
+    assert row is not None
+    return Admitted(row["admitted"], row["last_key"], row["more"])
 
 
 async def concurrency_of(conn: Connection, job_id: int) -> Row | None:

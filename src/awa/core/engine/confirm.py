@@ -20,10 +20,10 @@ async def confirm_rule(conn: Connection, rule_id: UUID) -> list[Row]:
 def unconfirmed_warning(unconfirmed: list[Row]) -> list[str]:
     """Return a warning about the result of `confirm_rule`, if it isn't empty."""
     names = [
-        f"{one['host']}, process {one['pid']}"
-        if one["runtime_id"]
-        else f"database process {one['pid']}"
-        for one in unconfirmed
+        f"{worker['host']}, process {worker['pid']}"
+        if worker["runtime_id"]
+        else f"database process {worker['pid']}"
+        for worker in unconfirmed
     ]
     warning = (
         f"{quantity(len(names), 'worker')} didn't confirm, and may still start jobs that were "

@@ -312,9 +312,9 @@ class Attempt:
         """Return the last reported progress, of this attempt or an earlier one."""
         if self.progress is not None:
             return self.progress
-        kept = None if self.row.metadata is None else self.row.metadata.get(PROGRESS_KEY)
+        stored = None if self.row.metadata is None else self.row.metadata.get(PROGRESS_KEY)
         # A program may have written something else there.
-        return kept if isinstance(kept, dict) else None
+        return stored if isinstance(stored, dict) else None
 
     def carried(self, outcome: str) -> dict[str, Any] | None:
         """Return the changes of the metadata that the next attempt needs, whether stored or not."""
@@ -554,7 +554,7 @@ class HeldAttempts:
 
     def beat_begins(self, recorded: Iterable[Attempt]) -> datetime:
         """Return the `open_since` to send. The `recorded` attempts have a row in awa.attempts."""
-        known = {attempt.row.lane_seq for attempt in recorded}
+        recorded_seqs = {attempt.row.lane_seq for attempt in recorded}
         marks = [self.db_now, *self._calls.values(), *self._unanswered]
         if self._began_since_beat is not None:
             marks.append(self._began_since_beat)
@@ -563,7 +563,7 @@ class HeldAttempts:
         self._given_up = {number for number in self._given_up if number in self._calls}
         self._given_up.update(number for number, at in self._calls.items() if at < earliest)
         marks = [max(min(marks), earliest)]
-        marks.extend(a.row.claimed_at for seq, a in self.open.items() if seq not in known)
+        marks.extend(a.row.claimed_at for seq, a in self.open.items() if seq not in recorded_seqs)
         self._began_since_beat = min(self._calls.values(), default=None)
         return min(marks)
 

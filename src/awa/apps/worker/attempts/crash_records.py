@@ -47,8 +47,8 @@ def crashes_of(row: ClaimedJob) -> Crashes:
 
 def stop_culprit(row: ClaimedJob, exit_reason: str) -> AttemptResult | None:
     """Return the failure of a job whose own process has died once too often, or None."""
-    own = [error for error in _errors(row) if "shared_with" not in error]
-    deaths = 1 + sum(error.get("kind") in _PROCESS_DEATHS for error in own)
+    unshared_errors = [error for error in _errors(row) if "shared_with" not in error]
+    deaths = 1 + sum(error.get("kind") in _PROCESS_DEATHS for error in unshared_errors)
     is_last = deaths > 1 and row.attempt >= row.max_attempts
     if decide(Death(deaths, was_alone=True, is_last_chance=is_last)).action is not Action.FAIL:
         return None

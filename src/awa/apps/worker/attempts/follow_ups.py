@@ -40,15 +40,17 @@ def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
 def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[NewJob]:
     """Return the jobs that a task's `on_completed` or `on_failed` returns: none, one or a list."""
     with only_exceptions():
-        wanted = hook(job)
-    several = wanted if isinstance(wanted, list | tuple) else [] if wanted is None else [wanted]
+        returned = hook(job)
+    calls = (
+        returned if isinstance(returned, list | tuple) else [] if returned is None else [returned]
+    )
     # Middleware and the attempt's span have ended, so these jobs get the contexts of the job.
-    jobs = [context.call_with(job.context, make_follow_up, one, {}, tasks) for one in several]
+    jobs = [context.call_with(job.context, make_follow_up, call, {}, tasks) for call in calls]
     inherited: dict[str, Any] = {ENQUEUED_BY_KEY: job.id}
     if (trace := job.metadata.get(tracing.KEY)) is not None:
         inherited[tracing.KEY] = trace
-    for one in jobs:
-        one.options["metadata"] = one.options.get("metadata", {}) | inherited
+    for follow_up in jobs:
+        follow_up.options["metadata"] = follow_up.options.get("metadata", {}) | inherited
     return jobs
 
 

@@ -57,7 +57,9 @@ def read_starts(file: IO[bytes]) -> dict[UUID, list[int]]:
     file.seek(0)
     table, cells = file.read(_TABLE_BYTES), file.read().rstrip(b"\0")
     ids = [table[at : at + _ID_BYTES] for at in range(0, _TABLE_BYTES, _ID_BYTES)]
-    rows: dict[int, list[int]] = {row: [] for row, one in enumerate(ids) if one != _NO_ID}
+    rows: dict[int, list[int]] = {
+        row: [] for row, runtime_id in enumerate(ids) if runtime_id != _NO_ID
+    }
     for cell in filter(None, memoryview(cells + bytes(-len(cells) % 8)).cast("Q")):
         row, position = divmod(cell, 1 << _POSITION_BITS)
         rows.get(row, []).append(position)

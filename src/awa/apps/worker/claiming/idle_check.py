@@ -28,7 +28,7 @@ async def check_idle_queues(worker: WorkerContext, sleepers: Collection[Sleeper]
     while True:
         await asyncio.sleep(interval_s)
         latest_s = monotonic() - RECENT_SHARE * interval_s
-        asleep = {one.name: one for one in sleepers if one.asleep_since_s <= latest_s}
+        asleep = {queue.name: queue for queue in sleepers if queue.asleep_since_s <= latest_s}
         names = list(asleep)
         for first in range(0, len(names), CALL_MAX_QUEUES):
             for name in await _queues_to_wake(worker, names[first : first + CALL_MAX_QUEUES]):

@@ -59,15 +59,15 @@ class NewRules:
                     retry.succeeded()
 
     async def _confirm(self) -> None:
-        pool, own = self._worker.pool, {"runtime": self._worker.ledger.runtime_id}
+        pool, runtime_params = self._worker.pool, {"runtime": self._worker.ledger.runtime_id}
         async with connection(pool) as conn:
-            rules = await run.value(conn, "worker/new_rules", own)
+            rules = await run.value(conn, "worker/new_rules", runtime_params)
         if not rules:
             return
         seen_s = monotonic()
         while any(loop.claiming_since_s <= seen_s for loop in self._loops):  # noqa: ASYNC110
             await asyncio.sleep(CLAIM_CHECK_S)
-        params = {**own, "rules": rules}
+        params = {**runtime_params, "rules": rules}
         async with connection(pool) as conn:
             if self._processes.waiting or any(loop.has_unstarted for loop in self._loops):
                 matching = set(await run.value(conn, "worker/attempts_under", params))

@@ -52,26 +52,28 @@ class SharedSlots:
             return 0
         wanting = [other for other in others if other.wants]
         # Slots that others hold, or keep for themselves, can't be divided.
-        kept = sum(max(other.used, other.least) for other in others if not other.wants)
-        shares = divide(self.total - kept, [queue, *wanting])
+        reserved = sum(max(other.used, other.least) for other in others if not other.wants)
+        shares = divide(self.total - reserved, [queue, *wanting])
         missing = sum(max(0.0, shares[other] - max(other.used, other.least)) for other in wanting)
         lent = int(free - missing)
-        mine = shares[queue] - queue.used
-        if mine <= 0:
+        unused_share = shares[queue] - queue.used
+        if unused_share <= 0:
             return max(0, lent)
         first = sum(other.used < shares[other] and other.turn < queue.turn for other in wanting)
-        return min(free, max(int(first < free), lent, int(free * mine / (mine + missing))))
+        return min(
+            free, max(int(first < free), lent, int(free * unused_share / (unused_share + missing)))
+        )
 
 
 def divide(slots: float, queues: list[Slots]) -> dict[Slots, float]:
     """Divide the slots by weight, within each queue's limits."""
     shares: dict[Slots, float] = {}
-    while left := [queue for queue in queues if queue not in shares]:
-        unit = (slots - sum(shares.values())) / sum(queue.weight for queue in left)
-        bounded = {q: float(q.limit) for q in left if unit * q.weight > q.limit} or {
-            q: float(q.least) for q in left if unit * q.weight < q.least
+    while remaining := [queue for queue in queues if queue not in shares]:
+        unit = (slots - sum(shares.values())) / sum(queue.weight for queue in remaining)
+        bounded = {q: float(q.limit) for q in remaining if unit * q.weight > q.limit} or {
+            q: float(q.least) for q in remaining if unit * q.weight < q.least
         }
-        shares |= bounded or {queue: unit * queue.weight for queue in left}
+        shares |= bounded or {queue: unit * queue.weight for queue in remaining}
     return shares
 
 

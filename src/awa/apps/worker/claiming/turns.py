@@ -45,8 +45,8 @@ class Turns(Sleeper):
         self._pid: int | None = None
         self._line_id, self._line_s, self._notifications = "", 0.0, 0
         # Whom to wake if the next claim, or the current one, leaves jobs behind.
-        self._duty: Whom | None = None
-        self._claim_duty: Whom | None = None
+        self._wake_after_next: Whom | None = None
+        self._wake_after_current: Whom | None = None
         # The notifications that were left to others, with the time at which to stand in.
         self._skipped: dict[str, float] = {}
         self._stand_in: asyncio.TimerHandle | None = None
@@ -70,8 +70,8 @@ class Turns(Sleeper):
         self._notifications += 1
         if self._pid is None or not self.has_company:
             self.notify()
-        elif place := self.line.index(self._pid):
-            later_s = (STAND_IN_MAX_S - STAND_IN_MIN_S) * (place - 1) / (len(self.line) - 1)
+        elif position := self.line.index(self._pid):
+            later_s = (STAND_IN_MAX_S - STAND_IN_MIN_S) * (position - 1) / (len(self.line) - 1)
             self._skipped[self._last_notification] = monotonic() + STAND_IN_MIN_S + later_s
             if len(self._skipped) == 1:
                 self._plan_stand_in()
@@ -98,9 +98,12 @@ class Turns(Sleeper):
     def begin(self) -> bool:
         """Begin a claim, which covers all notifications so far."""
         self._is_away = False
-        self._claim_duty, self._duty = self._claim_duty or self._duty, None
+        self._wake_after_current, self._wake_after_next = (
+            self._wake_after_current or self._wake_after_next,
+            None,
+        )
         if self._is_standing_in:
-            self._claim_duty, self._checks = "all", self._last_notification
+            self._wake_after_current, self._checks = "all", self._last_notification
         self._is_standing_in = False
         self._skipped.clear()
         self._plan_stand_in()
@@ -113,13 +116,13 @@ class Turns(Sleeper):
         """
         if not backlog and (claimed.more or claimed.locked):
             return  # this worker tries again
-        duty, checks = self._claim_duty, self._checks
-        self._claim_duty = self._checks = None
+        whom, checks = self._wake_after_current, self._checks
+        self._wake_after_current = self._checks = None
         if backlog or claimed.held is not None:
-            if duty is not None and any(pid != self._pid for pid in self.line):
+            if whom is not None and any(pid != self._pid for pid in self.line):
                 # One job that fills the last free slot is no sign of a burst.
                 is_single = len(claimed.jobs) == 1 and claimed.held is None
-                await self._send({"wake": duty if is_single else "all"})
+                await self._send({"wake": whom if is_single else "all"})
         elif checks is not None and len(self.line) > 2:
             await self._send({"checked": checks}, runtime_id)
         is_old = self.has_company and monotonic() - self._line_s > LINE_MAX_S
@@ -129,14 +132,14 @@ class Turns(Sleeper):
     def step_away(self) -> None:
         """Pass on the turns that come before the next claim begins, which may take long."""
         self._is_away = True
-        if (self._duty or self._claim_duty) and self.has_company:
+        if (self._wake_after_next or self._wake_after_current) and self.has_company:
             task = asyncio.create_task(self._leave())
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
     def close(self) -> None:
         """Leave the line, because this worker claims no more jobs."""
-        self._duty = "next"
+        self._wake_after_next = "next"
         self.step_away()
 
     @property
@@ -150,8 +153,8 @@ class Turns(Sleeper):
         has_room = bool(self._line_id) and len(self.line) < LINE_MAX_WORKERS
         return self.idle and has_room and self._pid not in self.line
 
-    def _take_turn(self, duty: Whom) -> None:
-        self._duty = "all" if self._duty else duty
+    def _take_turn(self, whom: Whom) -> None:
+        self._wake_after_next = "all" if self._wake_after_next else whom
         self.notify()
         if self._is_away:
             self.step_away()
@@ -170,8 +173,8 @@ class Turns(Sleeper):
         self.notify()
 
     async def _leave(self) -> None:
-        if self._is_away and (self._duty or self._claim_duty):
-            self._duty = self._claim_duty = None
+        if self._is_away and (self._wake_after_next or self._wake_after_current):
+            self._wake_after_next = self._wake_after_current = None
             await (self._mark(idle=False) if self.idle else self._send_line("next"))
 
     async def _mark(self, *, idle: bool) -> bool:

@@ -200,13 +200,15 @@ class Containment:
             self.check_soon()
 
     async def _check(self) -> None:
-        own = {"id": self._worker.ledger.runtime_id}
+        runtime = {"id": self._worker.ledger.runtime_id}
         async with connection(self._worker.pool) as conn:
             while self._unrecorded:
-                await run.rows(conn, "worker/note_process_crash", {**own, **self._unrecorded[0]})
+                await run.rows(
+                    conn, "worker/note_process_crash", {**runtime, **self._unrecorded[0]}
+                )
                 del self._unrecorded[0]
             # Without a supervisor, a restart is sooner than the leader's rescue.
-            earlier = await run.tuples(conn, "worker/earlier_runtimes", own)
+            earlier = await run.tuples(conn, "worker/earlier_runtimes", runtime)
             gone = [runtime_id for runtime_id, pid in earlier if _is_gone(runtime_id, pid)]
             params = {"release": self._worker.settings.release, "gone": gone}
             rows = await run.rows(conn, "worker/crashing_kinds", params)

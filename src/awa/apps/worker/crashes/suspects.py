@@ -70,7 +70,9 @@ class Admission:
     def add(self, attempts: list[Attempt]) -> None:
         """Start claimed attempts, now or in their turn, or return them to the queue."""
         suspects = self.suspects
-        if suspects.containment.is_active or [each for each in attempts if each.row.errors]:
+        if suspects.containment.is_active or [
+            claimed for claimed in attempts if claimed.row.errors
+        ]:
             attempts = [attempt for attempt in attempts if self._admit(attempt)]
         if not suspects.probation.alone:
             self.start(attempts)
@@ -303,13 +305,17 @@ class Suspects:
 
     async def _record(self, ledger: HeldAttempts, watched: Suspect | None) -> bool:
         """Store whose turn it is, for a rescue. Returns False if this worker was declared dead."""
-        started = self._started = [one for one in self._started if one.attempt.is_open()]
-        cleared = [one for one in started if monotonic() - one.started_s >= one.watch_s]
+        started = self._started = [
+            suspect for suspect in self._started if suspect.attempt.is_open()
+        ]
+        cleared = [
+            suspect for suspect in started if monotonic() - suspect.started_s >= suspect.watch_s
+        ]
         params = {
-            "suspects": [one.attempt.row.lane_seq for one in started],
+            "suspects": [suspect.attempt.row.lane_seq for suspect in started],
             "watched": watched and watched.attempt.row.lane_seq,
             "runs_alone": watched is not None and watched.is_accused,
-            "cleared": [one.attempt.row.lane_seq for one in cleared],
+            "cleared": [suspect.attempt.row.lane_seq for suspect in cleared],
             "on_trial": watched is not None and watched.decision.is_trial,
         }
         return bool(await self._value(ledger, "working/note_suspects", params))

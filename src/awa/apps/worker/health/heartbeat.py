@@ -68,7 +68,7 @@ class Heartbeat:
         self._worker = worker
         self._soon = asyncio.Event()
         self._stacks_wanted = False
-        self._may_hold_turns = False
+        self._may_block_keys = False
         self._to_verify: set[int] = set()
         self._retry = Retry("heartbeat")
         self._reported: tuple[UUID, Trouble] | None = None
@@ -127,7 +127,7 @@ class Heartbeat:
             async with asyncio.timeout(timeout_s):
                 if self._worker.ledger.unanswered_since is not None:
                     await self.settle_unanswered(self._worker.ledger)
-                await self._release_turns(self._worker.ledger)
+                await self._release_keys(self._worker.ledger)
 
     async def beat(self) -> None:
         """Send one heartbeat. Raises AwaError if the database can't be reached."""
@@ -173,8 +173,8 @@ class Heartbeat:
             await note_unwanted(conn, older, self._worker.settings.cancel_grace_s)
         if ledger.dead:
             return
-        await self._answered(ledger, older, reports, response)
-        await self._release_turns(ledger)
+        await self._apply_response(ledger, older, reports, response)
+        await self._release_keys(ledger)
         if response.alive and (since := ledger.unanswered_since) is not None:
             await self.settle_unanswered(ledger)
             if (response.db_now - since).total_seconds() > UNANSWERED_WATCH_S:
@@ -183,18 +183,18 @@ class Heartbeat:
         if older or self._stacks_wanted:
             await self._report_stacks(ledger.runtime_id)
 
-    async def _release_turns(self, ledger: HeldAttempts) -> None:
+    async def _release_keys(self, ledger: HeldAttempts) -> None:
         """Release the sequential keys that wait for a handler which doesn't run here.
 
         Once a key may have waited, each heartbeat checks, so a failed call stops no key for long.
         """
         has_unknown_jobs = ledger.unanswered_since is not None or bool(ledger.forgotten)
-        self._may_hold_turns |= self._worker.finisher.has_stopped_sequential or has_unknown_jobs
-        if not self._may_hold_turns:
+        self._may_block_keys |= self._worker.finisher.has_stopped_sequential or has_unknown_jobs
+        if not self._may_block_keys:
             return
-        own = {"runtime": ledger.runtime_id}
+        params = {"runtime": ledger.runtime_id}
         async with self._worker.lifeline.connection() as conn:
-            awaited = {seq for (seq,) in await run.tuples(conn, "worker/stopping_handlers", own)}
+            awaited = {seq for (seq,) in await run.tuples(conn, "worker/stopping_handlers", params)}
         if not awaited - self._positions_in_use(ledger):
             return
         # The response to a claim may be on its way, with a job that was cancelled meanwhile.
@@ -202,7 +202,7 @@ class Heartbeat:
             stopped = awaited - self._positions_in_use(ledger) if quiet else set()
         # Not on the lifeline: its session marks this worker as idle, so it would wake nobody.
         async with first_in_line(self._worker.pool) as conn:
-            await run.value(conn, "awa.release_turns", {**own, "seqs": sorted(stopped)})
+            await run.value(conn, "awa.release_turns", {**params, "seqs": sorted(stopped)})
 
     def _positions_in_use(self, ledger: HeldAttempts) -> set[int]:
         in_use = (*ledger, *self._worker.running(), *ledger.thread_calls.copy().values())
@@ -221,16 +221,16 @@ class Heartbeat:
     async def _report_stacks(self, runtime_id: UUID) -> None:
         """Store the requested stacks. A job whose handler isn't running gets an empty one."""
         self._stacks_wanted = False
-        own = {"runtime": runtime_id}
+        params = {"runtime": runtime_id}
         async with self._worker.lifeline.connection() as conn:
-            requests = await run.tuples(conn, "worker/stack_requests", own)
+            requests = await run.tuples(conn, "worker/stack_requests", params)
         if requests:
             running = {a.row.job_id: a for a in self._worker.running() if not a.ended}
             ids = [job_id for (job_id,) in requests]
-            taken = await asyncio.gather(*(stack_of_handler(running.get(i)) for i in ids))
-            stacks = {str(i): s for i, s in zip(ids, taken, strict=True) if s is not None}
+            captured = await asyncio.gather(*(stack_of_handler(running.get(i)) for i in ids))
+            stacks = {str(i): s for i, s in zip(ids, captured, strict=True) if s is not None}
             async with self._worker.lifeline.connection() as conn:
-                await run.rows(conn, "worker/store_stacks", {**own, "stacks": Jsonb(stacks)})
+                await run.rows(conn, "worker/store_stacks", {**params, "stacks": Jsonb(stacks)})
 
     async def _report_trouble(self, conn: Connection, runtime_id: UUID) -> None:
         """Store what keeps this worker from running jobs, if that has changed."""
@@ -246,9 +246,9 @@ class Heartbeat:
         reports = _Reports.by([attempt])
         send = partial(reports.send, runtime_id=attempt.ledger.runtime_id, open_since=None)
         response = await patiently(self._worker.pool, send)
-        await self._answered(attempt.ledger, [attempt], reports, response)
+        await self._apply_response(attempt.ledger, [attempt], reports, response)
 
-    async def _answered(
+    async def _apply_response(
         self,
         ledger: HeldAttempts,
         sent: list[Attempt],
@@ -278,12 +278,12 @@ class Heartbeat:
             if not quiet or since is None:
                 return
             async with self._worker.lifeline.connection() as conn:
-                held = await run.tuples(
+                open_attempts = await run.tuples(
                     conn, "worker/open_attempts", {"runtime": ledger.runtime_id, "since": since}
                 )
                 unknown = [
                     Ending(lane_id, claim_no, lane_seq, "returned")
-                    for lane_id, claim_no, lane_seq in held
+                    for lane_id, claim_no, lane_seq in open_attempts
                     if lane_seq not in ledger.open and lane_seq not in ledger.forgotten
                 ]
                 if returned := await finish(conn, ledger.runtime_id, unknown):
@@ -294,13 +294,15 @@ class Heartbeat:
 class _Reports(NamedTuple):
     """The attempts of one heartbeat: their positions, and what each reported."""
 
-    places: list[tuple[int, int, int]]
+    positions: list[tuple[int, int, int]]
     progress: list[dict[str, Any] | None]
     metadata: list[dict[str, Any] | None]
 
     def without_data(self) -> _Reports:
         """Return the positions without the reports."""
-        return self._replace(progress=[None] * len(self.places), metadata=[None] * len(self.places))
+        return self._replace(
+            progress=[None] * len(self.positions), metadata=[None] * len(self.positions)
+        )
 
     @classmethod
     def by(cls, attempts: list[Attempt]) -> _Reports:
@@ -321,7 +323,7 @@ class _Reports(NamedTuple):
             conn,
             runtime_id,
             open_since,
-            self.places,
+            self.positions,
             progress=self.progress,
             metadata=self.metadata,
             holds_no_others=True,

@@ -36,14 +36,14 @@ class TroubleWatch:
 
     def check(self, running: list[Attempt], cancel_grace_s: float) -> Trouble:
         """Log new problems of the running handlers, and return what the database stores."""
-        self._log_lost({one for one in running if one.is_lost(cancel_grace_s)})
+        self._log_lost({attempt for attempt in running if attempt.is_lost(cancel_grace_s)})
         self._log_slow(running)
         lost = Counter(attempt.row.kind for attempt in self._lost)
         kinds = tuple(kind for kind, _ in lost.most_common(KINDS_MAX))
         return Trouble(lost.total(), kinds, *self._recent_blocks())
 
-    def _log_lost(self, now: set[Attempt]) -> None:
-        for attempt in now - self._lost:
+    def _log_lost(self, lost: set[Attempt]) -> None:
+        for attempt in lost - self._lost:
             row, line = attempt.row, line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s is still running%s although its attempt has ended, and takes up "
@@ -54,17 +54,19 @@ class TroubleWatch:
                 row.queue,
                 "; later jobs of its key wait until it returns" if row.sequential else "",
             )
-        self._lost = now
+        self._lost = lost
 
     def _log_slow(self, running: Iterable[Attempt]) -> None:
         """Log those that run for long without a deadline or progress. Nothing else ends them."""
         latest_s = monotonic() - SLOW_AFTER_S
-        now = {
-            one
-            for one in running
-            if one.claimed_s < latest_s and one.row.deadline_at_s is None and one.progress is None
+        slow = {
+            attempt
+            for attempt in running
+            if attempt.claimed_s < latest_s
+            and attempt.row.deadline_at_s is None
+            and attempt.progress is None
         }
-        for attempt in now - self._slow:
+        for attempt in slow - self._slow:
             row, line = attempt.row, line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s has run for %s%s; if it is stuck, run `awa job cancel %d` and "
@@ -76,7 +78,7 @@ class TroubleWatch:
                 row.job_id,
                 row.queue,
             )
-        self._slow = now
+        self._slow = slow
 
     def _recent_blocks(self) -> tuple[float, str | None]:
         """Return the seconds, and what blocked the event loop for longest."""

@@ -65,9 +65,9 @@ class Source(NamedTuple):
         assert task.origin is not None
         address, script = task.origin.address(), sys.modules["__main__"]
         # Celery's tasks have async handlers, which use the pool through a task of their own.
-        is_plain = not task.is_async and any(known.kind == task.kind for known in tasks)
-        middleware = [each.address() for each in tasks.plain_middleware if is_plain]
-        lifespans = [each.address() for each in tasks.lifespans if is_first]
+        is_sync = not task.is_async and any(known.kind == task.kind for known in tasks)
+        middleware = [origin.address() for origin in tasks.plain_middleware if is_sync]
+        lifespans = [origin.address() for origin in tasks.lifespans if is_first]
         main: dict[str, Any] = {"sys_argv": sys.argv}
         needs_script = "__main__" in map(Address.module, (address, *middleware, *lifespans))
         if needs_script and script.__spec__ is not None:

@@ -99,10 +99,10 @@ def _programs(group: int, began_ticks: int) -> set[int]:
             parent, own_group, started_ticks = int(fields[1]), int(fields[2]), int(fields[19])
             if own_group == group or started_ticks >= began_ticks:
                 children[parent].append(int(path.name))
-    found = [os.getpid()]
-    for pid in found:
-        found += children.pop(pid, ())
-    return set(found[1:])
+    pids = [os.getpid()]
+    for pid in pids:
+        pids += children.pop(pid, ())
+    return set(pids[1:])
 
 
 def _kill(pid: int) -> None:

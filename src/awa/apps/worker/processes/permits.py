@@ -52,9 +52,9 @@ class Permits:
             self._admit()
 
     def _admit(self) -> None:
-        while self._queued and sum(not one.awaited for one in self._begun) < self.size:
-            awaited = {job_id for one in self._begun for job_id in one.awaited}
-            urgent = (one for one in self._queued if one.job_id in awaited)
+        while self._queued and sum(not active.awaited for active in self._begun) < self.size:
+            awaited = {job_id for active in self._begun for job_id in active.awaited}
+            urgent = (queued for queued in self._queued if queued.job_id in awaited)
             permit = next(urgent, self._queued[0])
             self._queued.remove(permit)
             self._begun.add(permit)

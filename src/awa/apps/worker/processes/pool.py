@@ -74,7 +74,9 @@ class Processes:
 
     def stack(self, attempt: Attempt) -> Awaitable[Stack | None] | None:
         """Ask the process of an attempt for its stack. Returns None if it has no process."""
-        return next((each.ask("stack") for each in self._all if each.attempt is attempt), None)
+        return next(
+            (process.ask("stack") for process in self._all if process.attempt is attempt), None
+        )
 
     def hand_back_these(self, ledger: HeldAttempts, positions: Container[int]) -> None:
         """Hand back the jobs at these positions of one database that still wait for a process."""

@@ -84,10 +84,10 @@ class _Cause(NamedTuple):
 class _Repeated:
     """The numbers of logged and of omitted failures of one cause, and the latest omitted one."""
 
-    __slots__ = ("last", "later_jobs", "left_out", "whole")
+    __slots__ = ("last", "later_jobs", "left_out", "logged")
 
     def __init__(self) -> None:
-        self.whole = 0
+        self.logged = 0
         self.left_out = 0
         self.later_jobs = ""
         self.last: dict[str, Any] | None = None
@@ -112,11 +112,11 @@ class FailureLog:
 
     async def add(self, failures: Iterable[Failure]) -> None:
         """Log these failures, or count them if there were many with the same cause."""
-        whole = [failure for failure in failures if self._is_new(failure)]
-        if not whole:
+        detailed = [failure for failure in failures if self._is_new(failure)]
+        if not detailed:
             return
-        steps = await self._next_steps([failure.attempt.row.job_id for failure in whole])
-        for failure in whole:
+        steps = await self._next_steps([failure.attempt.row.job_id for failure in detailed])
+        for failure in detailed:
             _log(failure, steps.get(failure.attempt.row.job_id))
 
     def add_unrecorded(self, failures: Iterable[Failure]) -> None:
@@ -141,8 +141,8 @@ class FailureLog:
         if self._timer is None:
             self._since_s = monotonic()
             self._timer = asyncio.get_running_loop().call_later(SUMMARY_INTERVAL_S, self._on_timer)
-        if repeated.whole < DETAILED_MAX_FAILURES:
-            repeated.whole += 1
+        if repeated.logged < DETAILED_MAX_FAILURES:
+            repeated.logged += 1
             return True
         repeated.left_out += 1
         repeated.last, repeated.later_jobs = failure.fields(), failure.later_jobs()

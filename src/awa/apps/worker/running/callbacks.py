@@ -57,16 +57,16 @@ class CallbackClient:
         """Register a callback. Raises Conflict if this process no longer owns the attempt."""
         timeout_s = check_timeout(timeout_seconds)
         row = attempt.row
-        runtime_id, place = attempt.ledger.runtime_id, (row.lane_id, row.claim_no, row.lane_seq)
-        found = await patiently(
-            self._pool, lambda conn: callbacks.register(conn, runtime_id, place, timeout_s)
+        runtime_id, position = attempt.ledger.runtime_id, (row.lane_id, row.claim_no, row.lane_seq)
+        callback = await patiently(
+            self._pool, lambda conn: callbacks.register(conn, runtime_id, position, timeout_s)
         )
-        if found is None:
+        if callback is None:
             raise Conflict(
                 f"this attempt of job {row.job_id} has already ended and can't register a callback",
                 hint="it was cancelled, ran past its deadline, or was rescued",
             )
-        return CallbackToken.make(found.callback_id, found.expires_at, self._signer)
+        return CallbackToken.make(callback.callback_id, callback.expires_at, self._signer)
 
     async def wait(self, attempt: Attempt, callback: object) -> Any:
         """Return the payload of the response.
@@ -108,13 +108,13 @@ class CallbackClient:
     async def _read_response(self, attempt: Attempt, callback_id: UUID) -> Row:
         """Return the callback's row. The first to see an expired callback times it out."""
         async with connection(self._pool) as conn:
-            seen = await _seen(conn, attempt, callback_id)
-            if seen["resolution"] is None and seen["left_s"] <= 0:
+            callback = await _read_callback(conn, attempt, callback_id)
+            if callback["resolution"] is None and callback["left_s"] <= 0:
                 await callbacks.resolve(conn, callback_id, "time_out", by="awa")
-                seen = await _seen(conn, attempt, callback_id)
-            if seen["resolution"] is not None:
+                callback = await _read_callback(conn, attempt, callback_id)
+            if callback["resolution"] is not None:
                 await callbacks.use(conn, callback_id)
-        return seen
+        return callback
 
     @contextmanager
     def _awaited(self, callback_id: UUID) -> Iterator[asyncio.Event]:
@@ -128,14 +128,14 @@ class CallbackClient:
                 del self._waiting[callback_id]
 
 
-async def _seen(conn: Any, attempt: Attempt, callback_id: UUID) -> Row:
-    seen = await callbacks.read_response(conn, callback_id)
-    if (seen["lane_seq"], seen["claim_no"]) != (attempt.row.lane_seq, attempt.row.claim_no):
+async def _read_callback(conn: Any, attempt: Attempt, callback_id: UUID) -> Row:
+    callback = await callbacks.read_response(conn, callback_id)
+    if (callback["lane_seq"], callback["claim_no"]) != (attempt.row.lane_seq, attempt.row.claim_no):
         raise Conflict(
             f"callback {callback_id} belongs to another attempt",
             hint="an attempt can only wait for callbacks that it has registered itself",
         )
-    return seen
+    return callback
 
 
 def _payload_of(callback_id: UUID, response: Row) -> Any:

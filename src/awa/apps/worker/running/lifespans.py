@@ -53,7 +53,7 @@ class Lifespans:
             return
         with _counting:
             if self._tasks not in _open:
-                functions = [each.function for each in self._tasks.lifespans]
+                functions = [lifespan.function for lifespan in self._tasks.lifespans]
                 _open[self._tasks] = _Holder(functions, self._tasks.end_thread)
             holder = self._holder = _open[self._tasks]
             holder.users += 1
@@ -189,10 +189,10 @@ def _is_async(function: Lifespan) -> bool:
 
 def _manager(function: Callable[[], Any]) -> Any:
     """Return a lifespan's context manager. It may already be decorated by `contextlib`."""
-    made = function()
-    if inspect.isasyncgen(made):
-        return asynccontextmanager(lambda: made)()
-    return contextmanager(lambda: made)() if inspect.isgenerator(made) else made
+    lifespan = function()
+    if inspect.isasyncgen(lifespan):
+        return asynccontextmanager(lambda: lifespan)()
+    return contextmanager(lambda: lifespan)() if inspect.isgenerator(lifespan) else lifespan
 
 
 @contextmanager

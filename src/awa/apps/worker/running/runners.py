@@ -91,7 +91,9 @@ class Runners:
 
     async def join(self, timeout_s: float, lost: Collection[Attempt] = ()) -> None:
         """After `close`, wait up to `timeout_s` for all handlers except those in `lost` to end."""
-        if waiting := self._alive - {self.running[one] for one in lost if one in self.running}:
+        if waiting := self._alive - {
+            self.running[attempt] for attempt in lost if attempt in self.running
+        }:
             await asyncio.wait(waiting, timeout=timeout_s)
 
     def _wake_one(self) -> None:

@@ -37,7 +37,7 @@ class ProcessDied(Exception):
 
 def class_names(classes: Iterable[type]) -> frozenset[str]:
     """Return names that identify these classes in the worker and in the processes of its pool."""
-    names = (f"{one.__module__}:{one.__qualname__}" for one in classes)
+    names = (f"{cls.__module__}:{cls.__qualname__}" for cls in classes)
     return frozenset(name.replace("__mp_main__:", "__main__:") for name in names)
 
 

@@ -76,27 +76,29 @@ def queue_options(specs: Iterable[QueueSpec], max_workers: int | None = None) ->
     if isinstance(specs, str | Mapping):
         raise invalid_field("queues", f"expected a list such as [('email', 50)], got {specs!r}")
     options: list[QueueOptions] = []
-    for place, spec in enumerate(specs):
+    for index, spec in enumerate(specs):
         try:
             options.append(_read_queue(spec, max_workers))
         except ValidationError as problem:
-            at = [FieldProblem(f"queues[{place}].{p.field}", p.message) for p in problem.fields]
+            problems = [
+                FieldProblem(f"queues[{index}].{p.field}", p.message) for p in problem.fields
+            ]
             raise ValidationError(
-                f"queue {place} of the list: {problem.message}", hint=problem.hint, fields=at
+                f"queue {index} of the list: {problem.message}", hint=problem.hint, fields=problems
             ) from problem
-    twice = {o.queue for o in options if sum(p.queue == o.queue for p in options) > 1}
-    if twice:
-        raise invalid_field("queues", f"given more than once: {', '.join(sorted(twice))}")
+    duplicates = {o.queue for o in options if sum(p.queue == o.queue for p in options) > 1}
+    if duplicates:
+        raise invalid_field("queues", f"given more than once: {', '.join(sorted(duplicates))}")
     if max_workers is not None:
         _check_least(options, max_workers)
     return options
 
 
 def _check_least(options: list[QueueOptions], max_workers: int) -> None:
-    least = sum(one.min_workers for one in options)
-    if least > max_workers:
+    reserved = sum(queue.min_workers for queue in options)
+    if reserved > max_workers:
         raise invalid_field(
-            "queues", f"the sum of min_workers is {least}, more than max_workers={max_workers}"
+            "queues", f"the sum of min_workers is {reserved}, more than max_workers={max_workers}"
         )
 
 

@@ -160,14 +160,14 @@ def chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[
 
 def _conflict(jobs: Sequence[NewJob], rows: Sequence[tuple[Any, ...]]) -> UniqueConflict:
     """Return the error for jobs whose unique keys are taken. The message describes the first."""
-    conflicts = [{"place": place - 1, "job_id": job_id} for place, job_id, *_ in rows]
-    place, holder = conflicts[0]["place"], conflicts[0]["job_id"]
-    who = "an earlier job of the list" if holder is None else f"job {holder}"
-    replaces = jobs[place].options["unique_opts"].get("on_conflict") == "replace"
+    conflicts = [{"place": index - 1, "job_id": job_id} for index, job_id, *_ in rows]
+    index, holder = conflicts[0]["place"], conflicts[0]["job_id"]
+    holder_name = "an earlier job of the list" if holder is None else f"job {holder}"
+    replaces = jobs[index].options["unique_opts"].get("on_conflict") == "replace"
     return UniqueConflict(
-        f"{who} holds the unique key"
+        f"{holder_name} holds the unique key"
         if len(jobs) == 1
-        else f"job {place} of the list: {who} holds its unique key",
+        else f"job {index} of the list: {holder_name} holds its unique key",
         hint="only a waiting job can be replaced"
         if replaces
         else 'to get the job that holds it instead of this error, add "on_conflict": "ignore" to '

@@ -78,15 +78,17 @@ async def insert_jobs(
     Raises ValidationError and UniqueConflict. No job is inserted then.
     """
     context.refuse_in_workflow()
-    given = list(jobs)
+    inputs = list(jobs)
     if isinstance(conn, Route):
-        return await insert_prepared(conn, given, prepare_many(given, options, tasks))
+        return await insert_prepared(conn, inputs, prepare_many(inputs, options, tasks))
     try:
-        if (alike := prepare_alike(given, options, tasks)) is not None:
-            if isinstance(given[0], Call):
-                given = [call.args for call in given]
-            return await _insert_alike(conn, given, *alike, alone=alone)
-        return await insert_prepared(conn, given, prepare_many(given, options, tasks), alone=alone)
+        if (alike := prepare_alike(inputs, options, tasks)) is not None:
+            if isinstance(inputs[0], Call):
+                inputs = [call.args for call in inputs]
+            return await _insert_alike(conn, inputs, *alike, alone=alone)
+        return await insert_prepared(
+            conn, inputs, prepare_many(inputs, options, tasks), alone=alone
+        )
     except SchemaNotMigrated as error:
         await citus.explain(conn, error)
         raise
@@ -94,34 +96,34 @@ async def insert_jobs(
 
 async def insert_prepared(
     conn: Connection | Route,
-    given: list[Any],
+    inputs: list[Any],
     prepared: list[NewJob],
     *,
     alone: bool = False,
 ) -> list[Job[Any]]:
-    """Insert the jobs that were prepared from the `given` ones."""
+    """Insert the jobs that were prepared from the `inputs` ones."""
     at_once = fits_one_statement((len(job.args_json) for job in prepared), len(prepared))
     is_atomic = at_once or not alone
     async with nullcontext() if is_atomic or isinstance(conn, Route) else conn.transaction():
         with tracing.producer("send", [job.options for job in prepared], len(prepared)):
             inserted = await enqueue_many(conn, prepared)
-    pairs = [(job.options, one) for job, one in zip(prepared, inserted, strict=True)]
-    queues = Counter(own["queue"] for own, one in pairs if one.insertion == "inserted")
+    pairs = [(job.options, row) for job, row in zip(prepared, inserted, strict=True)]
+    queues = Counter(options["queue"] for options, row in pairs if row.insertion == "inserted")
     for queue, count in queues.items():
         metrics.INSERTED.add(count, queue)
-    held = {one.job_id for one in inserted if one.insertion != "inserted"}
-    holders = await _holders(conn, held) if held else {}
+    holder_ids = {row.job_id for row in inserted if row.insertion != "inserted"}
+    holders = await _holders(conn, holder_ids) if holder_ids else {}
     return [
-        _job(args, own, one)
-        if one.insertion == "inserted"
-        else _held(args, own, holders.get(one.job_id), one)
-        for args, (own, one) in zip(given, pairs, strict=True)
+        _job(args, options, row)
+        if row.insertion == "inserted"
+        else _held(args, options, holders.get(row.job_id), row)
+        for args, (options, row) in zip(inputs, pairs, strict=True)
     ]
 
 
 async def _insert_alike(
     conn: Connection,
-    given: list[Any],
+    inputs: list[Any],
     options: Options,
     texts: list[bytes],
     *,
@@ -132,10 +134,10 @@ async def _insert_alike(
     async with conn.transaction() if alone and not at_once else nullcontext():
         with tracing.producer("send", [options], len(texts)):
             inserted = await enqueue_alike(conn, options, texts, alone=alone and at_once)
-    metrics.INSERTED.add(len(given), options["queue"])
+    metrics.INSERTED.add(len(inputs), options["queue"])
     result: list[Job[Any]] = []
     for ids, state, created_at in inserted:
-        part = given[len(result) : len(result) + len(ids)]
+        part = inputs[len(result) : len(result) + len(ids)]
         first = _job(part[0], options, Inserted(ids[0], state, created_at))
         result += inserted_jobs(ids, part, first)
     return result
@@ -159,28 +161,32 @@ async def _holders(conn: Connection | Route, ids: set[int]) -> dict[int, Job[Any
     return {**states, **{job_id: job_from_row(row) for job_id, row in rows.items()}}
 
 
-def _held(args: Any, options: Options, holder: Job[Any] | str | None, one: Inserted) -> Job[Any]:
+def _held(
+    args: Any, options: Options, holder: Job[Any] | str | None, inserted: Inserted
+) -> Job[Any]:
     """Return the holder, if possible with arguments of the type that the caller used."""
     if holder is None:
-        return _job(args, options, one)
+        return _job(args, options, inserted)
     if isinstance(holder, str):
-        return replace(_job(args, options, one), state=JobState(holder))
-    own = arguments_of(args)
-    found = holder.args
-    if holder.kind == options["kind"] and not isinstance(own, Mapping):
+        return replace(_job(args, options, inserted), state=JobState(holder))
+    caller_args = arguments_of(args)
+    holder_args = holder.args
+    if holder.kind == options["kind"] and not isinstance(caller_args, Mapping):
         with suppress(ValueError):
-            found = read_stored(decoder(type(own)), encode, json.dumps(found), holder.metadata)
-    return replace(holder, args=found, insertion=one.insertion)
+            holder_args = read_stored(
+                decoder(type(caller_args)), encode, json.dumps(holder_args), holder.metadata
+            )
+    return replace(holder, args=holder_args, insertion=inserted.insertion)
 
 
-def _job(args: Any, options: Options, one: Inserted) -> Job[Any]:
+def _job(args: Any, options: Options, inserted: Inserted) -> Job[Any]:
     """Return the job that was inserted."""
     metadata = options.get("metadata")
     return Job(
-        id=one.job_id,
+        id=inserted.job_id,
         kind=options["kind"],
         queue=options["queue"],
-        state=JobState(one.state or JobState.AVAILABLE),
+        state=JobState(inserted.state or JobState.AVAILABLE),
         priority=options.get("priority", DEFAULTS["priority"]),
         attempt=0,
         max_attempts=options.get("max_attempts", DEFAULTS["max_attempts"]),
@@ -189,8 +195,8 @@ def _job(args: Any, options: Options, one: Inserted) -> Job[Any]:
         metadata=own_metadata(metadata) if metadata else {},
         parent_id=parent_in(metadata) if metadata else None,
         errors=(),
-        run_at=first_run_at(options, one.created_at),
-        created_at=one.created_at,
-        ready_at=None if one.state == "scheduled" else one.created_at,
-        insertion=one.insertion,
+        run_at=first_run_at(options, inserted.created_at),
+        created_at=inserted.created_at,
+        ready_at=None if inserted.state == "scheduled" else inserted.created_at,
+        insertion=inserted.insertion,
     )

@@ -109,8 +109,8 @@ def _add_key(options: Options, key: Mapping[str, Any], job: JobByName) -> None:
     args = key["defaults"] | loads(job.args_json)
     if key["debounce"]:
         kind, times = key["debounce"]
-        given = dict.fromkeys(job.given or (), True)
-        Debouncing(kind, key["template"], times).add_keys(options, args, given)
+        explicit = dict.fromkeys(job.given or (), True)
+        Debouncing(kind, key["template"], times).add_keys(options, args, explicit)
     else:
         options["concurrency_key"] = Concurrency(key["template"]).key_of(args)
         options["concurrency_limit"] = key["limit"]

@@ -19,18 +19,18 @@ async def holder(conn: Connection, job: NewJob) -> int | None:
         "unique_opts": json.dumps(options.get("unique_opts", {})).decode(),
         "run_at": options.get("run_at"),
     }
-    found: int | None = await run.value(conn, "awa.unique_holder", params)
-    return found
+    job_id: int | None = await run.value(conn, "awa.unique_holder", params)
+    return job_id
 
 
 async def holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, Row] | None:
     """Return these jobs by id, or None if the role can't read jobs."""
     if isinstance(conn, Route):
         return conn.holders
-    found = await run.rows(conn, "engine/unique_holders", {"ids": list(ids)})
-    if not all(row["readable"] for row in found):
+    rows = await run.rows(conn, "engine/unique_holders", {"ids": list(ids)})
+    if not all(row["readable"] for row in rows):
         return None
-    return {row["id"]: row for row in found if row["id"] is not None}
+    return {row["id"]: row for row in rows if row["id"] is not None}
 
 
 async def deleted_holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, str]:

@@ -62,13 +62,13 @@ class LeaseGuard:
             "lock_ms": LOCK_WAIT_MAX_MS,
             "idle_ms": IDLE_IN_TRANSACTION_MAX_MS,
         }
-        mine = {"name": LEASE_NAME, "holder": self.holder, "fence": self.fence}
-        own = [
+        params = {"name": LEASE_NAME, "holder": self.holder, "fence": self.fence}
+        checks = [
             *([] if run.in_transaction(conn) else [run.BEGIN]),
             (run.statement("engine/enter_barrier"), bounds),
-            (run.statement("engine/still_leads"), mine | {"version": SCHEMA_VERSION}),
+            (run.statement("engine/still_leads"), params | {"version": SCHEMA_VERSION}),
         ]
-        lease, *results = (await run.together(conn, [*own, *then]))[len(own) - 1 :]
+        lease, *results = (await run.together(conn, [*checks, *then]))[len(checks) - 1 :]
         if self.fence is not None and not (lease and lease[0]["leads"]):
             raise LeaseLost
         return results
@@ -126,9 +126,9 @@ async def take(
     """Take or renew the lease, or return its holder."""
     params = {"name": name, "holder": holder, "ttl_s": ttl_s, "now": now}
     while True:
-        found = await run.row(conn, "awa.take_lease", params)
-        if found is not None:
-            return Lease(**found)
+        row = await run.row(conn, "awa.take_lease", params)
+        if row is not None:
+            return Lease(**row)
 
 
 async def release(conn: Connection, name: str, holder: UUID) -> bool:

@@ -18,20 +18,20 @@ LOG_INTERVAL_S: Final = 600
 
 # Two of the classes in core/schema/functions/shared/lock_classes.sql.
 MIGRATION_LOCK: Final = 4711
-KEY_PLACE_LOCK: Final = 4718
+KEY_PERMIT_LOCK: Final = 4718
 # The classes of locks that can't be bypassed, and the work that each one blocks.
-BLOCKS: Final = {MIGRATION_LOCK: "migrations", KEY_PLACE_LOCK: "jobs with a concurrency key"}
+BLOCKS: Final = {MIGRATION_LOCK: "migrations", KEY_PERMIT_LOCK: "jobs with a concurrency key"}
 
 
 def describe(holder: Row) -> str:
     """Return who holds which locks, and the effect, for a row of `engine/lock_holders`."""
-    who = "A prepared transaction"
+    subject = "A prepared transaction"
     if holder["pid"] is not None:
         application = f", application {holder['application']!r}" if holder["application"] else ""
-        who = f"Database process {holder['pid']} (role {holder['role']!r}{application})"
-    blocked = ", ".join(BLOCKS[one] for one in holder["classes"] if one in BLOCKS)
+        subject = f"Database process {holder['pid']} (role {holder['role']!r}{application})"
+    blocked = ", ".join(BLOCKS[class_id] for class_id in holder["classes"] if class_id in BLOCKS)
     effect = f"This blocks {blocked}" if blocked else "Awa switches to other locks"
-    return f"{who} holds advisory locks with the first key {holder['classes'][0]}. {effect}."
+    return f"{subject} holds advisory locks with the first key {holder['classes'][0]}. {effect}."
 
 
 class LockCheck:

@@ -133,18 +133,18 @@ def scaled(rows: list[Row]) -> list[Row]:
     """Scale the weights of sampled rows so that they add up to the totals of their queue and
     outcome.
     """
-    whole: dict[tuple[str, str | None], float] = defaultdict(float)
-    seen: dict[tuple[str, str | None], float] = defaultdict(float)
+    totals: dict[tuple[str, str | None], float] = defaultdict(float)
+    sampled: dict[tuple[str, str | None], float] = defaultdict(float)
     for row in rows:
         key = row["queue"], row.get("outcome")
         if row["kind"] is None:
-            whole[key] += row["jobs"]
+            totals[key] += row["jobs"]
         else:
-            seen[key] += row["weight"]
+            sampled[key] += row["weight"]
     for row in rows:
         if row["kind"] is not None:
             key = row["queue"], row.get("outcome")
-            row["weight"] *= whole[key] / seen[key]
+            row["weight"] *= totals[key] / sampled[key]
     return rows
 
 

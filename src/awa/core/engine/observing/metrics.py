@@ -282,9 +282,9 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
     `counts` has the numbers of all of them by queue and state.
     """
     unnamed: collections.Counter[tuple[str, str]] = collections.Counter()
-    for one in counts:
-        ENDED.add(one["jobs"], one["queue"], "failed" if one["state"] == "failed" else "retried")
-        unnamed[one["queue"], one["state"]] += one["jobs"]
+    for row in counts:
+        ENDED.add(row["jobs"], row["queue"], "failed" if row["state"] == "failed" else "retried")
+        unnamed[row["queue"], row["state"]] += row["jobs"]
     for job in named:
         unnamed[job["queue"], job["state"]] -= 1
         fails = job["state"] == "failed"

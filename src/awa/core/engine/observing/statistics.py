@@ -47,11 +47,11 @@ def percentile_ms(counts: Sequence[float], share: float) -> float | None:
     total = max(accumulate(counts), default=0)  # rounded as in the loop, unlike `sum`
     if not total:
         return None
-    wanted = min(total, max(1, ceil(total * share)))
+    rank = min(total, max(1, ceil(total * share)))
     below = 0.0
     for bucket, count in enumerate(counts):
-        if below + count >= wanted:
-            part = (wanted - below) / count
+        if below + count >= rank:
+            part = (rank - below) / count
             low, high = lower_ms(bucket), upper_ms(bucket)
             return round(low + (high - low) * part, 3)
         below += count
@@ -87,8 +87,8 @@ def freshness() -> Query[Freshness]:
     """Return the query for the age of the statistics."""
 
     def convert(rows: list[Row]) -> Freshness:
-        found = only(rows)
-        return Freshness(found["age_s"], found["seconds"] or 0.0)
+        row = only(rows)
+        return Freshness(row["age_s"], row["seconds"] or 0.0)
 
     return Query("observing/activity_age", {"since_s": NOW_S}, convert)
 
@@ -107,8 +107,8 @@ async def latencies(conn: Connection, scope: str, names: Sequence[str] | None) -
     """Return percentiles of waiting and run times of the last 15 minutes, by name, in
     milliseconds.
     """
-    found = await run_query(conn, histograms(scope, names))
-    return {row["name"]: percentiles(row["pickup"], row["run"]) for row in found}
+    rows = await run_query(conn, histograms(scope, names))
+    return {row["name"]: percentiles(row["pickup"], row["run"]) for row in rows}
 
 
 def histograms(scope: str, names: Sequence[str] | None) -> Query[list[Row]]:
@@ -144,8 +144,8 @@ def series(
     for row in noted:
         by_minute.setdefault(row["minute"], []).append(row)
     last = now.replace(second=0, microsecond=0)
-    wanted = [last - timedelta(minutes=ago) for ago in range(minutes - 1, -1, -1)]
-    return [_minute(at, by_minute.get(at, [])) for at in wanted]
+    minute_starts = [last - timedelta(minutes=ago) for ago in range(minutes - 1, -1, -1)]
+    return [_minute(at, by_minute.get(at, [])) for at in minute_starts]
 
 
 def _minute(at: datetime, rows: Sequence[Row]) -> dict[str, Any]:

@@ -157,22 +157,22 @@ class Sleeper:
         Returns False if that isn't possible now.
         """
         self.idle = False  # nobody may rely on a lock that is being released
-        found = await self._ask("engine/mark_idle" if idle else "awa.mark_busy", queue=self.name)
-        if found is None:
+        row = await self._ask("engine/mark_idle" if idle else "awa.mark_busy", queue=self.name)
+        if row is None:
             return False
-        marked = not idle or found["marked_by"] is not None
+        marked = not idle or row["marked_by"] is not None
         self.idle = idle and marked
         if marked:
             self._sleeps = 0
         if self.idle:
-            self._must_poll = bool(found.get("must_poll"))
-            self._marked_by = None if found["announced"] else found["marked_by"]
+            self._must_poll = bool(row.get("must_poll"))
+            self._marked_by = None if row["announced"] else row["marked_by"]
         return marked
 
     async def _is_announced(self) -> bool:
         """Return whether every transaction that may have skipped its notification has ended."""
-        found = await self._ask("engine/has_ended", txid=self._marked_by)
-        if found is None or not found["ended"]:
+        row = await self._ask("engine/has_ended", txid=self._marked_by)
+        if row is None or not row["ended"]:
             return False
         self._marked_by = None
         return True

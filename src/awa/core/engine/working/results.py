@@ -82,10 +82,10 @@ async def store_results(conn: Connection, results: Mapping[int, bytes]) -> None:
 
 async def expire(conn: Connection, *, keep_s: float, now: datetime | None = None) -> int:
     """Do one step of rotating and truncating the slots of results. Returns 1 if there was one."""
-    done = await run.value(conn, "awa.expire_results", {"keep_s": keep_s, "now": now})
-    if done == "busy":
+    outcome = await run.value(conn, "awa.expire_results", {"keep_s": keep_s, "now": now})
+    if outcome == "busy":
         log.warning(
             "expired results can't be deleted until the transactions that have read "
             "awa.job_results end; `awa doctor` shows the oldest transaction"
         )
-    return int(done in {"rotated", "pruned"})
+    return int(outcome in {"rotated", "pruned"})

@@ -60,14 +60,16 @@ async def page(
         "max_rows": limit + 1,
     }
     async with bounded(conn, "listing runtimes", "try again in a moment"):
-        found = await run.rows(conn, "engine/runtimes", params)
-        shown, following = BY_TIME.page(found, limit, lambda row: (row["started_at"], row["id"]))
-        held, exact = await _held(conn, [row["id"] for row in shown], queue)
-    for row in shown:
+        rows = await run.rows(conn, "engine/runtimes", params)
+        runtimes, next_cursor = BY_TIME.page(
+            rows, limit, lambda row: (row["started_at"], row["id"])
+        )
+        held, exact = await _held(conn, [row["id"] for row in runtimes], queue)
+    for row in runtimes:
         row["stale"] = row["state"] == "alive" and row["heartbeat_age_s"] > stale_after_s
         row["holds"] = held.get(row["id"], 0)
         row["holds_exact"] = exact
-    return shown, following
+    return runtimes, next_cursor
 
 
 async def leader(conn: Connection) -> dict[str, Any] | None:
@@ -90,12 +92,12 @@ async def _held(
 ) -> tuple[dict[UUID, int], bool]:
     params = {"runtimes": ids, "looked_max": HELD_SCAN_MAX_ROWS}
     held: dict[UUID, int] = {}
-    looked = 0
+    scanned = 0
     for row in await run.rows(conn, "engine/held", params):
         if queue in (None, row["queue"]):
             held[row["runtime_id"]] = held.get(row["runtime_id"], 0) + row["jobs"]
-        looked = row["looked"]
-    return held, looked < HELD_SCAN_MAX_ROWS
+        scanned = row["looked"]
+    return held, scanned < HELD_SCAN_MAX_ROWS
 
 
 class HeartbeatResult(NamedTuple):
@@ -130,7 +132,7 @@ async def register(
     kill it, its crash doesn't count as an attempt. If it `releases_turns`, sequential keys wait
     for its handlers to stop.
     """
-    found = await run.value(
+    db_now = await run.value(
         conn,
         "engine/register_runtime",
         {
@@ -149,8 +151,8 @@ async def register(
             "releases_turns": releases_turns,
         },
     )
-    assert isinstance(found, datetime)
-    return found
+    assert isinstance(db_now, datetime)
+    return db_now
 
 
 @cache
@@ -181,7 +183,7 @@ async def heartbeat(
     attempt, are stored with the jobs, however the attempts end. With `holds_no_others`, attempts
     that were only given before count as stranded. `lock_ms` limits each wait for a lock.
     """
-    found = await run.row(
+    row = await run.row(
         conn,
         "awa.heartbeat" if lock_ms is None else "working/heartbeat_unless_locked",
         {
@@ -196,8 +198,8 @@ async def heartbeat(
             "holds_no_others": holds_no_others,
         },
     )
-    assert found is not None
-    return HeartbeatResult(found["alive"], found["db_now"], found["lost"])
+    assert row is not None
+    return HeartbeatResult(row["alive"], row["db_now"], row["lost"])
 
 
 async def report_trouble(conn: Connection, runtime_id: UUID, trouble: Trouble) -> None:
