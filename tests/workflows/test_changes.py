@@ -178,7 +178,7 @@ async def test_timeout_that_was_compensated_is_final(app, client, caplog):
     await client.retry(app.job.id)
     assert [one.job.state for one in await drain(client)] == ["failed"]
     assert app.sent == ["refund"]
-    assert ("for good" in caplog.text, "To run it again" in caplog.text) == (True, False)
+    assert ("(permanently)" in caplog.text, "To run it again" in caplog.text) == (True, False)
 
 
 @dataclass

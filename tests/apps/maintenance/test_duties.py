@@ -117,7 +117,7 @@ async def test_rescue_logs_the_jobs_whose_worker_died(
         "again": "WARNING",
         "once": "ERROR",
     }
-    assert "attempt 1 of 1 for good: the worker process" in lines["once"][1]
+    assert "attempt 1 of 1 (permanently): the worker process" in lines["once"][1]
 
 
 async def test_rescue_counts_all_failed_jobs_and_sums_up_those_that_it_does_not_name(
@@ -136,7 +136,7 @@ async def test_rescue_counts_all_failed_jobs_and_sums_up_those_that_it_does_not_
     assert counted() == before + 30
     *named, summary = [one.getMessage() for one in caplog.records if one.levelname == "ERROR"]
     assert len(named) == 20
-    assert summary.startswith("10 more jobs of queue default failed for good")
+    assert summary.startswith("10 more jobs of queue default failed permanently")
 
 
 async def test_ageing_raises_the_priority_of_a_waiting_lane_and_lowers_it_again(

@@ -148,7 +148,7 @@ def test_two_culprits_are_stopped_and_named_and_their_neighbours_complete(
     assert sorted(named) == [(job,) for job in culprits]
     program.process.terminate()
     log = program.end(failures=True).err
-    assert log.count("for good: WorkerKilled: this job killed its worker") == 2
+    assert log.count("(permanently): WorkerKilled: this job killed its worker") == 2
 
 
 @pytest.mark.long

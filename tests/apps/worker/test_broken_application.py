@@ -37,7 +37,7 @@ async def test_message_goes_to_stderr_if_a_log_handler_fails(
     monkeypatch.setattr(logging.getLogger("awa"), "handlers", [Webhook(logging.ERROR)])
     await fail_two_jobs(client)
     first, _ = capsys.readouterr().err.splitlines()
-    assert "for good: ConnectionError: refused. To run it again" in first
+    assert "(permanently): ConnectionError: refused. To run it again" in first
     assert first.endswith("logging failed with OSError: 100% down)")
 
 

@@ -80,7 +80,9 @@ class HttpServer:
     async def _respond(self, method: str, path: str) -> Response:
         page = self._pages.get(path)
         if page is None:
-            return _error(HTTPStatus.NOT_FOUND, f"there are only {', '.join(self._pages)}")
+            return _error(
+                HTTPStatus.NOT_FOUND, f"unknown path; expected one of {', '.join(self._pages)}"
+            )
         if method not in {"GET", "HEAD"}:
             return _error(HTTPStatus.METHOD_NOT_ALLOWED, "only GET and HEAD are allowed")
         return await page()

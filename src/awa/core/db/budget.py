@@ -38,10 +38,13 @@ class Layout(NamedTuple):
         if (overlaps := self.overlaps(budget)) is None:
             return None
         if budget < (needed := PROCESS_MIN_CONNECTIONS * self.processes):
-            maintenance = " and the maintenance process" if self.maintenance_apart else ""
+            subject = f"{self.workers} worker {'process' if self.workers == 1 else 'processes'}"
+            if self.maintenance_apart:
+                subject += " and the maintenance process"
+            verb = "needs" if self.processes == 1 else "need"
             raise invalid_field(
                 "AWA_MAX_CONNECTIONS",
-                f"is {budget}, but {self.workers} worker processes{maintenance} need {needed}: "
+                f"is {budget}, but {subject} {verb} {needed}: "
                 "each has one connection for heartbeats, and one for its work",
                 hint=f"set it to {needed} or more, or lower --processes",
             )

@@ -42,7 +42,7 @@ def is_format_1(applied: Mapping[str, str], storage: Storage) -> bool:
     if catalog.checksum("".join(checksums)) != _FORMAT_1[storage]:
         raise SchemaNotMigrated(
             "the database's schema has format 1, but not the migrations of its release",
-            hint="run `awa migrate` of Awa 0.1 first, and then that of this version",
+            hint="run `awa migrate` with Awa 0.1 first, and then with this version",
         )
     return True
 

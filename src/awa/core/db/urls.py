@@ -87,7 +87,7 @@ def _parameter(text: str, query: str) -> str:
         close = nearest(name, known)
         raise _invalid(
             f"the database URL has the unknown parameter {name!r}",
-            f"did you mean {close!r}?" if close else "remove it; Awa accepts those of libpq",
+            f"did you mean {close!r}?" if close else "remove it; Awa accepts libpq's parameters",
         )
     return text
 

@@ -158,7 +158,7 @@ _OF_WORKFLOW: Final = {
     "workflow_continued": ("workflow {} has handled the failure", "enqueue a new job instead"),
     "workflow_cancelled": ("workflow {} is cancelled", "retry the workflow, which retries it"),
     "workflow_gone": ("its workflow was deleted", "enqueue a new job instead"),
-    "workflow_compensated": ("its jobs of on_cancel were enqueued", "enqueue a new one instead"),
+    "workflow_compensated": ("its on_cancel jobs were enqueued", "enqueue a new one instead"),
     "locked": ("workflow {} is running or being changed", "try again in a moment"),
 }
 

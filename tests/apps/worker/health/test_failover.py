@@ -209,7 +209,7 @@ async def test_no_table_is_locked_while_a_standby_holds_an_old_snapshot(
                 assert [await one(leader, now=later) for one in (prune, expire) * 2] == [0] * 4
             assert not await (await leader.execute(IS_RETIRED)).fetchall()
             assert await is_reported()
-            assert caplog.text.count("the duty prune frees no space") == 1
+            assert caplog.text.count("the maintenance task prune frees no space") == 1
             assert awa.metrics_registry.get_sample_value("awa_ring_pinned") == 1
         monkeypatch.setattr(standbys, "OLD_SNAPSHOT_S", 3600)
         await until_the_snapshot_differs_from(held)

@@ -94,7 +94,7 @@ class Containment:
         try:
             await self._check()
         except AwaError as problem:
-            log.warning("checking for kinds that crash failed, and is repeated: %s", problem)
+            log.warning("checking for kinds that crash failed and will be retried: %s", problem)
             self.check_soon()
         # Only a worker that has just started has no other jobs to wait for.
         self._untried = set(self._kinds)

@@ -33,6 +33,7 @@ from awa.core.engine.working.finish import Ending, finish
 from awa.core.engine.working.runtimes import Trouble
 from awa.core.errors import AwaError
 from awa.core.logs import Log
+from awa.core.units.formatting import quantity
 
 # The pause between two checks while handlers run.
 PAUSE_S: Final = 0.5
@@ -264,11 +265,11 @@ class BlockReports:
             return
         first, *others = sorted(self._further_s, key=lambda place: -self._further_s[place])
         log.warning(
-            "the event loop was blocked %d more times, for %.1f s in total: %s%s",
-            self._further,
+            "the event loop was blocked %s, for %.1f s in total: %s%s",
+            quantity(self._further, "more time"),
             sum(self._further_s.values()),
             first,
-            f" and {len(others)} more places" if others else "",
+            f" and {quantity(len(others), 'more place')}" if others else "",
         )
         self._logged_s = monotonic()
         self._further = 0

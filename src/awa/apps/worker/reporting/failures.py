@@ -185,7 +185,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     command = None
     if failure.state == "failed":
         is_dead_letter = step is not None and step.is_dead_letter
-        result = "and is now a dead letter" if is_dead_letter else "for good"
+        result = "and is now a dead letter" if is_dead_letter else "(permanently)"
         result += _why_no_retry(failure)
         if not (isinstance(problem, WaitFailed) and problem.is_final):
             command = f"awa job retry {fields['job_id']}"
@@ -238,14 +238,14 @@ def _log_summary(cause: _Cause, repeated: _Repeated, last: dict[str, Any], span_
     values = {
         "count": count,
         "attempts": plural("attempt", count),
-        "for_good": " for good" if cause.level == logging.ERROR else "",
+        "permanently": " permanently" if cause.level == logging.ERROR else "",
         "span": format_span(span_s),
         "place": f" (at {cause.place})" if cause.place else "",
         "later_jobs": repeated.later_jobs,
     }
     log.log(
         cause.level,
-        "%(count)d more %(attempts)s of %(kind)s failed%(for_good)s in the last %(span)s, the "
+        "%(count)d more %(attempts)s of %(kind)s failed%(permanently)s in the last %(span)s, the "
         "latest of job %(job_id)d (queue %(queue)s): %(error)s%(place)s%(later_jobs)s",
         {**last, **values},
         extra={**last, "count": count},

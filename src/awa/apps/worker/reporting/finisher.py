@@ -246,7 +246,7 @@ class Finisher:
             except Exception as problem:
                 sent_before, unexpected = sent_before or sent, unexpected + 1
                 if unexpected == 1:
-                    log.exception("ending attempts failed unexpectedly and is repeated")
+                    log.exception("ending attempts failed unexpectedly and will be retried")
                 if len(endings) > 1 or unexpected == UNEXPECTED_MAX_TRIES:
                     await self._send_in_halves(endings, problem, sent_before=sent_before)
                     return

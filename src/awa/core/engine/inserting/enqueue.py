@@ -82,8 +82,8 @@ async def enqueue_many(conn: Connection | Route, jobs: Sequence[NewJob]) -> list
         (len(job.args_json) for job in jobs), len(jobs)
     ):
         raise ValidationError(
-            f"a set with unique jobs has at most {CHUNK_JOBS} jobs and 16 MiB of arguments, this "
-            f"one has {len(jobs)} jobs",
+            f"a set with unique jobs can have at most {CHUNK_JOBS} jobs and 16 MiB of arguments, "
+            f"but this one has {len(jobs)} jobs",
             hint="insert them in smaller sets",
         )
     inserted: list[Inserted] = []

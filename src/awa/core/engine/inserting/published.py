@@ -67,7 +67,7 @@ class PublishedOptions:
         for kind in {job.options["kind"] for job in completed if _expires_too_early(job.options)}:
             self._warnings[f"expires {kind}"] = (
                 f"A job of {kind} would expire before it is due, and never run. Give it a later "
-                "`expires`, which counts from the enqueue and replaces that of its task."
+                "`expires`, which counts from the enqueue and replaces the task's value."
             )
         return completed
 

@@ -22,6 +22,7 @@ from awa.core.engine.observing import metrics
 from awa.core.engine.working import results
 from awa.core.logs import Log
 from awa.core.settings import Settings
+from awa.core.units.formatting import quantity
 
 log = Log("awa")
 
@@ -249,7 +250,8 @@ async def repair_after_restore(
         )
     corrected = int(await run.value(conn, "awa.follow_clock", {"now": now}))
     if corrected:
-        log.warning("the clock of the database was set back; %d times were corrected", corrected)
+        timestamps = quantity(corrected, "timestamp")
+        log.warning("the clock of the database was set back; corrected %s", timestamps)
     return int(recovered or corrected > 0)
 
 
@@ -281,9 +283,9 @@ async def delete_expired_hooks(
     if dropped := await run.count(conn, "maintaining/delete_expired_hooks", params):
         metrics.FOLLOW_UPS_DROPPED.add(dropped)
         log.error(
-            "the follow-ups of %d failed jobs were dropped, because no worker with an on_failed "
-            "for their kind ran in time",
-            dropped,
+            "the follow-ups of %s were dropped, because no worker with a matching on_failed hook "
+            "ran in time",
+            quantity(dropped, "failed job"),
         )
     return dropped
 

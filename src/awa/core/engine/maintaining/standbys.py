@@ -52,7 +52,10 @@ class UnlessStandbyReads:
             return 0
         if self._waits:
             await run.count(conn, "maintaining/end_standby_wait", {"duty": self.duty})
-            log.info("the duty %s continues: the standby has released its snapshot", self.duty)
+            log.info(
+                "the maintenance task %s continues: the standby has released its snapshot",
+                self.duty,
+            )
             self._waits = False
         return await self.run_once(conn, now=now) if snapshot is None or self._has_changed else 0
 
@@ -64,8 +67,8 @@ class UnlessStandbyReads:
             metrics.RING_PINNED.set_combined(1, max)
         if not self._waits:
             log.warning(
-                "the duty %s frees no space while a standby holds an old snapshot, because its "
-                "locks would cancel readers such as pg_dump there",
+                "the maintenance task %s frees no space while a standby holds an old snapshot, "
+                "because its locks would cancel readers such as pg_dump there",
                 self.duty,
             )
         self._waits = True

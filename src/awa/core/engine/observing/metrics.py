@@ -100,7 +100,7 @@ RESTORES = Counter(
 def dropped(event: str) -> None:
     """An event was dropped, because hooks are too slow."""
     EVENTS_DROPPED.add(1, event)
-    worker_log.warning("hooks are too slow, so an event %s was dropped", event)
+    worker_log.warning("hooks are too slow, so a %s event was dropped", event)
 
 
 def claimed(queue: str, jobs: int, seconds: float) -> None:
@@ -194,7 +194,8 @@ def started(runtime_id: UUID, roles: Iterable[str], queues: Collection[str]) -> 
 
 def stopped(runtime_id: UUID, returned: int) -> None:
     """A runtime shut down and handed back `returned` attempts."""
-    log.info("runtime %s stopped, %d unfinished attempts returned", runtime_id, returned)
+    attempts = quantity(returned, "unfinished attempt")
+    log.info("runtime %s stopped, %s returned", runtime_id, attempts)
 
 
 def _database() -> str:
@@ -205,11 +206,11 @@ def _database() -> str:
 def declared_dead(old: UUID, new: UUID, dropped: int) -> None:
     """This runtime was declared dead. It drops its attempts and continues under a new id."""
     log.warning(
-        "%sruntime %s was declared dead because it sent no heartbeats; %d attempts dropped, "
+        "%sruntime %s was declared dead because it sent no heartbeats; %s dropped, "
         "continuing as %s",
         _database(),
         old,
-        dropped,
+        quantity(dropped, "attempt"),
         new,
     )
 
@@ -242,7 +243,7 @@ def leading(leader: bool) -> None:
 def duty_failed(duty: str, problem: BaseException) -> None:
     """A duty failed. It runs again at its usual time."""
     DUTY_FAILURES.add(1, duty)
-    log.log(_level_of(problem), "duty %s failed: %s", duty, _reason(problem))
+    log.log(_level_of(problem), "maintenance task %s failed: %s", duty, _reason(problem))
 
 
 _unknown_now: set[tuple[str, str]] = set()
@@ -253,10 +254,12 @@ def rescued(runtimes: int, attempts: int, deadlines: int) -> None:
     DECLARED_DEAD.add(runtimes)
     RESCUED.add(attempts, "runtime")
     RESCUED.add(deadlines, "deadline")
-    if runtimes:
-        log.warning("%s without heartbeats declared dead", quantity(runtimes, "runtime"))
+    if runtimes == 1:
+        log.warning("1 process without heartbeats was declared dead")
+    elif runtimes:
+        log.warning("%d processes without heartbeats were declared dead", runtimes)
     if attempts:
-        log.warning("ended %s of dead runtimes", quantity(attempts, "attempt"))
+        log.warning("ended %s of dead workers", quantity(attempts, "attempt"))
     if deadlines:
         log.warning("ended %s past the deadline", quantity(deadlines, "attempt"))
 
@@ -295,17 +298,17 @@ def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[st
             logging.ERROR if fails else logging.WARNING,
             f"job %(job_id)d (%(kind)s, queue %(queue)s) {ended} %(result)s: %(error)s{where}"
             + about_later_jobs(job["job_id"], job.get("sequential"), job["state"]),
-            {**job, "result": "for good" if fails else "and runs again later"},
+            {**job, "result": "(permanently)" if fails else "and runs again later"},
             extra=dict(job),
         )
     for (queue, state), jobs in (+unnamed).items():
         log.log(
             logging.ERROR if state == "failed" else logging.WARNING,
-            "%s of queue %s failed %s for the same reason. They are among these: "
+            "%s of queue %s failed %s for the same reason. To list the jobs in this state: "
             "awa job list --queue %s --state %s",
             quantity(jobs, "more job"),
             queue,
-            "for good" if state == "failed" else "in an attempt",
+            "permanently" if state == "failed" else "in an attempt",
             shlex.quote(queue),
             state,
             extra={"queue": queue, "state": state, "count": jobs},

@@ -59,7 +59,7 @@ async def page(
         "queue": queue,
         "max_rows": limit + 1,
     }
-    async with bounded(conn, "listing runtimes", "try again in a moment"):
+    async with bounded(conn, "listing processes", "try again in a moment"):
         rows = await run.rows(conn, "engine/runtimes", params)
         runtimes, next_cursor = BY_TIME.page(
             rows, limit, lambda row: (row["started_at"], row["id"])

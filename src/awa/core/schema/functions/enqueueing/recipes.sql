@@ -156,22 +156,22 @@ BEGIN
     wrong := CASE
         WHEN NOT (jsonb_typeof(p_opts -> 'by_args') = 'boolean'
                   OR awa.is_list_of_texts(p_opts -> 'by_args'))
-            THEN 'by_args is true, false or a list of names of fields'
-        WHEN jsonb_typeof(p_opts -> 'by_queue') <> 'boolean' THEN 'by_queue is true or false'
+            THEN 'by_args must be true, false or a list of field names'
+        WHEN jsonb_typeof(p_opts -> 'by_queue') <> 'boolean' THEN 'by_queue must be true or false'
         WHEN NOT coalesce(p_opts ->> 'by_period' ~ '^[1-9][0-9]{0,8}$'
                           AND jsonb_typeof(p_opts -> 'by_period') = 'number',
                               NOT p_opts ? 'by_period')
-            THEN 'by_period is a whole number of seconds, 1 or more'
+            THEN 'by_period must be a whole number of seconds, 1 or more'
         WHEN NOT awa.is_list_of_texts(p_opts -> 'by_states')
           OR EXISTS (SELECT FROM jsonb_array_elements_text(p_opts -> 'by_states') s
                       WHERE awa.state_bit(s) = 0)
-            THEN 'by_states is a list of states of jobs'
+            THEN 'by_states must be a list of job states'
         WHEN jsonb_typeof(p_opts -> 'key') <> 'string' OR length(p_opts ->> 'key') NOT BETWEEN 1
-            AND 500 THEN 'key has 1 to 500 characters'
+            AND 500 THEN 'key must have 1 to 500 characters'
         WHEN p_opts ? 'key' AND p_opts -> 'by_args' <> 'false'
              THEN 'key replaces kind and arguments, so leave out by_args'
         WHEN p_opts ->> 'on_conflict' NOT IN ('reject', 'replace', 'ignore')
-             THEN 'on_conflict is reject, replace or ignore'
+             THEN 'on_conflict must be reject, replace or ignore'
         WHEN p_opts ? 'debounce'
          AND (p_opts @@ '$.debounce.seconds > 0 && $.on_conflict == "replace"'
               AND p_opts -> 'by_states' = '["scheduled", "available", "retryable"]') IS NOT TRUE
