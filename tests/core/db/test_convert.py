@@ -130,7 +130,7 @@ async def test_converted_jobs_run_in_their_previous_order(canonical: World) -> N
 
 async def test_conversion_is_refused_while_workers_run(canonical: World) -> None:
     await canonical.enqueue(2)
-    with pytest.raises(Conflict, match="runtimes: 1"):
+    with pytest.raises(Conflict, match="processes: 1"):
         await convert_to_lanes(canonical.conn, stale_s=STALE_S)
     await canonical.claim(limit=1)
     await canonical.conn.execute(GONE)

@@ -64,14 +64,14 @@ async def test_fast_completion_admits_the_next_job_of_its_key(world: World) -> N
     assert await world.claim_ids() == [second]
 
 
-async def test_job_handed_back_at_shutdown_keeps_its_place_in_the_limit(world: World) -> None:
+async def test_job_handed_back_at_shutdown_keeps_its_permit(world: World) -> None:
     first, _second = await world.enqueue_keyed(2)
     await world.finish(await world.claim(), "returned")
     assert await world.claim_ids() == [first]
     assert await running(world) == 1
 
 
-async def test_rescued_job_gives_its_place_to_the_next_one(world: World) -> None:
+async def test_rescued_job_gives_its_permit_to_the_next_one(world: World) -> None:
     first, second = await world.enqueue_keyed(2)
     await world.claim()
     await world.conn.execute("UPDATE awa.runtimes SET heartbeat_at = '2000-01-01'")
@@ -95,7 +95,7 @@ async def test_jobs_of_a_concurrency_key_are_admitted_by_priority_and_age(world:
     assert served == [first, urgent, middle, late]
 
 
-async def test_cancelled_available_job_gives_its_place_to_the_next_one(world: World) -> None:
+async def test_cancelled_available_job_gives_its_permit_to_the_next_one(world: World) -> None:
     first, second, third = await world.enqueue_keyed(3)
     assert await world.cancel([first, second]) == [first, second]
     assert await world.claim_ids() == [third]
@@ -114,7 +114,7 @@ async def test_job_that_waits_for_its_key_can_be_cancelled_moved_and_reprioritis
     assert await world.claim_ids(queue="other") == [second]
 
 
-async def test_moved_job_keeps_the_place_of_its_concurrency_key(world: World) -> None:
+async def test_moved_job_keeps_the_permit_of_its_concurrency_key(world: World) -> None:
     first, _second = await world.enqueue_keyed(2)
     assert await world.move([first], "other", 1) == {first: "moved"}
     assert await world.claim_ids() == []
@@ -167,7 +167,7 @@ async def test_retried_dead_letter_waits_for_its_concurrency_key(world: World) -
 
 
 @pytest.mark.lanes
-async def test_place_of_a_concurrency_key_outlives_the_slot_of_its_job(world: World) -> None:
+async def test_permit_of_a_concurrency_key_outlives_the_slot_of_its_job(world: World) -> None:
     first, second = await world.enqueue_keyed(2)
     jobs = await world.claim()
     assert await world.rotate() == "rotated"

@@ -48,7 +48,7 @@ async def test_replaced_job_still_waits_for_its_concurrency_key(world: World) ->
     assert (job.job_id, job.args) == (parked.job_id, '{"n": 2}')
 
 
-async def test_job_rescheduled_by_a_replacement_gives_its_place_to_the_next_one(
+async def test_job_rescheduled_by_a_replacement_gives_its_permit_to_the_next_one(
     world: World,
 ) -> None:
     first = await enqueue_one(world.conn, new(1, unique_opts=REPLACE))

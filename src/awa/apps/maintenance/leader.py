@@ -1,11 +1,12 @@
 """Elect the maintenance leader.
 
-The leader holds a lease in `awa.leases`, renews it every few seconds, and runs the duties. If it
-dies, the lease expires, and another process takes it with the next fence number.
+The leader holds a lease in `awa.leases`, renews it every few seconds, and runs the maintenance
+tasks. If it dies, the lease expires, and another process takes it with the next fence number.
 
-A leader that was suspended may continue after its lease has expired. So each transaction of a duty
-first takes a shared lock, the barrier, and then checks the lease in a new statement. A new leader
-needs it exclusively: it waits for running duties of the old one, and later ones are rejected.
+A leader that was suspended may continue after its lease has expired. So each transaction of a
+maintenance task first takes a shared lock, the barrier, and then checks the lease in a new
+statement. A new leader needs the barrier exclusively, so it waits for the old leader's running
+tasks. Tasks that start later are rejected.
 No lock outlives a transaction, so this works behind a pooler.
 
 While the database is down, nobody can send a heartbeat. So a candidate that has lost contact gives
@@ -54,12 +55,11 @@ class Term:
         return self.ended.is_set() or time.monotonic() >= self.valid_until_s
 
     def end(self) -> None:
-        """End the term. No duty starts any more."""
+        """End the term. No more maintenance tasks start."""
         self.ended.set()
 
     async def enter(self, conn: Connection, *then: Statement) -> list[list[Row]]:
-        """Set the limits of a duty's transaction, and enter the barrier. Raises LeaseLost if the
-        term is over.
+        """Set the transaction's limits and enter the barrier. Raises LeaseLost after the term.
 
         Must be the first call of the transaction.
         """
@@ -84,7 +84,7 @@ class Timing:
 
     @property
     def outage_s(self) -> float:
-        """A longer time without contact is an outage. Runtimes then get as long to reconnect."""
+        """The time without contact that counts as an outage, and the time allowed to reconnect."""
         return self.stale_s / 3
 
     @classmethod
@@ -110,7 +110,7 @@ class Leader:
         self._contact_s = time.monotonic()
         self._has_failed = False
         self.led_since_s: float | None = None
-        """Since when no other process has led. It outlasts a term until another one is seen."""
+        """When this process began to lead. It is reset only when another leader is seen."""
 
     async def wait_for_term(self, stop: asyncio.Event) -> Term | None:
         """Wait until this process is the leader, or until `stop` is set (None)."""
@@ -128,8 +128,8 @@ class Leader:
         return None
 
     async def try_to_lead(self) -> Term | None:
-        """Try to take the lease. None if another process holds it, if an old duty is still running,
-        or after this runtime was declared dead.
+        """Try to take the lease. None if another process holds it, if an old maintenance task is
+        still running, or after this runtime was declared dead.
         """
         asked_at, holder = time.monotonic(), self._identity()
         async with self._contact() as conn:
@@ -195,7 +195,7 @@ class Leader:
     async def if_in_contact(
         self, duty: RunOnce, conn: Connection, /, now: datetime | None = None
     ) -> int:
-        """Run a duty that relies on heartbeats, unless an outage may have kept them away."""
+        """Run a task that relies on heartbeats, unless an outage may have blocked them."""
         is_in_contact = time.monotonic() - self._contact_s <= self._timing.outage_s
         return await duty(conn, now=now) if is_in_contact else 0
 

@@ -1,4 +1,4 @@
-"""Run maintenance: become the leader, then run the duties and the batch operations."""
+"""Become the leader, then run the maintenance tasks and the bulk operations."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -32,7 +32,7 @@ CELERY_MAX_ROWS = 2_000
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of all features. A round runs them in this order, frequent ones first."""
+    """Return all maintenance tasks in the order in which they run, most frequent first."""
     features = (engine, rules, workflows, cron, callbacks, dead_letters, batch, monitoring)
     table = [duty for feature in features for duty in feature.duties(settings)]
     table.append(Duty.of_statement("celery-retention", 60.0, CELERY_MAX_ROWS, "celery/expire"))
@@ -44,7 +44,7 @@ ERROR_WAIT_MAX_S = 30.0
 
 
 async def keep_operations(term: Term, pool: Pool, settings: Settings, due: asyncio.Event) -> None:
-    """Run batch operations until the term ends, and sleep until `due` is set.
+    """Run bulk operations until the term ends, and sleep until `due` is set.
 
     Unexpected errors restart the runner.
     """
@@ -97,7 +97,7 @@ class Maintenance:
             await cancel_all([watching])
 
     async def _lead(self, leader: Leader, term: Term, pool: Pool, stop: asyncio.Event) -> None:
-        """Run the duties until the term ends or `stop` is set."""
+        """Run the maintenance tasks until the term ends or `stop` is set."""
         metrics.leading(True)
         stopping = asyncio.create_task(_end_with(stop, term), name="awa-maintenance-stop")
         table = [

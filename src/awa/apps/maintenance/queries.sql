@@ -1,5 +1,5 @@
 -- name: agenda
--- Returns when the duties of the leader have work.
+-- Returns when the leader's maintenance tasks have work.
 -- bound: those of awa.agenda and awa.deadline_passed
 -- params: those of awa.agenda, and check_s (seconds until the next check)
 SELECT * FROM awa.agenda(
@@ -8,8 +8,8 @@ SELECT * FROM awa.agenda(
 
 
 -- name: close_barrier
--- Locks the barrier of a lease for a new leader, if no duty of the old one is running and the new
--- one is alive.
+-- Locks the barrier of a lease for a new leader, if that leader is alive and the old leader isn't
+-- running a maintenance task.
 -- params: name, holder (the new leader)
 -- The lock belongs to the transaction, so it works behind a pooler.
 SELECT awa.lock_gate(awa.maintenance_lock(), hashtext(%(name)s), 'try')

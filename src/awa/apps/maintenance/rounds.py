@@ -1,9 +1,9 @@
-"""Run the duties of the leader when they have something to do.
+"""Run the leader's maintenance tasks when they have something to do.
 
-Each round is one transaction. It reads when each duty is due, and runs those that are, unless they
-would find nothing. A duty that found work, failed or took long leaves the rounds, and runs in
-transactions of its own until it has nothing to do again. So a slow duty delays no other, and an
-idle leader makes few transactions.
+Each round is one transaction. It reads when each task is due, and runs the due tasks unless they
+would find no work. A task that found work, failed or took long leaves the rounds, and runs in
+transactions of its own until it has nothing to do again. So a slow task doesn't delay the others,
+and an idle leader makes few transactions.
 """
 
 import asyncio
@@ -25,11 +25,11 @@ from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff, wait
 
 BACKOFF_MAX_S: Final = 30.0
-# Added to the statement timeout before a duty without any response is cancelled.
+# Added to the statement timeout before a maintenance task without any response is cancelled.
 HANGING_EXTRA_S: Final = 5.0
-# A duty that takes longer leaves the rounds.
+# A maintenance task that takes longer leaves the rounds.
 SHARED_MAX_S: Final = 0.1
-# Periodic duties run less often while they have nothing to do.
+# Periodic maintenance tasks run less often while they have nothing to do.
 QUIET_INTERVAL_S: Final = 10.0
 # How often the leader checks for work while it is woken all the time, or gets no notifications.
 CHECK_MIN_S: Final = 0.2
@@ -38,7 +38,8 @@ RHYTHM: Final = Rhythm(busy_after_finds=3, idle_after_sleeps=25, short_sleep_s=C
 # The leader listens like a worker of this queue, which can't have jobs.
 LEADER_QUEUE: Final = ""
 BATCH_OPERATIONS: Final = "batch-operations"
-# How long running duties may take at the end of a term before they are cancelled and rolled back.
+# How long running maintenance tasks may take at the end of a term before they are cancelled and
+# rolled back.
 TERM_END_GRACE_S: Final = 5.0
 
 
@@ -54,13 +55,13 @@ def runner_sleeper() -> Sleeper:
 
 @dataclass(slots=True)
 class Plan:
-    """When a duty runs next, by this process's monotonic clock."""
+    """When a maintenance task runs next, by this process's monotonic clock."""
 
     duty: Duty
     alone: bool  # outside of the rounds
     next_s: float = 0.0
     earliest_s: float = 0.0
-    early_s: float = 1.0  # periodic duties may run a little early, together with others
+    early_s: float = 1.0  # periodic tasks may run a little early, together with others
     timed: bool = False  # the agenda knows when it has work
     has_worked: bool = False
     failures: int = 0
@@ -83,7 +84,7 @@ class Plan:
             self.next_s = self.earliest_s = began_s + self.duty.first_interval_s
 
     def failed(self, problem: Exception) -> None:
-        """Plan the next run after an error. The duty waits longer each time."""
+        """Plan the next run after an error. The maintenance task waits longer each time."""
         metrics.duty_failed(self.duty.name, problem)
         self.failures += 1
         self.alone = True
@@ -93,7 +94,7 @@ class Plan:
 
 
 class Rounds:
-    """The duties of one term. `operations_due` is set when a batch operation can continue."""
+    """One term's maintenance tasks. `operations_due` is set when an operation can continue."""
 
     def __init__(
         self,
@@ -118,7 +119,7 @@ class Rounds:
         }
 
     async def run(self) -> None:
-        """Run the duties until the term ends."""
+        """Run the maintenance tasks until the term ends."""
         trouble = Backoff(CHECK_MIN_S, BACKOFF_MAX_S)
         try:
             while not self._term.is_over:
@@ -126,7 +127,7 @@ class Rounds:
                     await self._round_and_sleep()
                 except LeaseLost:
                     return
-                except Exception as problem:  # of the database, not of a duty
+                except Exception as problem:  # a database error outside of any task
                     pause_s = trouble.advance()
                     metrics.trouble("maintenance", problem, pause_s)
                     await wait(self._term.ended, pause_s)
@@ -137,7 +138,7 @@ class Rounds:
             await self._end()
 
     def end(self) -> None:
-        """Continue, because the term has ended."""
+        """Wake the sleeping loops, because the term has ended."""
         self._sleeper.notify()
         self.operations_due.set()
 
@@ -151,7 +152,7 @@ class Rounds:
             await self._sleeper.sleep(next_s - time.monotonic())
 
     async def _round(self) -> float:
-        """Run the duties that are due, and return when the next one is."""
+        """Run the maintenance tasks that are due, and return when the next one is."""
         current: Plan | None = None
         alone: list[Plan] = []
         try:
@@ -181,7 +182,7 @@ class Rounds:
         return min([operations_s, *(plan.next_s for plan in self._plans if plan.task is None)])
 
     def _follow(self, agenda: Row) -> float:
-        """Plan the duties of the agenda. Returns when the next batch operation is due."""
+        """Plan the tasks on the agenda. Returns when the next bulk operation is due."""
         now_s = time.monotonic()
         at_s = {name: math.inf if due is None else now_s + due for name, due in agenda.items()}
         for plan in self._plans:
@@ -204,7 +205,7 @@ class Rounds:
         return [p for p in self._plans if p.task is None and p.next_s - p.early_s <= now_s]
 
     async def _run_alone(self, plan: Plan) -> None:
-        """Run a duty in its own transactions until it has nothing to do."""
+        """Run a maintenance task in its own transactions until it has nothing to do."""
         while plan.alone and not self._term.is_over:
             began_s = time.monotonic()
             try:
@@ -224,7 +225,7 @@ class Rounds:
         self._sleeper.notify()
 
     async def _end(self) -> None:
-        """Let the running duties end, then cancel them and roll them back."""
+        """Let the running maintenance tasks end, then cancel them and roll them back."""
         tasks = [plan.task for plan in self._plans if plan.task is not None]
         if tasks:
             await asyncio.wait(tasks, timeout=TERM_END_GRACE_S)
@@ -233,7 +234,7 @@ class Rounds:
 
 
 async def _run_shared(plan: Plan, conn: Connection) -> bool:
-    """Run a duty in the transaction of a round. Returns whether it found work."""
+    """Run a maintenance task in the transaction of a round. Returns whether it found work."""
     began_s = time.monotonic()
     async with asyncio.timeout(STATEMENT_MAX_MS / 1000 + HANGING_EXTRA_S):
         count = await plan.duty.run_once(conn, now=None)
@@ -243,7 +244,7 @@ async def _run_shared(plan: Plan, conn: Connection) -> bool:
 
 
 async def run_bounded(duty: Duty, term: Term, pool: Pool) -> int:
-    """Run a duty once, in its own transaction, inside the barrier and with a time limit."""
+    """Run a maintenance task in its own transaction, inside the barrier, with a time limit."""
     began_s = time.monotonic()
     async with asyncio.timeout(duty.statement_max_ms / 1000 + HANGING_EXTRA_S):
         async with connection(pool) as conn, conn.transaction():

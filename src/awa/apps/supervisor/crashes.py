@@ -49,7 +49,7 @@ class CrashReports:
         return any(crash.report["started"] for crash in self._pending)
 
     def discard(self) -> None:
-        """Leave the crashes to the leader, which misses their heartbeats."""
+        """Leave the crashes to the leader, which notices the missing heartbeats."""
         self._pending = []
 
     async def run(self) -> None:

@@ -84,7 +84,7 @@ class Health:
         return json_response(HTTPStatus.OK, {"status": "ready", "processes": len(numbers)})
 
     async def metrics(self) -> Response:
-        """Return the metrics of all processes together, and those of the database."""
+        """Return the metrics of all processes together, and the database's metrics."""
         until_s = monotonic() + SCRAPE_MAX_S
         processes = list(self._supervisor.processes)
         await asyncio.gather(

@@ -31,9 +31,9 @@ PLACE_VARIABLE: Final = "AWA_WORKER_PROCESS"
 KILL_AFTER_S: Final = 4.0
 # The number of the process that runs maintenance and no handlers.
 MAINTENANCE: Final = 0
-# The number of a process that only sends the heartbeats of silent ones.
+# The number of a process that only sends the heartbeats of silent processes.
 STAND_IN: Final = -1
-# Without that process, one worker process leads, and another takes over if it dies.
+# Without a maintenance process, one worker process leads, and another takes over if it dies.
 MAINTAINING_WORKERS: Final = 2
 
 log = Log("awa.supervisor")

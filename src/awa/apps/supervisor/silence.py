@@ -1,4 +1,4 @@
-"""Send the heartbeats of a process that lives but is silent, for example because it holds the GIL.
+"""Send the heartbeats of a process that is alive but silent, such as one that holds the GIL.
 
 Otherwise the leader would rescue its jobs, and count a crash for each. The supervisor has no
 connection, so another of its processes sends them. If there is none, it starts a stand-in.
@@ -18,12 +18,13 @@ WAIT_FOR_START_S: Final = 0.2
 # Each process is asked this often within AWA_RUNTIME_STALE_S.
 PINGS_PER_STALE: Final = 10
 STAND_IN_AFTER_S: Final = 1.0
-# A stand-in ends when it hasn't been needed for this long. Until then, none replaces a failed one.
+# A stand-in ends when it hasn't been needed for this long. If it fails, it isn't replaced before
+# then.
 STAND_IN_IDLE_S: Final = 60.0
 
 
 class Silence:
-    """The silent ones of `processes`. After `max_s` of silence, a process counts as lost."""
+    """Tracks processes that have stopped responding. After `max_s`, a process counts as lost."""
 
     def __init__(
         self, processes: Collection[WorkerProcess], command: Sequence[str], max_s: float

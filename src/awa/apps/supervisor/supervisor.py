@@ -75,7 +75,7 @@ class Stopped(NamedTuple):
 
 
 class Supervisor:
-    """The worker processes, and with `maintenance_apart` one more. `command` starts one."""
+    """Runs `command` for each worker process, and once more if `maintenance_apart` is set."""
 
     def __init__(
         self,
@@ -111,7 +111,7 @@ class Supervisor:
     async def start(self) -> None:
         """Start the first process, and the others once it works. Raises StartFailed."""
         self._is_apart, self._is_stopping = self._wants_apart, False
-        self.current.pop(MAINTENANCE, None)  # of the time before a reload
+        self.current.pop(MAINTENANCE, None)  # left over from before a reload
         first = await self._launch(1, announce=True)
         # A job can silence or kill the process before it has reported its start.
         silence = Silence(self.processes, self._command, self._policy.blocked_max_s)

@@ -68,8 +68,8 @@ class Worker:
     """One runtime in this process. `connect` opens the connection for notifications; None polls.
 
     `max_workers` is the number of slots for all queues together; None gives each queue its own.
-    `schedules` are the names of those that the program `app` declares; they aren't retired while it
-    runs. `sleepers` are woken by the same connection as the queues.
+    `schedules` are the names of the schedules that the program `app` declares; they aren't retired
+    while it runs. `sleepers` are woken by the same connection as the queues.
     """
 
     def __init__(

@@ -4,9 +4,9 @@ A statement is called `folder/name`: `engine/claim` is defined below `-- name: c
 file of the folder `core/engine`. `pg_stat_activity` shows the same name in the statement's comment.
 
 A schema keeps its jobs in one of two storages. In `core/schema`, the folders `migrations`,
-`functions` and `views` hold the shared SQL, and their subfolders `lanes` and `canonical` hold that
-of each storage. The functions of a feature are in its folder `sql`. `core/schema/order.txt` lists
-all functions and views.
+`functions` and `views` hold the shared SQL, and their subfolders `lanes` and `canonical` hold the
+SQL of each storage. The functions of a feature are in its folder `sql`. `core/schema/order.txt`
+lists all functions and views.
 
 A function needs no statement of its own: the name `awa.rotate` calls that function.
 """
@@ -25,7 +25,8 @@ CANONICAL: Final = "canonical"
 STORAGES: Final[tuple[Storage, ...]] = (LANES, CANONICAL)
 
 # Columns that keep their values when a job's row is copied to another table. In SQL files,
-# `kept_columns` is replaced by all of them, and `j.kept_columns` by those of the alias `j`.
+# `kept_columns` is replaced by all of them, and `j.kept_columns` by the same columns of the alias
+# `j`.
 KEPT_COLUMNS: Final = (
     "unique_key",
     "route_key",

@@ -31,8 +31,8 @@ async def convert_to_lanes(
     """Convert the schema, and return the number of jobs by state.
 
     `say` receives progress messages. Raises Conflict if the storage isn't canonical, if a newer
-    program has migrated the schema, or while runtimes, running jobs or batch operations are
-    active. Raises DatabaseError if the counts differ.
+    program has migrated the schema, or while runtimes, running jobs or bulk operations are active.
+    Raises DatabaseError if the counts differ.
     """
     await check_schema(conn)
     if await is_newer(conn):

@@ -35,7 +35,7 @@ PERMANENT_CLASSES: Final = frozenset({"0A", "42"})
 _ROLLED_BACK_CLASSES: Final = (
     BAD_ROW_CLASSES | PERMANENT_CLASSES | {"25", "26", "28", "3D", "3F", "40", "55", "AW"}
 )
-# The driver's errors for an open connection. They have no SQLSTATE, like those of connecting.
+# The driver's errors for an open connection. Like connection failures, they have no SQLSTATE.
 _BROKEN: Final = re.compile(r"consuming input|sending |flushing|connection (socket closed|is lost)")
 UNKNOWN_OUTCOME_HINT: Final = (
     "if this call was a change, it may have been committed; check before you repeat it"
@@ -44,7 +44,7 @@ DISK_FULL_HINT: Final = (
     "enlarge the database's disk or free space on it; awa doctor shows what keeps Awa from freeing "
     "its own"
 )
-# The driver gives errors of connecting no SQLSTATE.
+# The driver reports connection failures without a SQLSTATE.
 _NO_CONNECTIONS: Final = re.compile(
     "too many clients|remaining connection slots|too many connections for"  # PostgreSQL
     "|max_client_conn|client connections exceeded|query_wait_timeout"  # PgBouncer
@@ -87,7 +87,7 @@ class mapped_errors:  # noqa: N801 (every statement uses it, and a class is fast
 
 
 class mapped_own_errors(mapped_errors):  # noqa: N801
-    """Do the same for Awa's own statements, which only miss a column in an older schema."""
+    """Like `mapped_errors`, for Awa's statements, where a missing column means an old schema."""
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if isinstance(error, pg.UndefinedColumn):

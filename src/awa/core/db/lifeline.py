@@ -75,7 +75,7 @@ class Lifeline:
     ) -> AsyncIterator[Connection]:
         """Like `from_thread`. If a connection is silent, first close all that run no statement.
 
-        Those that handlers have borrowed are left to the check of their pool.
+        Connections that handlers have borrowed are checked by their own pool.
         """
         old = [conn for conn in (*self.pool.connections(), self._session) if conn]
         if not any(silence.may_be_silent(conn, SILENT_S) for conn in old):
@@ -95,7 +95,7 @@ class Lifeline:
     async def from_thread(self, timeout_s: float | None = None) -> AsyncIterator[Connection]:
         """Open a connection in another thread, because the event loop may be blocked.
 
-        If the budget or the server has no room for it, it takes the place of the listener's, which
+        If the budget or the server has no room for it, it replaces the listener's connection, which
         is reopened afterwards.
         """
         async with AsyncExitStack() as stack:

@@ -54,10 +54,11 @@ async def migrate(
     """Apply what is missing, and return its names. `report` receives the progress of long steps and
     the result, as sentences.
 
-    `storage` is that of a new schema (None: lanes), or must match the existing one. Raises
-    SchemaNotMigrated if the schema needs a newer program, and ValidationError for a different
-    storage. Raises DatabaseError for a server older than PostgreSQL 15, for the schema of another
-    program, and if a new schema would hide a table, unless it `is_replacement` for one that did.
+    `storage` chooses the storage of a new schema (None: lanes). For an existing schema, it must
+    match the current storage. Raises SchemaNotMigrated if the schema needs a newer program, and
+    ValidationError for a different storage. Raises DatabaseError for a server older than PostgreSQL
+    15, for the schema of another program, and if a new schema would hide a table, unless it
+    `is_replacement` for one that did.
     """
     _check_server(conn)
     attempt = partial(_migrate, conn, storage, is_replacement)

@@ -86,7 +86,7 @@ def _conninfo(url: Url, **options: Any) -> str | Callable[[], Awaitable[str]]:
 
     async def current() -> str:
         try:
-            # A plain function may wait for a token service.
+            # A synchronous function may wait for a token service.
             returned = url() if inspect.iscoroutinefunction(url) else await in_daemon_thread(url)
             text = await returned if inspect.isawaitable(returned) else returned
             if not isinstance(text, str):

@@ -103,7 +103,7 @@ SELECT awa.grant_role(g.name, g.purpose) FROM awa_canonical.granted_roles g
 
 
 -- name: in_the_way
--- Returns the numbers of live runtimes, running jobs and active batch operations, which prevent a
+-- Returns the numbers of live runtimes, running jobs and active bulk operations, which prevent a
 -- conversion.
 -- index: ready_entries_running; the partial index of active operations
 -- params: stale_s (time without heartbeats after which a runtime counts as dead)

@@ -43,8 +43,8 @@ log = Log("awa")
 async def patiently(conn: Connection, attempt: Callable[[int], Awaitable[T]]) -> T:
     """Repeat a transaction until it gets its locks. It receives its lock timeout in milliseconds.
 
-    The timeout grows only while the transactions in the way are short, and beyond a brief one only
-    after `BRIEF_WAITS_S`. Raises DatabaseError after `GIVE_UP_S`.
+    The timeout grows only while the transactions in the way are short, and exceeds
+    `LOCK_WAIT_BRIEF_MS` only after `BRIEF_WAITS_S`. Raises DatabaseError after `GIVE_UP_S`.
     """
     until_s = monotonic() + GIVE_UP_S
     brief_until_s = monotonic() + BRIEF_WAITS_S
@@ -150,7 +150,7 @@ async def _wait_for_holders(conn: Connection, relation: str | None, waited_ms: i
     until_s = monotonic() + min(LOCK_WAIT_MAX_MS / 1000, GIVE_UP_S)
     params = {"relation": relation, "among": None}
     holders = await run.rows(conn, "db/lock_holders", params)
-    await asyncio.sleep(waited_ms / 1000)  # those that were held up catch up
+    await asyncio.sleep(waited_ms / 1000)  # let the blocked sessions catch up
     while holders and monotonic() < until_s:
         await asyncio.sleep(HOLDERS_CHECK_S)
         among = [row["transaction"] for row in holders]

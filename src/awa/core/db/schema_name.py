@@ -16,7 +16,7 @@ NAME_IS_TAKEN: Final = "AW004"  # the SQLSTATE of the refusals
 
 
 class Flaw(NamedTuple):
-    """Something that a schema works with, but shouldn't. `repair` is an SQL statement."""
+    """A misconfiguration that doesn't stop the schema working. `repair` is an SQL statement."""
 
     code: str
     role: str

@@ -72,7 +72,7 @@ class ServerWatch:
     """Disconnects a waiting connection if its server doesn't respond to a new one either."""
 
     def __init__(self, conn: Connection, conninfo: Any, interval_s: float) -> None:
-        """`conninfo` is that of the pool: a string, or an async function that returns one."""
+        """`conninfo` comes from the pool: a string, or an async function that returns one."""
         self.has_given_up = False
         self._conn, self._conninfo, self._interval_s = conn, conninfo, interval_s
         # Most connections are returned before this, and a timer costs less than a task.

@@ -15,7 +15,7 @@ class Admitted(NamedTuple):
 
 
 async def admit_waiting(conn: Connection, *, after: str | None, max_keys: int) -> Admitted:
-    """Admit parked jobs whose concurrency key has a free place."""
+    """Admit parked jobs whose concurrency key has a free permit."""
     params = {"after": after, "keys_max": max_keys}
     row = await run.row(conn, "awa.admit_waiting", params)
     assert row is not None

@@ -1,10 +1,11 @@
 -- name: enter_barrier
--- Enters the barrier of a lease, and sets the limits of a duty's transaction. Compiling a plan
--- (jit) would take many times as long as running it.
+-- Enters the barrier of a lease, and sets the limits of a maintenance task's transaction. Compiling
+-- a plan (jit) would take many times as long as running it.
 -- bound: waits at most for one take-over
 -- params: name, statement_ms, lock_ms, idle_ms
--- Duties share the barrier. A new leader (close_barrier) waits until none is inside. still_leads
--- then checks the lease in a new statement, because this one's snapshot is older than its wait.
+-- Maintenance tasks share the barrier. A new leader (close_barrier) waits until none is inside.
+-- still_leads then checks the lease in a new statement, because this one's snapshot is older than
+-- its wait.
 SELECT set_config('statement_timeout', %(statement_ms)s::text, true),
        set_config('lock_timeout', %(lock_ms)s::text, true),
        set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true),

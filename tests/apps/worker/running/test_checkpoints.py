@@ -121,7 +121,7 @@ async def test_flushed_progress_and_metadata_survive_the_death_of_the_worker(
         assert error["duration_s"] >= 0
 
 
-async def test_plain_handler_can_flush_its_metadata(client: awa.AsyncClient) -> None:
+async def test_sync_handler_can_flush_its_metadata(client: awa.AsyncClient) -> None:
     loop, read = asyncio.get_running_loop(), asyncio.Queue[Any]()
 
     @client.task(Walk)

@@ -12,7 +12,7 @@ from awa.toolkit.cli.logs import LogFormat, configure_logging
 log = logging.getLogger("shop")
 
 
-async def test_records_of_async_and_plain_handlers_have_the_id(client, caplog):
+async def test_records_of_async_and_sync_handlers_have_the_id(client, caplog):
     @client.task
     async def in_loop() -> None:
         log.warning("loop")

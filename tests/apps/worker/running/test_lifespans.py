@@ -129,7 +129,7 @@ def test_lifespan_must_be_a_generator_without_parameters(function):
         awa.AsyncClient().lifespan(function)
 
 
-async def test_plain_middleware_wraps_plain_handlers_in_their_thread():
+async def test_sync_middleware_wraps_sync_handlers_in_their_thread():
     client, local = awa.AsyncClient(), threading.local()
 
     @client.middleware

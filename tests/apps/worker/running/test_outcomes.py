@@ -161,7 +161,7 @@ async def test_job_is_retried_if_its_handler_waits_for_an_unknown_callback(
     assert "callback" in job.errors[0]["error"]
 
 
-async def test_plain_handler_runs_in_a_thread(client: awa.AsyncClient) -> None:
+async def test_sync_handler_runs_in_a_thread(client: awa.AsyncClient) -> None:
     runs, loop = Runs(), asyncio.get_running_loop()
     names: list[str] = []
 

@@ -50,7 +50,7 @@ async def test_handlers_run_concurrently_up_to_max_workers(
     assert most == 8
 
 
-async def test_plain_handlers_run_concurrently(client: awa.AsyncClient) -> None:
+async def test_sync_handlers_run_concurrently(client: awa.AsyncClient) -> None:
     import threading
 
     barrier, done = threading.Barrier(4, timeout=60), asyncio.Event()

@@ -1,6 +1,6 @@
--- Returns the seconds until batch operations and each non-periodic duty next have work (null:
--- nothing is known), and the periodic duties that would find nothing now. This is a function
--- because planning its query takes much longer than running it.
+-- Returns the seconds until bulk operations and each non-periodic maintenance task next have work
+-- (null: nothing is known), and the periodic maintenance tasks that would find nothing now. This is
+-- a function because planning its query takes much longer than running it.
 -- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
 --        (next_fire_at), the partial indexes of active operations, workflow_inbox and cron_ticks;
 --        workflow_chores (due_at); runtimes_unsettled; rules (ended_at), rules_unclosed

@@ -46,7 +46,7 @@ CLAIM_MAX_S: Final = 60.0
 class State(Enum):
     """The states of an attempt. It only moves down this list, and the last two are final.
 
-    A handler can outlive its attempt, so a request to stop is no state: see `Attempt.why`.
+    A handler can outlive its attempt, so a request to stop isn't a state: see `Attempt.why`.
     """
 
     CLAIMED = auto()  # waits for a runner
@@ -55,7 +55,7 @@ class State(Enum):
     DROPPED = auto()  # the database has ended it, or given its job to another worker
 
 
-# Each job needs these, and a module's names are faster than those of an enum.
+# Each job needs these, and a module's names are faster than an enum's members.
 CLAIMED, RUNNING, ENDED, DROPPED = State
 _NO_TASKS: Final = Tasks()
 
@@ -195,9 +195,9 @@ class Attempt:
         self.progress: dict[str, Any] | None = None
         self.unsaved = False  # progress that isn't stored yet
         self.unsaved_changes = False  # changes of the metadata that aren't stored yet
-        self.tasks = _NO_TASKS  # those of its worker, once it has started
+        self.tasks = _NO_TASKS  # the worker's tasks, once it has started
         self.followers: list[NewJob] | None = None  # inserted when the job completes
-        self.if_failed: list[NewJob] | None = None  # inserted when the job fails for good
+        self.if_failed: list[NewJob] | None = None  # inserted if the job fails permanently
 
     def start(self, tasks: Tasks) -> None:
         """Go from CLAIMED to RUNNING."""
@@ -257,7 +257,7 @@ class Attempt:
             self.why = why
 
     def should_stop(self) -> bool:
-        """Answer the handler, which may then return early."""
+        """Return whether the handler should stop, and record that it has seen the request."""
         if self.why is not None or self.ledger.stopping or self.is_unwanted:
             self.saw_stop = True
             return True
@@ -340,7 +340,7 @@ class Attempt:
             self.add_metadata(plain | note, is_urgent=True)
 
     def add_metadata(self, changes: Mapping[str, Any], *, is_urgent: bool = False) -> None:
-        """Keep checked changes for the end of the attempt, and urgent ones for a heartbeat too."""
+        """Keep validated changes until the attempt ends. Heartbeats also store urgent changes."""
         self.changes = {**(self.changes or {}), **changes}
         if is_urgent:
             self.unsaved_changes = True
@@ -376,7 +376,7 @@ class Attempt:
     def set_followers(
         self, completed: list[NewJob] | None, failed: list[NewJob] | None = None
     ) -> None:
-        """Replace the jobs that are inserted if the job completes, and if it fails for good."""
+        """Replace the follow-ups for the job's completion and for its permanent failure."""
         self.followers, self.if_failed = completed or None, failed or None
 
     def follow_up(self, args: object, options: JobOptions) -> None:

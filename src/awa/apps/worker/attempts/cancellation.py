@@ -1,4 +1,4 @@
-"""The occasions to stop attempts: deadlines, timeouts, and decisions of the database."""
+"""Stop attempts because of deadlines, timeouts, and decisions of the database."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ def read_control(message: str) -> dict[str, Any]:
 
 
 def start_timer(limit: asyncio.Timeout, seconds: float | None) -> None:
-    """Give an entered `asyncio.timeout(None)` its time.
+    """Set the delay of an `asyncio.timeout(None)` that has already been entered.
 
-    asyncio keeps cancelled timers for a while. With the current context, each would keep its job.
+    asyncio keeps cancelled timers for a while. With the current context, each timer would keep its
+    job in memory.
     """
     if seconds is not None:
         Context().run(limit.reschedule, asyncio.get_running_loop().time() + seconds)

@@ -25,9 +25,9 @@ class Crashes(NamedTuple):
     number: int = 0
     longest_s: float = 0.0
     was_seen: bool = False
-    """The last one has a signal or exit code, so it didn't take the supervisor down too."""
+    """The last crash has a signal or exit code, so it didn't take the supervisor down too."""
     as_bystander: int = 0
-    """Those that it shared in the process of its kind, before it was a suspect."""
+    """The crashes that the job shared in its kind's process, before it was a suspect."""
 
 
 class Kind(NamedTuple):

@@ -62,8 +62,9 @@ def crash_in_process(
 ) -> AttemptResult:
     """Return the end of an attempt whose kind's process has died while it ran this many jobs.
 
-    The rules are those of awa.judge_lost for a worker. But such a process crashes often and harms
-    no other kind, so the crashes that a job shared in it before it was a suspect don't fail it.
+    It follows the rules that awa.judge_lost applies to a worker. But such a process crashes often
+    and harms no other kind, so the crashes that a job shared in it before it was a suspect don't
+    fail it.
     """
     earlier = crashes_of(row)
     crashes = earlier.number + 1

@@ -1,4 +1,4 @@
-"""Find the line of the application's code at which a handler is, or an error was raised."""
+"""Find the line of application code that a handler is running, or that raised an error."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _EVENT_LOOP: Final = ("asyncio.events", "asyncio.base_events", "asyncio.runners"
 
 
 def line_of_thread(thread_id: int) -> str | None:
-    """Return the line at which a thread is, such as "shop/mail.py:42 in send_email".
+    """Return the current line of a thread, such as "shop/mail.py:42 in send_email".
 
     Returns None if it runs no code of the application.
     """
@@ -39,7 +39,7 @@ def line_of_thread(thread_id: int) -> str | None:
 
 
 def line_of_handler(attempt: Attempt) -> str | None:
-    """Return the line at which the handler of a running attempt is, or None."""
+    """Return the current line of a running attempt's handler, or None."""
     if (executor := attempt.executor) is not None:
         return executor.line()
     thread_id = attempt.calling_thread()  # it may outlive a cancelled handler
@@ -47,7 +47,7 @@ def line_of_handler(attempt: Attempt) -> str | None:
 
 
 def line_of_task(task: asyncio.Task[Any]) -> str | None:
-    """Return the line at which an asyncio task is, or None."""
+    """Return the current line of an asyncio task, or None."""
     return _application_line(reversed(list(_frames_of_coroutine(task.get_coro()))))
 
 

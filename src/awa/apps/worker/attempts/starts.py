@@ -23,7 +23,7 @@ _ID_BYTES: Final = 16
 _TABLE_BYTES: Final = RUNTIMES_MAX * _ID_BYTES
 _NO_ID: Final = bytes(_ID_BYTES)
 
-# Seconds that also count while the machine is suspended, which those of `time.monotonic` don't.
+# A clock in seconds that, unlike `time.monotonic`, keeps running while the machine is suspended.
 if sys.platform == "linux":
     uptime_s = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
 elif sys.platform == "darwin":

@@ -3,8 +3,8 @@
 -- index: those of awa.lane_waiting and awa.open_attempts; deferred_jobs (run_at, job_id)
 -- bound: the first such job; the due jobs of other queues
 -- params: queues, runtime, maintains (whether the supervisor runs maintenance)
--- One snapshot, because jobs move between these places. What only the leader can start counts if
--- there is a leader. That includes the jobs of a process that has crashed.
+-- One snapshot, because jobs move between these places. Jobs that only the leader can start count
+-- if there is a leader. That includes the jobs of a process that has crashed.
 WITH served AS (
     SELECT q.queue FROM unnest(%(queues)s::text[]) q(queue)
      WHERE NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = q.queue AND m.paused)

@@ -13,7 +13,7 @@ from awa.core.logs import Log
 
 # A job that keeps coming back waits for its delay, because the workers that know its kind are busy.
 JOB_MAX_HANDOVERS: Final = 3
-# The same goes for a backlog of such jobs, which would keep this worker from its own.
+# The same goes for a backlog of such jobs, which would keep this worker from running its own jobs.
 HANDOVERS_PER_S: Final = 100
 REMEMBERED_HANDOVERS: Final = 1_000
 

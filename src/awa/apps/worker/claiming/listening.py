@@ -37,7 +37,7 @@ log = Log("awa.worker")
 
 
 class Events(NamedTuple):
-    """The receivers of queues with new jobs, of control messages, and of the working listener."""
+    """The callbacks for new jobs, for control messages, and for a change of the listener."""
 
     on_ready: Callable[[str], None]
     on_control: Callable[[str], None]
@@ -47,8 +47,9 @@ class Events(NamedTuple):
 class Listening:
     """The listening connection of one worker.
 
-    Without `connect`, the connection is only the lifeline. One that `is_elsewhere`, at another URL
-    than the pool's, becomes the lifeline after the test message has shown the same database.
+    Without `connect`, the connection is only the lifeline. `is_elsewhere` means that its URL
+    differs from the pool's. It then becomes the lifeline only after the test message has shown that
+    both URLs lead to the same database.
     """
 
     def __init__(
@@ -101,7 +102,7 @@ class Listening:
         while self._listener.connected:
             try:
                 has_arrived = await self._test()
-            except AwaError as problem:  # of the pool, so the lifeline stays open
+            except AwaError as problem:  # a pool error, so the lifeline stays open
                 await retry.after(problem, self._listener.lost)
                 continue
             retry.succeeded()

@@ -16,10 +16,10 @@ from typing import Final
 from awa.core.support.waiting import wait
 
 # Queues that share slots get them by weight. Slots that a queue doesn't need are lent to others.  A
-# queue *wants* slots while it has jobs waiting. Those that want some divide them by weight, within
-# `min_workers` and `max_workers`. The queue that is furthest below its share comes first. Running
-# jobs are never interrupted: lent slots return when they are free. `min_workers` slots are never
-# lent.
+# queue *wants* slots while it has jobs waiting. Queues that want slots divide them by weight,
+# within `min_workers` and `max_workers`. The queue that is furthest below its share comes first.
+# Running jobs are never interrupted: lent slots return when they are free. `min_workers` slots are
+# never lent.
 
 
 class SharedSlots:
@@ -78,7 +78,8 @@ def divide(slots: float, queues: list[Slots]) -> dict[Slots, float]:
 
 
 CLAIM_MAX_JOBS: Final = 2_000
-# The arguments of one claim, and those of the jobs claimed in advance, judged by the last claim.
+# The size limit for the arguments of one claim and of the jobs claimed in advance, estimated from
+# the last claim.
 CLAIM_MAX_BYTES: Final = 4 * 1024 * 1024
 FIRST_CLAIM_MAX_JOBS: Final = 500
 # If more jobs wait than there are free slots, a claim waits this long for more slots.

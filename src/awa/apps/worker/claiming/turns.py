@@ -26,7 +26,8 @@ from awa.core.db.listener import Listener
 from awa.core.engine.working.claim import Claimed
 from awa.core.engine.working.idle import Rhythm, Sleeper
 
-# The next worker in the line stands in after the first time, and the last one before the second.
+# The next worker in the line stands in after the minimum delay, and the last worker before the
+# maximum.
 STAND_IN_MIN_S: Final = 0.25
 STAND_IN_MAX_S: Final = 0.75
 # While jobs arrive, the line is sent again at this age, which removes killed workers.

@@ -47,12 +47,13 @@ STAND_BACK_S: Final = 5.0
 
 log = Log("awa.worker")
 
-# The runtimes that this process has registered, which tell it from an earlier one with its id.
+# The runtimes that this process has registered, which distinguish it from an earlier process with
+# the same pid.
 _own_runtimes: Final[set[UUID]] = set()
 
 
 class Host(Protocol):
-    """The worker, as far as crashes concern it."""
+    """The parts of the worker that crash handling uses."""
 
     pool: OwnPool
     tasks: Tasks
@@ -106,7 +107,7 @@ class Containment:
         self._changed.set()
 
     async def run(self) -> None:
-        """Record the crashes of this worker's processes and follow those of others."""
+        """Record the crashes of this worker's processes and watch for other workers' crashes."""
         retry = Retry("checking for kinds that crash")
         while True:
             await wait(self._changed, CHECK_INTERVAL_S if self._kinds else None)

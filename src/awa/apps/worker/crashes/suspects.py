@@ -214,7 +214,7 @@ class Suspects:
     def _end_wait(self, suspect: Suspect) -> None:
         if suspect is not self.probation.current:
             self.probation.alone.discard(suspect)
-            # They come back over a time, so that one is at hand for each turn.
+            # Spread their return times, so that a suspect is ready for each turn.
             suspect.put_off(random.uniform(0.5, min(self._line.qsize() + 0.5, PUT_OFF_MAX_S)))
 
     async def _run_suspect(self, suspect: Suspect) -> None:

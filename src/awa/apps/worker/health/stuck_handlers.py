@@ -57,7 +57,7 @@ class TroubleWatch:
         self._lost = lost
 
     def _log_slow(self, running: Iterable[Attempt]) -> None:
-        """Log those that run for long without a deadline or progress. Nothing else ends them."""
+        """Log long-running handlers without a deadline or progress. Nothing else ends them."""
         latest_s = monotonic() - SLOW_AFTER_S
         slow = {
             attempt

@@ -198,7 +198,7 @@ class Child:
 
 
 class Parent:
-    """The end of the process. Any thread may send, and the message has left when `send` returns."""
+    """The child process's end. Any thread may call `send`, which blocks until it has sent."""
 
     def __init__(self, socket_fd: int) -> None:
         # Programs that handlers start get neither the socket nor the keeper's signal handler.

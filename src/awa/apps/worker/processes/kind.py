@@ -78,7 +78,7 @@ class KindProcesses:
         self._can_load = True
 
     def can_run(self, task: Task[Any]) -> bool:
-        """Return whether a kind's process can run this task. Celery's need their own worker."""
+        """Return whether a kind's process can run this task. Celery tasks need their own worker."""
         is_celery = getattr(task.handler, "__module__", "") == "awa.contrib.celery.handlers"
         has_loader = KindProcesses.load is not None and self._can_load
         return has_loader and not task.in_process and not is_celery

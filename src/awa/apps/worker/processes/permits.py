@@ -31,7 +31,7 @@ class Permit:
 
 
 class Permits:
-    """Lets `size` jobs work at once. One that has waited continues even if that makes more."""
+    """Lets `size` jobs work at once. A job that resumes after a wait may exceed the limit."""
 
     def __init__(self, size: int) -> None:
         self.size = size

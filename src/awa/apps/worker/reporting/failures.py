@@ -49,7 +49,7 @@ class Failure(NamedTuple):
 
     @property
     def level(self) -> int:
-        """ERROR if the job has failed for good."""
+        """ERROR if the job has failed permanently."""
         return logging.ERROR if self.state == "failed" else logging.WARNING
 
     def later_jobs(self) -> str:
@@ -215,7 +215,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
 
 
 def _why_no_retry(failure: Failure) -> str:
-    """Explain why a job has failed for good before its last attempt."""
+    """Explain why a job has failed permanently before its last attempt."""
     used, _, limit = attempts(failure.attempt.row).partition(" of ")
     if used == limit or failure.ending.outcome != "failed":
         return ""

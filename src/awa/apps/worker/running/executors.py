@@ -95,7 +95,7 @@ class OnLoop(Executor):
 
 
 class InThread(Executor):
-    """Runs a plain handler, with the plain middleware, in a thread."""
+    """Runs a synchronous handler, with the synchronous middleware, in a thread."""
 
     __slots__ = ("_thread_id", "_threads")
 
@@ -160,7 +160,7 @@ async def _call_with_timeout(task: Task[Any], job: Job[Any]) -> object:
 
 
 async def _continue_on_loop(attempt: Attempt, result: Coroutine[Any, Any, object]) -> object:
-    """Await what a plain wrapper of an async function returns, as a direct caller would."""
+    """Await the coroutine that a synchronous wrapper of an async function has returned."""
     if attempt.why is not None:  # while it was in the thread, which can't be cancelled
         result.close()
         raise asyncio.CancelledError

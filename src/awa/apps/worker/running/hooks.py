@@ -174,7 +174,7 @@ async def _call(hook: Hook, event: JobEvent) -> None:
 
 
 def _called(hook: Hook, event: JobEvent) -> Any:
-    """Call a plain hook in its thread, whose future doesn't accept all exceptions."""
+    """Call a synchronous hook in its thread, whose future doesn't accept all exceptions."""
     try:
         with application_code():
             return hook(event)

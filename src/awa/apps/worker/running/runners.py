@@ -173,8 +173,9 @@ class Runners:
 
 
 async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:
-    """Keep the slot taken while a thread still works for a stopped attempt. A child doesn't fail
-    before, because its workflow may go on to undo the thread's work. Neither does a sequential job.
+    """Keep the slot taken while a thread still works for a stopped attempt. The failure of a child
+    also waits for the thread, because its workflow may go on to undo the thread's work. The same
+    applies to a sequential job.
     """
     is_awaited = PARENT_KEY in (attempt.row.metadata or ()) or attempt.row.sequential
     is_stopped = attempt.ended or (is_awaited and ending.error is not None)

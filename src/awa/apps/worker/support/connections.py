@@ -21,7 +21,7 @@ from awa.core.settings import Settings
 CLAIM_CONNECTIONS: Final = 8
 # The finisher, progress reports and journals.
 RESULT_CONNECTIONS: Final = 4
-# The leader's rounds, duties that have left them, steps of operations, and notices.
+# The leader's rounds, maintenance tasks that have left them, steps of operations, and notices.
 MAINTENANCE_CONNECTIONS: Final = 8
 
 

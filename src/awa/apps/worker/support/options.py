@@ -134,7 +134,7 @@ def _from_mapping(spec: Mapping[Any, Any], total: int | None) -> QueueOptions:
 
 
 def _fitted(options: QueueOptions, total: int | None) -> QueueOptions:
-    """Limit the slots of a queue to those of the worker."""
+    """Limit the slots of a queue to the worker's total."""
     if total is None or options.max_workers <= total:
         return options
     return replace(options, max_workers=total)

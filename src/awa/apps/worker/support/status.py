@@ -8,7 +8,7 @@ from uuid import UUID
 
 @dataclass(frozen=True, slots=True)
 class QueueStatus:
-    """The slots of one queue. The numbers mean the same as those of `WorkerStatus`."""
+    """The slots of one queue. The numbers mean the same as in `WorkerStatus`."""
 
     queue: str
     slots: int

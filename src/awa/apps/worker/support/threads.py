@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 def from_thread(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine on the event loop from the thread of a plain handler, and return its
+    """Run a coroutine on the event loop from the thread of a synchronous handler, and return its
     result.
     """
     try:
@@ -43,7 +43,7 @@ _Call: TypeAlias = tuple[contextvars.Context, Callable[..., Any], Any, asyncio.F
 
 
 class Threads:
-    """Runs plain functions in threads."""
+    """Runs synchronous functions in threads."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()

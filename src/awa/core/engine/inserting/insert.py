@@ -101,7 +101,7 @@ async def insert_prepared(
     *,
     alone: bool = False,
 ) -> list[Job[Any]]:
-    """Insert the jobs that were prepared from the `inputs` ones."""
+    """Insert the jobs that were prepared from `inputs`."""
     at_once = fits_one_statement((len(job.args_json) for job in prepared), len(prepared))
     is_atomic = at_once or not alone
     async with nullcontext() if is_atomic or isinstance(conn, Route) else conn.transaction():
@@ -146,7 +146,7 @@ async def _insert_alike(
 async def _holders(conn: Connection | Route, ids: set[int]) -> dict[int, Job[Any] | str]:
     """Return the jobs that hold the unique keys, as they are now. A producer role gets none.
 
-    Of a job that was deleted before the end of its period, only the state is known.
+    If a job was deleted before the end of its period, only its state is known.
     """
     rows = await unique.holders(conn, sorted(ids))
     if rows is None:

@@ -24,7 +24,7 @@ async def publish_keys(conn: Connection, tasks: Iterable[Task[Any]]) -> None:
 
 
 async def declare_tasks(conn: Connection, runtime_id: UUID, tasks: Iterable[Task[Any]]) -> None:
-    """Do the same for a runtime. Its version yields to a newer one, and to others once it ends."""
+    """Store a runtime's tasks. The newest version among the live runtimes takes effect."""
     if keys := _keys_of(conn, tasks):
         version = sha256(json.dumps(keys, sort_keys=True).encode()).hexdigest()[:16]
         params = {"runtime": runtime_id, "version": version, "keys": Jsonb(keys)}

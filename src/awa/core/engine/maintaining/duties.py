@@ -1,6 +1,6 @@
-"""The recurring duties of the maintenance leader that belong to the engine.
+"""The engine's maintenance tasks, which the leader runs.
 
-Each duty returns how much it did. If that reaches its limit, it runs again at once.
+Each task returns how much it did. If that reaches its limit, it runs again at once.
 """
 
 from collections.abc import Sequence
@@ -37,13 +37,13 @@ AGE_MAX_LANES: Final = 500
 DELETE_MAX_JOBS: Final = 5_000
 DELETE_MAX_HOOKS: Final = 1_000
 COUNT_MAX: Final = 10_000
-# Counting a slot with millions of rows takes longer than other duties. After the leader's death,
-# the next one waits up to this limit.
+# Counting a slot with millions of rows takes longer than other maintenance tasks. After the
+# leader's death, the next one waits up to this limit.
 PRUNE_STATEMENT_MAX_MS: Final = 30_000
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of the engine."""
+    """Return the maintenance tasks of the engine."""
     clock = DatabaseClock()
     completed_s = settings.completed_retention_hours * HOUR_S
     failed_s = settings.failed_retention_hours * HOUR_S
@@ -92,7 +92,8 @@ class Admission:
     """Admits parked jobs whose concurrency key has free capacity.
 
     A job that ends normally admits the next one with its key. If that one was locked at the time,
-    this duty admits it later. Each run checks some of the keys, and the next run continues there.
+    this maintenance task admits it later. Each run checks some of the keys, and the next run
+    continues there.
     """
 
     _after: str | None = None
@@ -319,7 +320,7 @@ async def retain_finished(
 async def delete_jobs(
     keep_s: float, completed_keep_s: float, conn: Connection, now: datetime | None = None
 ) -> int:
-    """Delete ended jobs, and the unique keys that have outlived theirs.
+    """Delete ended jobs, and the unique keys that have outlived their jobs.
 
     Old dead letters are marked first, so that the deletion doesn't have to read past them.
     """

@@ -1,8 +1,8 @@
-"""Leases: only the holder of the maintenance lease may run duties and batch operations.
+"""Leases: only the lease holder may run maintenance tasks and bulk operations.
 
-The database's clock decides, without session state. Each transaction of a batch operation checks
-the lease. So two chunks of one operation never overlap, and a leader that lost its lease stops at
-its next chunk.
+The database's clock decides, without session state. Each transaction of a bulk operation checks the
+lease. So two chunks of one operation never overlap, and a leader that lost its lease stops at its
+next chunk.
 """
 
 import sys
@@ -47,7 +47,7 @@ class Guard(Protocol):
 class LeaseGuard:
     """A guard with the holder and fence of a lease.
 
-    Without a fence, no lease is needed. This is enough for the steps of a batch operation, which
+    Without a fence, no lease is needed. This is enough for the steps of a bulk operation, which
     lock its row.
     """
 
@@ -75,19 +75,19 @@ class LeaseGuard:
 
 
 class RunOnce(Protocol):
-    """One run of a duty, in the caller's transaction."""
+    """One run of a maintenance task, in the caller's transaction."""
 
     def __call__(self, conn: Connection, /, *, now: datetime | None = None) -> Awaitable[int]:
         """Run at `now` (None: the database's time), and return how many items were processed."""
 
 
-# The bound of a duty that does everything in one run.
+# The bound of a maintenance task that does everything in one run.
 ONCE: Final = sys.maxsize
 
 
 @dataclass(frozen=True, slots=True)
 class Duty:
-    """A recurring duty. If a run processes `bound` items, it runs again at once."""
+    """A maintenance task. If a run processes `bound` items, it runs again at once."""
 
     name: str
     interval_s: float
@@ -100,7 +100,7 @@ class Duty:
     def of_statement(
         cls, name: str, interval_s: float, bound: int, statement: str, **params: object
     ) -> Self:
-        """Return a duty that changes rows with one statement, which also gets `limit` and `now`."""
+        """Return a task that changes rows with one statement, which also gets `limit` and `now`."""
 
         async def run_once(conn: Connection, now: datetime | None = None) -> int:
             return await run.count(conn, statement, {**params, "limit": bound, "now": now})

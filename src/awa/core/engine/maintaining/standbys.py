@@ -1,4 +1,4 @@
-"""Postpone the duties that lock whole tables while a standby holds an old snapshot.
+"""Postpone maintenance tasks that lock whole tables while a standby holds an old snapshot.
 
 A standby replays each exclusive lock. If one of its readers, such as `pg_dump`, uses the table, the
 replay stops, and then the reader is cancelled. The primary can't see the locks of a standby, only
@@ -19,7 +19,7 @@ from awa.core.logs import Log
 
 # A standby reports every 10 seconds by default, and the leader's lease uses up transaction ids.
 OLD_SNAPSHOT_S: Final = 25.0
-# Each duty renews its record at least once a minute.
+# Each maintenance task renews its record at least once a minute.
 RECORD_MAX_AGE_S: Final = 180.0
 
 log = Log("awa.maintenance")
@@ -27,9 +27,10 @@ log = Log("awa.maintenance")
 
 @dataclass(slots=True)
 class UnlessStandbyReads:
-    """Runs a duty only if the oldest snapshot of the standbys has recently changed.
+    """Runs a maintenance task only if the oldest snapshot of the standbys has recently changed.
 
-    So a standby that lags, or is never without readers, doesn't stop the duty for good.
+    So a standby that lags, or is never without readers, doesn't stop the maintenance task
+    permanently.
     """
 
     duty: str
@@ -41,7 +42,7 @@ class UnlessStandbyReads:
     _waits: bool = False
 
     async def __call__(self, conn: Connection, now: datetime | None = None) -> int:
-        """Run the duty, or return 0."""
+        """Run the maintenance task, or return 0."""
         snapshot = await run.value(conn, "maintaining/standby_snapshot", {"of_ring": self.of_ring})
         if snapshot != self._snapshot:
             self._has_changed = self._snapshot is not None

@@ -14,7 +14,7 @@ SELECT k.oldest::text
 
 
 -- name: record_standby_wait
--- Records that a duty has waited for a standby for this long.
+-- Records that a maintenance task has waited for a standby for this long.
 -- params: duty, waited_s
 INSERT INTO awa.standby_waits (duty, since, checked_at)
 VALUES (%(duty)s, now() - make_interval(secs => %(waited_s)s), now())
@@ -22,13 +22,13 @@ VALUES (%(duty)s, now() - make_interval(secs => %(waited_s)s), now())
 
 
 -- name: end_standby_wait
--- Records that a duty no longer waits for a standby.
+-- Records that a maintenance task no longer waits for a standby.
 -- params: duty
 DELETE FROM awa.standby_waits w WHERE w.duty = %(duty)s
 
 
 -- name: standby_wait
--- Returns the seconds since the first duty began to wait for a standby, or null.
+-- Returns the seconds since the first maintenance task began to wait for a standby, or null.
 -- bound: two rows
 -- params: fresh_s (older records are from a former leader)
 SELECT extract(epoch FROM now() - min(w.since))::float8 AS waited_s

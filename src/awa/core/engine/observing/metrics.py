@@ -241,7 +241,7 @@ def leading(leader: bool) -> None:
 
 
 def duty_failed(duty: str, problem: BaseException) -> None:
-    """A duty failed. It runs again at its usual time."""
+    """A maintenance task failed. It runs again at its usual time."""
     DUTY_FAILURES.add(1, duty)
     log.log(_level_of(problem), "maintenance task %s failed: %s", duty, _reason(problem))
 

@@ -68,7 +68,7 @@ STALE_S: Final = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """The age of the newest statistics, and the seconds that those of the last minute cover."""
+    """The age of the newest statistics, and how many seconds of the last minute are covered."""
 
     age_s: float | None
     seconds: float
@@ -122,7 +122,7 @@ def histograms(scope: str, names: Sequence[str] | None) -> Query[list[Row]]:
 
 
 def percentiles(pickup: Sequence[int], run_: Sequence[int]) -> dict[str, float | None]:
-    """Return p50 and p95 of both."""
+    """Return p50 and p95 of the waiting times and the run times."""
     return {
         f"{name}_p{share}_ms": percentile_ms(counts, share / 100)
         for name, counts in (("pickup", pickup), ("run", run_))

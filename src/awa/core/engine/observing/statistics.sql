@@ -129,7 +129,7 @@ ON CONFLICT (slot, scope, name, outcome) DO UPDATE SET jobs = t.jobs + excluded.
 
 
 -- name: activity_age
--- Returns the age of the newest statistics, and the seconds that those of the last minute cover.
+-- Returns the age of the newest statistics, and how many seconds of the last minute are covered.
 -- index: activity primary key (scope, at, name)
 -- bound: the statistics of this period
 -- params: since_s

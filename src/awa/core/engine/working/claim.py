@@ -73,7 +73,7 @@ class ClaimedJob:
 
 
 class Held(NamedTuple):
-    """A limit reduced the claim: `why` is busy, max_running or rate for that of the queue, or rule.
+    """A limit reduced the claim. `why` is rule, or a queue limit: busy, max_running or rate.
 
     `again_s` is the time until the next claim is worthwhile; None means until an attempt has ended.
     """

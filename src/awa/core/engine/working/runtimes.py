@@ -127,10 +127,10 @@ async def register(
 ) -> datetime:
     """Register a runtime, and return the database's time.
 
-    `schedules` are the names of those that its program `app` declares, or None. `kinds` are those
-    that it can run, and `on_failed` those with such a hook. If it `isolates` the jobs that may
-    kill it, its crash doesn't count as an attempt. If it `releases_turns`, sequential keys wait
-    for its handlers to stop.
+    `schedules` are the names of the schedules that its program `app` declares, or None. `kinds`
+    lists the kinds that it can run, and `on_failed` the kinds with such a hook. If it `isolates`
+    the jobs that may kill it, its crash doesn't count as an attempt. If it `releases_turns`,
+    sequential keys wait for its handlers to stop.
     """
     db_now = await run.value(
         conn,

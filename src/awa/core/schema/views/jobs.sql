@@ -1,5 +1,5 @@
 -- Deferred jobs: scheduled, retryable, waiting for a callback, or parked until their concurrency
--- key has a free place (available). The columns are those of awa.jobs.
+-- key has a free permit (available). The columns are those of awa.jobs.
 
 CREATE OR REPLACE VIEW awa.deferred_places (
     id, kind, queue, state, priority, attempt, max_attempts, args, tags, metadata, errors, run_at,

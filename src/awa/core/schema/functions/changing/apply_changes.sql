@@ -10,7 +10,7 @@ SELECT 'finished', 0::smallint, f.ctid, f.created_at, f.kind, f.args, f.tags, f.
        f.kept_columns FROM awa.finished_jobs f;
 
 -- Returns the metadata or the errors of a job after a change.
--- params: the old value; that of the awa.job_change; the one that stands for none
+-- params: the old value; the value in the awa.job_change; the value that means empty
 CREATE OR REPLACE FUNCTION awa.changed_json(p_old jsonb, p_new jsonb, p_empty jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN p_new IS NULL THEN p_old ELSE nullif(p_new, p_empty) END;
@@ -51,7 +51,7 @@ BEGIN
     IF k.finished IS NOT NULL THEN
         DELETE FROM awa.finished_jobs f WHERE f.ctid = ANY (k.finished);
     END IF;
-    -- Last, so that a freed place isn't passed to a job that this call has just removed.
+    -- Last, so that a freed permit isn't passed to a job that this call has just removed.
     IF k.has_keys THEN PERFORM awa.follow_changes(own_txid, p_changes); END IF;
 END $$;
 
@@ -183,7 +183,7 @@ BEGIN
      WHERE c.target = 'finished';
 END $$;
 
--- Updates the unique keys and the places of the concurrency keys of changed jobs.
+-- Updates the unique keys and the concurrency permits of changed jobs.
 -- moves: available (parked) -> available
 -- params: as awa.put_in_lanes
 CREATE OR REPLACE FUNCTION awa.follow_changes(p_txid xid8, p_changes awa.job_change[]) RETURNS void
@@ -199,7 +199,7 @@ BEGIN
       WHERE c.unique_key IS NOT NULL AND v.same = (awa.held_key(c.unique_key, c.old_queue)
                                                    = awa.held_key(c.unique_key, c.queue))
      HAVING count(*) > 0;
-    -- A job that stays available is parked, so it gives up its place too.
+    -- A job that stays available is parked, so it gives up its permit too.
     PERFORM awa.release_places(p_txid, array_agg(c.job_id), array_agg(c.concurrency_key))
        FROM unnest(p_changes) c
       WHERE c.concurrency_key IS NOT NULL AND (c.source = 'lane' OR c.state <> 'available')

@@ -5,7 +5,7 @@
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: the given rows
 -- params: as awa.relocate; p_ids is sorted
--- A batch operation records this one row in much less time than a row for each job.
+-- A bulk operation records this one row in much less time than a row for each job.
 CREATE OR REPLACE FUNCTION awa.relocate_alike(
     p_ids bigint[], p_lanes int[], p_seqs bigint[], p_slots smallint[], p_queue text,
     p_priority int)

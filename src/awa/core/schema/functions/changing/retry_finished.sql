@@ -42,7 +42,7 @@ BEGIN
                       awa.retry_of(j, 'available', now_, NULL, now_) c)) r;
 END $$;
 
--- Retries locked jobs of a batch operation.
+-- Retries locked jobs of a bulk operation.
 -- moves: failed | cancelled | retryable -> available | scheduled; available -> scheduled
 -- index: dlq_entries primary key; those of awa.locked_jobs and awa.revive_jobs
 -- bound: the given rows

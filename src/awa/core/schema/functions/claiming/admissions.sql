@@ -1,25 +1,26 @@
 -- Functions for jobs with a concurrency key, which limits how many of them are in lanes or running.
--- Each admitted job has a row in concurrency_admissions and one of the key's places. The others are
--- parked in deferred_jobs as available. To take a free place, a transaction tries the place's lock,
--- checks again *in a new statement*, and inserts the row. The transaction that ends an admitted job
--- owns its place and passes it to the next parked job. Nobody waits for a lock, and an open
--- transaction blocks at most one place. For keys with sequential jobs, see claiming/sequential.sql.
+-- Each admitted job has a row in concurrency_admissions and one of the key's permits (`place` in
+-- the names of functions and columns). The key's other jobs are parked in deferred_jobs as
+-- available. To take a free permit, a transaction tries the permit's lock, checks again *in a new
+-- statement*, and inserts the row. The transaction that ends an admitted job owns its permit and
+-- passes it to the next parked job. Nobody waits for a lock, and an open transaction blocks at most
+-- one permit. For keys with sequential jobs, see claiming/sequential.sql.
 
--- The jobs that wait for a place of their concurrency key, except jobs that a rule holds.
+-- The jobs that wait for a permit of their concurrency key, except jobs that a rule holds.
 CREATE OR REPLACE VIEW awa.parked_jobs AS
 SELECT d.job_id, d.priority, d.concurrency_key, d.concurrency_limit,
        awa.is_sequential(d.concurrency_key, d.metadata) IS TRUE AS is_sequential
   FROM awa.deferred_jobs d
  WHERE d.state = 'available' AND d.held_by IS NULL;
 
--- Puts parked jobs of these keys into their lanes while there are free places, and returns how
+-- Puts parked jobs of these keys into their lanes while there are free permits, and returns how
 -- many.
 -- moves: available (parked) -> available
 -- index: deferred_jobs (concurrency_key, priority, job_id), concurrency_admissions primary key
 -- bound: 500 jobs per transaction, because each holds a lock until its end; awa.admit_waiting finds
 --        the rest
 -- params: the transaction id, taken before any position is drawn; keys
--- Places that are locked are skipped. Their owner passes them on, or awa.admit_waiting finds them.
+-- Permits that are locked are skipped. Their owner passes them on, or awa.admit_waiting finds them.
 CREATE OR REPLACE FUNCTION awa.admit(p_txid xid8, p_keys text[]) RETURNS int
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
@@ -42,10 +43,10 @@ BEGIN
     RETURN cardinality(admitted);
 END $$;
 
--- Gives a new job a place if no other job of its key waits, and returns whether it did. Otherwise
+-- Gives a new job a permit if no other job of its key waits, and returns whether it did. Otherwise
 -- the caller parks the job, and awa.admit decides.
 -- index: as awa.admit
--- bound: the places of the key
+-- bound: the permits of the key
 -- These are the steps of awa.take_places for a key's only parked job. Other transactions wouldn't
 -- see that parked row, so it makes no difference to them that it is never written.
 CREATE OR REPLACE FUNCTION awa.admit_new(p_job bigint, o awa.job_options) RETURNS boolean
@@ -69,7 +70,7 @@ BEGIN
     RETURN true;
 END $$;
 
--- Returns whether a job waits for a place of this key.
+-- Returns whether a job waits for a permit of this key.
 -- index: deferred_jobs (concurrency_key, priority, job_id), which the ORDER BY forces
 CREATE OR REPLACE FUNCTION awa.has_parked(p_key text) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
@@ -87,9 +88,9 @@ CREATE OR REPLACE FUNCTION awa.admissions_so_far() RETURNS int LANGUAGE sql VOLA
 CREATE OR REPLACE FUNCTION awa.admissions_max() RETURNS int LANGUAGE sql IMMUTABLE
     RETURN 500;
 
--- Gives the free places of a key to the first parked jobs and returns these, locked.
+-- Gives the free permits of a key to the first parked jobs and returns these, locked.
 -- index: as awa.admit
--- bound: p_limit jobs; the places of the key
+-- bound: p_limit jobs; the permits of the key
 -- Strictly in order: if a job can't be admitted yet, later ones wait too.
 CREATE OR REPLACE FUNCTION awa.take_places(p_key text, p_limit int) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
@@ -123,9 +124,9 @@ BEGIN
     RETURN taken;
 END $$;
 
--- Gives a job one of the places of its key, and returns whether one was free.
+-- Gives a job one of the permits of its key, and returns whether one was free.
 -- index: concurrency_admissions primary key
--- bound: the places of the key
+-- bound: the permits of the key
 CREATE OR REPLACE FUNCTION awa.take_place(p_key text, p_job bigint, p_places int) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -138,7 +139,7 @@ BEGIN
         CONTINUE WHEN NOT pg_try_advisory_xact_lock(awa.key_place_lock(),
                                                     hashtext(format('%s %s', free, p_key)));
         -- A new statement: the previous holder of the lock has committed and may have taken the
-        -- place.
+        -- permit.
         INSERT INTO awa.concurrency_admissions (key, place, job_id)
         SELECT p_key, free, p_job
          WHERE NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = p_key
@@ -148,14 +149,14 @@ BEGIN
     RETURN false;
 END $$;
 
--- Passes the places of jobs that end or leave their lanes to the next parked jobs, and frees the
+-- Passes the permits of jobs that end or leave their lanes to the next parked jobs, and frees the
 -- others.
 -- moves: available (parked) -> available
 -- index: as awa.admit
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; jobs ended by this transaction,
 --         and their keys
--- The row stays if there is a next job, so a passed place never looks free. No lock is needed
+-- The row stays if there is a next job, so a passed permit never looks free. No lock is needed
 -- besides the job's own.
 CREATE OR REPLACE FUNCTION awa.release_places(p_txid xid8, p_ids bigint[], p_keys text[])
     RETURNS void
@@ -166,7 +167,7 @@ DECLARE
     leaving record;
     next_ids bigint[];
     admitted bigint[] := '{}';
-    again text[] := '{}';  -- a parked job may fit into a different place
+    again text[] := '{}';  -- a parked job may be able to use a different permit
 BEGIN
     PERFORM awa.keep_turns(p_ids);
     FOR leaving IN
@@ -200,13 +201,13 @@ BEGIN
     PERFORM awa.pause_point('release.before_end');
 END $$;
 
--- Returns the parked jobs of a key that may have these places, in order and locked.
+-- Returns the parked jobs of a key that may have these permits, in order and locked.
 -- index: deferred_jobs (concurrency_key, priority, job_id), concurrency_admissions primary key
--- bound: the places
+-- bound: the permits
 CREATE OR REPLACE FUNCTION awa.next_parked(p_key text, p_places smallint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    -- The places of other jobs. The passed ones are counted one by one.
+    -- The permits of other jobs. The passed permits are counted one by one.
     used constant int := (SELECT count(*) FROM awa.concurrency_admissions a
                            WHERE a.key = p_key) - cardinality(p_places);
     parked record;
@@ -240,8 +241,8 @@ BEGIN
     PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;
 END $$;
 
--- Finds keys with parked jobs and free places, and admits those jobs. This catches places that were
--- locked when they were wanted, or freed when no job was parked.
+-- Finds keys with parked jobs and free permits, and admits those jobs. This catches permits that
+-- were locked when they were wanted, or freed when no job was parked.
 -- moves: available (parked) -> available
 -- index: as awa.admit
 -- bound: p_keys_max keys, 500 jobs

@@ -1,9 +1,10 @@
 -- Functions for the option `sequential`, which is the metadata key _awa_sequential: true or
 -- "continue". The *line* of a concurrency key is its sequential jobs in deferred_jobs, in any
--- state, and the failed ones that halt it. Only the first of a line is admitted, and only while no
--- other job of the key is. The line is derived from the jobs' rows, so a job's new row must be
--- written before its place is released. A deadline, a cancellation or a shutdown ends an attempt
--- while its handler may go on. Then the line waits until the worker has seen the handler stop.
+-- state, and the failed ones that halt it. Only the job that is first in line is admitted, and only
+-- while the key has no other admitted job. The line is derived from the jobs' rows, so a job's new
+-- row must be written before its permit is released. A deadline, a cancellation or a shutdown ends
+-- an attempt while its handler may go on. Then the line waits until the worker has seen the handler
+-- stop.
 
 CREATE OR REPLACE FUNCTION awa.is_sequential(p_key text, p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -123,8 +124,8 @@ LANGUAGE sql STABLE
     RETURN coalesce((SELECT min(a.job_id) FROM awa.concurrency_admissions a WHERE a.key = p_key),
                     awa.first_in_line(p_key));
 
--- Locks the first job of a line if it is parked with this key, and returns whether it did. A job
--- that an operation is about to cancel or erase stays parked. Otherwise, each chunk of the
+-- Locks the job that is first in line if it is parked with this key, and returns whether it did. A
+-- job that an operation is about to cancel or erase stays parked. Otherwise, each chunk of the
 -- operation would start the first job of the next chunk. Any job stays parked while its key waits
 -- for a handler.
 -- index: deferred_jobs primary key; IS TRUE hides the other conditions from the other indexes
@@ -140,13 +141,13 @@ BEGIN
     RETURN FOUND;
 END $$;
 
--- Gives the place of an idle key to the first job of its line, and returns whether it did.
+-- Gives the permit of an idle key to the job that is first in line, and returns whether it did.
 CREATE OR REPLACE FUNCTION awa.take_turn(p_key text, p_first bigint) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF NOT awa.lock_parked(p_key, p_first) THEN RETURN false; END IF;
     IF NOT awa.take_place(p_key, p_first, 1) THEN RETURN false; END IF;
-    -- A new statement: another job may have had the place meanwhile, and be back in the line.
+    -- A new statement: another job may have had the permit meanwhile, and be back in the line.
     IF awa.first_in_line(p_key) = p_first AND awa.awaited_handler(p_key) IS NULL THEN
         RETURN true;
     END IF;

@@ -10,7 +10,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
         (SELECT d.queue, d.kind FROM awa.deferred_jobs d WHERE d.unknown_until = d.run_at
           ORDER BY d.queue, d.kind LIMIT 1)
         UNION ALL
-        -- Skip to the next kind in the index, without reading all jobs of this one.
+        -- Skip to the next kind in the index, without reading all jobs of this kind.
         SELECT n.queue, n.kind FROM queue_kinds f CROSS JOIN LATERAL (
             SELECT d.queue, d.kind FROM awa.deferred_jobs d
              WHERE d.unknown_until = d.run_at AND (d.queue, d.kind) > (f.queue, f.kind)

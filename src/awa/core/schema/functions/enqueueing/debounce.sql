@@ -27,7 +27,7 @@ BEGIN
         created_at := clock_timestamp();
         o.run_at := created_at + awa.debounce_time(o, 'seconds');
         IF job_id = no_job THEN
-            -- Drawn with the key in hand, so that the later call has the higher id.
+            -- Drawn while the key is held, so that the later call has the higher id.
             job_id := nextval('awa.job_positions');
             UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = wanted;
             PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[recipe],

@@ -54,9 +54,9 @@ DROP FUNCTION IF EXISTS
 -- moves: nothing -> available | scheduled
 -- index: appends to ready_entries and deferred_jobs, then those of awa.admit
 -- bound: the given rows
--- params: the transaction's id, taken before the ids were drawn; the time of the call; ids; recipes
---         (null: not unique); arguments and options, checked; the steps of workflows that they
---         belong to (null: none)
+-- params: the transaction's id, taken before the ids were drawn; the time of the call; ids;
+--         uniqueness options (null: not unique); arguments and options, checked; the steps of
+--         workflows that they belong to (null: none)
 -- Jobs with a concurrency key wait in deferred_jobs. As many as their keys have room for go on to
 -- their lanes at once.
 CREATE OR REPLACE FUNCTION awa.insert_jobs(

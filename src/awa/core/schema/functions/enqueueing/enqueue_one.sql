@@ -55,7 +55,7 @@ END $$;
 -- Writes a new job that waits for nothing into its lane, and wakes an idle worker.
 -- moves: nothing -> available
 -- index: appends to ready_entries
--- params: as awa.insert_jobs, for one job, which has a place if it has a concurrency key
+-- params: as awa.insert_jobs, for one job, which has a permit if it has a concurrency key
 CREATE OR REPLACE FUNCTION awa.append_job(
     p_txid xid8, p_started timestamptz, p_id bigint, p_recipe bytea, p_args json, o awa.job_options)
 RETURNS void

@@ -1,7 +1,8 @@
--- Functions for the recipes of unique jobs. A recipe is the column unique_key of a job: one byte
--- with a bit for each state in which the job holds its key, one byte of flags, a digest of 32 bytes
--- and, with by_period, the end of the period. The key is computed from the recipe and the job's
--- queue, so moving a job changes only its row.
+-- Functions for the uniqueness options of jobs (`recipe` in the names of functions and parameters).
+-- They are encoded in a job's column unique_key: one byte with a bit for each state in which the
+-- job holds its key, one byte of flags, a digest of 32 bytes and, with by_period, the end of the
+-- period. The key is computed from this value and the job's queue, so moving a job changes only its
+-- row.
 
 -- Returns the bit of a state, or 0 for anything that isn't a job state.
 CREATE OR REPLACE FUNCTION awa.state_bit(p_state text) RETURNS int
@@ -10,39 +11,40 @@ LANGUAGE sql IMMUTABLE
         ARRAY['scheduled', 'available', 'running', 'completed', 'retryable', 'failed', 'cancelled',
               'waiting_external'], p_state) - 1), 0);
 
--- Returns whether a job holds its key in this state. Null without a recipe.
+-- Returns whether a job holds its key in this state. Null if the job isn't unique.
 CREATE OR REPLACE FUNCTION awa.holds_key_in(p_recipe bytea, p_state text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN get_byte(p_recipe, 0) & awa.state_bit(p_state) <> 0;
 
--- Returns whether a job takes or releases its key when it is claimed. Null without a recipe.
+-- Returns whether a job takes or releases its key when it is claimed. Null if the job isn't unique.
 CREATE OR REPLACE FUNCTION awa.claim_changes_key(p_recipe bytea) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN get_byte(p_recipe, 0) & (awa.state_bit('available') | awa.state_bit('running'))
            IN (awa.state_bit('available'), awa.state_bit('running'));
 
--- Returns whether a recipe is that of a debounced job. Null without a recipe.
+-- Returns whether these uniqueness options belong to a debounced job. Null if the job isn't unique.
 CREATE OR REPLACE FUNCTION awa.is_debounced(p_recipe bytea) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN get_byte(p_recipe, 1) & 32 <> 0;
 
--- Returns the key that a job with this recipe holds in this queue.
+-- Returns the key that a job with these uniqueness options holds in this queue.
 CREATE OR REPLACE FUNCTION awa.held_key(p_recipe bytea, p_queue text) RETURNS bytea
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN get_byte(p_recipe, 1) & 1 = 1
            THEN sha256(substr(p_recipe, 3, 32) || convert_to(p_queue, 'UTF8'))
                 ELSE substr(p_recipe, 3, 32) END;
 
--- Returns the end of the period that a job is unique in. Null if the recipe doesn't have one.
+-- Returns the end of the period that a job is unique in. Null without by_period.
 CREATE OR REPLACE FUNCTION awa.period_end(p_recipe bytea) RETURNS timestamptz
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN length(p_recipe) = 42 THEN
         to_timestamp(('x' || encode(substr(p_recipe, 35), 'hex'))::bit(64)::bigint) END;
 
--- Computes the recipe of a job from its unique options (see awa.check_unique_opts).
+-- Encodes the uniqueness options of a job (see awa.check_unique_opts).
 -- params: kind, args, options, the time that decides the period (run_at of a new job, or now)
 -- Arguments are compared as jsonb prints them: the order of fields doesn't matter, but 1 and 1.0
--- differ. An explicit key replaces kind and arguments. An export writes a whole recipe as a key.
+-- differ. An explicit key replaces kind and arguments. An export writes the whole encoded value as
+-- a key.
 CREATE OR REPLACE FUNCTION awa.unique_recipe(p_kind text, p_args json, p_opts jsonb,
                                              p_at timestamptz) RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE AS $$
@@ -133,7 +135,7 @@ LANGUAGE sql IMMUTABLE AS $$
                          ELSE 'They have ' || array_to_string(p_known[:20], ', ') || '.' END);
 $$;
 
--- Raises an error for invalid unique options. All are optional: by_args (true, false or field
+-- Raises an error for invalid uniqueness options. All are optional: by_args (true, false or field
 -- names), by_queue, by_period (seconds), by_states (in which the job holds its key), key (a text
 -- instead of kind and arguments) and on_conflict (reject, replace or ignore). Debounced tasks add
 -- debounce (seconds and max_seconds).

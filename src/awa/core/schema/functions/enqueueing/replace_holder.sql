@@ -133,7 +133,7 @@ END $$;
 -- moves: available -> available | scheduled
 -- index: those of awa.release_places and awa.admit
 -- bound: one job
--- The job keeps the place of its concurrency key only if it stays available with the same key.
+-- The job keeps the permit of its concurrency key only if it stays available with the same key.
 CREATE OR REPLACE FUNCTION awa.replace_ready(p_txid xid8, p_old awa.deferred_jobs,
                                              j awa.deferred_jobs) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$

@@ -18,7 +18,8 @@ BEGIN
     RETURN args;
 END $$;
 
--- Does the same for a kind. Returns the arguments themselves if no worker has described its task.
+-- As awa.with_form, for the task of a kind. Returns the arguments themselves if no worker has
+-- described its task.
 -- index: task_keys primary key
 CREATE OR REPLACE FUNCTION awa.completed_args(p_kind text, p_args json) RETURNS json
 LANGUAGE plpgsql STABLE AS $$
@@ -29,11 +30,11 @@ BEGIN
                         AND json_typeof(p_args) = 'object'), p_args);
 END $$;
 
--- Returns the recipe of a new job: that of its completed arguments.
+-- Returns the encoded uniqueness options of a new job, based on its completed arguments.
 -- index: task_keys and unique_keys primary keys
 -- params: as awa.unique_recipe, and the job's queue
 -- A job that was enqueued before its task was described has a key without the defaults. While it
--- holds that key, an equal call gets its recipe, and is therefore its duplicate.
+-- holds that key, an equal call gets the same value, and is therefore its duplicate.
 CREATE OR REPLACE FUNCTION awa.new_recipe(p_kind text, p_args json, p_opts jsonb, p_at timestamptz,
                                           p_queue text) RETURNS bytea
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$

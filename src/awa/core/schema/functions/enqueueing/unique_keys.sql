@@ -6,8 +6,8 @@
 -- without it. The key of a deleted job stays until the end of its period.
 -- index: unique_keys primary key
 -- bound: the given rows
--- params: arrays of equal length: job, recipe, queue, old state, new state ('gone': the job is
---         deleted; 'moved': it leaves or enters the queue)
+-- params: arrays of equal length: job, uniqueness options, queue, old state, new state ('gone': the
+--         job is deleted; 'moved': it leaves or enters the queue)
 CREATE OR REPLACE FUNCTION awa.follow_keys(
     p_ids bigint[], p_recipes bytea[], p_queues text[], p_from text[], p_to text[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
@@ -97,8 +97,8 @@ END $$;
 -- the holder (null: an open transaction holds the key). Those jobs must not change their state.
 -- index: unique_keys primary key
 -- bound: the given rows; waits like awa.take_free_keys
--- params: jobs locked by the caller, their recipes, new queues and new states. If two jobs want the
---         same key, the one with the lower id gets it.
+-- params: jobs locked by the caller, their uniqueness options, new queues and new states. If two
+--         jobs want the same key, the one with the lower id gets it.
 CREATE OR REPLACE FUNCTION awa.take_keys(p_ids bigint[], p_recipes bytea[], p_queues text[],
                                          p_states text[])
 RETURNS TABLE (job_id bigint, holder bigint)

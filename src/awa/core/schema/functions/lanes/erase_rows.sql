@@ -4,7 +4,7 @@
 -- index: those of awa.lane_states_of
 -- bound: the given rows and their closures
 -- The closures then say `recorded`, as for a job whose own row has expired. The rows stay, because
--- awa.live_count compares their number with that of the closures and tombstones.
+-- awa.live_count compares their number with the number of closures and tombstones.
 CREATE OR REPLACE FUNCTION awa.drop_completed(p_ids bigint[])
 RETURNS TABLE (job_id bigint, slot smallint, queue text, kind text)
 LANGUAGE plpgsql VOLATILE

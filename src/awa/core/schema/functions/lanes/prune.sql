@@ -56,7 +56,7 @@ BEGIN
                      WHERE x.slot IN (p_slot, open_slot)) THEN
         RETURN 'live';
     END IF;
-    -- Running jobs stay, so that no claim is split. With too many, locking would be in vain.
+    -- Running jobs stay, so that no claim is split. With too many, locking would be pointless.
     IF (SELECT sum(c.jobs) FROM awa.lane_claims c WHERE c.slot = p_slot)
        - (SELECT coalesce(sum(x.jobs), 0) FROM awa.attempt_closures x WHERE x.slot = p_slot)
        > p_carry_limit THEN

@@ -10,15 +10,15 @@ CREATE OR REPLACE FUNCTION awa.lane_lock() RETURNS int LANGUAGE sql IMMUTABLE RE
 CREATE OR REPLACE FUNCTION awa.idle_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4713;
 -- Held by a test, to stop another session at a pause point.
 CREATE OR REPLACE FUNCTION awa.pause_point_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4714;
--- Shared by the leader's duties, and held alone by the next leader.
+-- Shared by the leader's maintenance tasks, and held exclusively by the next leader.
 CREATE OR REPLACE FUNCTION awa.maintenance_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4715;
 -- Shared by the listeners that take turns in the line of idle workers.
 CREATE OR REPLACE FUNCTION awa.line_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4716;
 -- Held by a claim from a queue that has a limit.
 CREATE OR REPLACE FUNCTION awa.queue_limit_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4717;
--- Held while a job takes a place of its concurrency key.
+-- Held while a job takes a permit of its concurrency key.
 CREATE OR REPLACE FUNCTION awa.key_place_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4718;
--- Shared by the steps of operations, and held alone by the switch that holds them all.
+-- Shared by the steps of operations, and held exclusively by a freeze.
 CREATE OR REPLACE FUNCTION awa.operations_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4719;
 -- Shared by the listeners of clients that wait for a job's end.
 CREATE OR REPLACE FUNCTION awa.awaited_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4721;

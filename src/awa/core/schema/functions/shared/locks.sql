@@ -50,8 +50,8 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 
 -- Returns the advisory locks of Awa that other programs hold. Awa holds these only in transactions
--- that also have a lock on one of its tables, and viewers and producers hold only key places. Locks
--- that only cause notifications are left out.
+-- that also have a lock on one of its tables, and viewers and producers hold only the locks of
+-- concurrency permits. Locks that only cause notifications are left out.
 -- bound: reads pg_locks once, or three times if it finds one: the view isn't a consistent snapshot
 CREATE OR REPLACE FUNCTION awa.foreign_locks() RETURNS TABLE (pid int, class int, key int)
 LANGUAGE plpgsql VOLATILE AS $$

@@ -23,7 +23,7 @@ BEGIN
 END $$;
 
 -- Puts deferred jobs, locked by the caller, at the end of their lanes. Jobs with a concurrency key
--- wait until the key has a free place.
+-- wait until the key has a free permit.
 -- moves: scheduled | retryable -> available
 -- index: deferred_jobs primary key, then those of awa.admit
 -- bound: the given rows

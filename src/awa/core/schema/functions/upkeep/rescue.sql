@@ -50,8 +50,8 @@ BEGIN
 END $$;
 
 -- Ends the open attempts of runtimes that are gone, or those past their deadline. If a job fails
--- for good, the same transaction records that its on_failed hook has to run, because only workers
--- know tasks.
+-- permanently, the same transaction records that its on_failed hook has to run, because only
+-- workers know tasks.
 -- index: as awa.rescue, awa.judge_lost, awa.last_attempts_of, awa.owe_follow_ups
 -- bound: p_limit attempts
 CREATE OR REPLACE FUNCTION awa.rescue_attempts(p_limit int, p_now timestamptz,
@@ -150,7 +150,7 @@ BEGIN
 END $$;
 
 -- Adds rescued attempts by queue and state to the setting awa.rescued_counts, for the metrics.
--- params: the lost attempts; the positions that ended, and that failed for good
+-- params: the lost attempts; the positions that ended, and that failed permanently
 CREATE OR REPLACE FUNCTION awa.count_rescued(
     p_lanes int[], p_seqs bigint[], p_ended bigint[], p_failed bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$

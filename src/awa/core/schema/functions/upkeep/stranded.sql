@@ -1,5 +1,6 @@
 -- Returns the open attempts that no worker holds and that awa.rescue can't find: their runtime has
--- ended or was deleted, or its last heartbeat left them out. open_since is null unless it lives.
+-- ended or was deleted, or its last heartbeat left them out. open_since is null unless the runtime
+-- is alive.
 -- index: as awa.all_open_attempts, attempts primary key
 -- bound: as awa.all_open_attempts
 -- A heartbeat lists all attempts that the runtime claimed before its open_since and still holds. So
