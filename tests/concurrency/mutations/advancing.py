@@ -32,7 +32,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the new head of a moved cursor keeps the pending positions",
-        (Rewrite(FILE, "owed := head.owed;", "owed := '{}';"),),
+        (Rewrite(FILE, "pending := head.owed;", "pending := '{}';"),),
         test_advance.test_pending_positions_stay_pending_when_the_cursor_is_moved,
     ),
     Mutation(
@@ -42,7 +42,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the new head stores the snapshot from before the cursor moved",
-        (Rewrite(FILE, "'{}', head.snap, owed);", "'{}', pg_current_snapshot(), owed);"),),
+        (Rewrite(FILE, "'{}', head.snap, pending);", "'{}', pg_current_snapshot(), pending);"),),
         test_advance.test_job_committed_after_the_cursor_was_moved_is_late,
     ),
     Mutation(

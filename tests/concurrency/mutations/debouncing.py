@@ -55,7 +55,7 @@ MUTATIONS = (
     without(
         "a new debounced job cancels the retry of an older one",
         races.test_call_during_a_backoff_cancels_the_retry,
-        "PERFORM awa.cancel_superseded(ARRAY[wanted]);",
+        "PERFORM awa.cancel_superseded(ARRAY[job_key]);",
     ),
     without(
         "a superseded job is cancelled instead of promoted",

@@ -12,7 +12,7 @@ DECLARE
     -- An index can use a variable, but not a call of the clock.
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
     deleted_jobs int;
-    notes int;
+    deleted_places int;
 BEGIN
     PERFORM awa.require_read_committed();
     -- The longest period of a rate limit is one day.
@@ -24,7 +24,7 @@ BEGIN
         SELECT k.ctid FROM awa.past_places k
          WHERE k.left_at <= now_ - make_interval(secs => p_keep_s)
          LIMIT rows_limit));
-    GET DIAGNOSTICS notes = ROW_COUNT;
+    GET DIAGNOSTICS deleted_places = ROW_COUNT;
     WITH deleted AS (
         DELETE FROM awa.ready_entries r
          USING (SELECT k.lane_id, k.lane_seq FROM awa.ready_entries k
@@ -44,6 +44,6 @@ BEGIN
            AND t.outcome = 'completed'
     )
     SELECT coalesce(sum(s.jobs) FILTER (WHERE s.scope = 'queue'), 0) INTO deleted_jobs FROM sums s;
-    RETURN CASE WHEN rows_limit IN (deleted_jobs, notes) THEN 'more' WHEN deleted_jobs > 0
-        OR notes > 0 THEN 'pruned' ELSE 'empty' END;
+    RETURN CASE WHEN rows_limit IN (deleted_jobs, deleted_places) THEN 'more'
+                WHEN deleted_jobs > 0 OR deleted_places > 0 THEN 'pruned' ELSE 'empty' END;
 END $$;

@@ -30,10 +30,10 @@ BEGIN
           FROM awa.callbacks c
           JOIN awa.deferred_jobs d ON d.job_id = c.job_id AND d.callback_id = c.callback_id
          WHERE c.callback_id = ANY (p_ids) AND c.resolution IS NOT NULL
-    ), gone AS (
+    ), deleted AS (
         DELETE FROM awa.deferred_jobs d USING due u WHERE d.job_id = u.job_id
             AND u.goes IN ('completed', 'failed')
-    ), kept AS (
+    ), deferred AS (
         UPDATE awa.deferred_jobs d
            SET state = CASE u.goes WHEN 'available' THEN 'scheduled'
                ELSE 'retryable' END, callback_id = NULL, deferred_at = now_,
@@ -46,7 +46,8 @@ BEGIN
         INSERT INTO awa.finished_jobs
                (job_id, created_at, run_at, attempted_at, finalized_at, priority, attempt,
                 max_attempts, route_shard,
-                state, queue, kind, args, tags, metadata, errors, kept_columns, runtime_id, kept_until)
+                state, queue, kind, args, tags, metadata, errors, kept_columns, runtime_id,
+                kept_until)
         SELECT u.job_id, u.created_at, u.run_at, u.attempted_at, now_, u.priority, u.attempt,
                u.max_attempts, u.route_shard,
                u.goes, u.queue, u.kind, u.args, u.tags,
@@ -57,7 +58,7 @@ BEGIN
                CASE WHEN u.goes = 'completed' AND u.metadata ? '_awa_keep'
                    THEN awa.keep_job(u.metadata, now_) END
           FROM due u WHERE u.goes IN ('completed', 'failed')
-    ), buried AS (
+    ), dead_letters AS (
         INSERT INTO awa.dlq_entries (job_id, dlq_at, reason, queue, kind, fingerprint, error)
         SELECT u.job_id, now_, CASE u.resolution WHEN 'fail' THEN 'callback_failed'
                ELSE 'attempts_exhausted' END, u.queue, u.kind,

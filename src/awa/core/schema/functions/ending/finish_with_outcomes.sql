@@ -348,7 +348,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT CASE WHEN p_new_metadata IS NULL AND s.lane_seq IS NULL THEN p_metadata
                 ELSE awa.with_progress(coalesce(p_metadata, '{}') || coalesce(s.metadata, '{}'),
                                        s.progress) || coalesce(p_new_metadata, '{}') END
-      FROM (SELECT) one LEFT JOIN awa.saved_values(p_seq, p_claim_no) s ON true;
+      FROM (SELECT) single_row LEFT JOIN awa.saved_values(p_seq, p_claim_no) s ON true;
 END;
 
 -- Returns one row: a job's errors, with the error of its attempt if there is one. It is inlined.

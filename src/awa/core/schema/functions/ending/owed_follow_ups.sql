@@ -19,7 +19,7 @@ $$;
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.owe_follow_ups(p_jobs bigint[]) RETURNS int
 LANGUAGE sql VOLATILE AS $$
-    WITH owed AS (
+    WITH inserted AS (
         INSERT INTO awa.owed_follow_ups (job_id, kind, queue, priority, attempt, max_attempts, args,
                                          tags, metadata, errors, progress,
                                          run_at, created_at, attempted_at, finalized_at)
@@ -28,5 +28,5 @@ LANGUAGE sql VOLATILE AS $$
                f.run_at, f.created_at, f.attempted_at, f.finalized_at
           FROM awa.finished_places f WHERE f.id = ANY (p_jobs) AND f.state = 'failed' ORDER BY f.id
         RETURNING 1
-    ) SELECT count(*)::int FROM owed;
+    ) SELECT count(*)::int FROM inserted;
 $$;

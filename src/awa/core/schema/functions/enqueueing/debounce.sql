@@ -14,7 +14,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     recipe constant bytea := awa.unique_recipe(o.kind, p_args, o.unique_opts, now());
-    wanted constant bytea := awa.held_key(recipe, o.queue);
+    job_key constant bytea := awa.held_key(recipe, o.queue);
     no_job constant bigint := 0;
 BEGIN
     IF o.concurrency_key IS NULL THEN
@@ -22,20 +22,20 @@ BEGIN
     END IF;
     FOR round IN 1 .. 1000 LOOP
         PERFORM awa.pause_point('debounce.before_key');
-        job_id := awa.settle_key(wanted, no_job);
+        job_id := awa.settle_key(job_key, no_job);
         PERFORM awa.pause_point('debounce.after_key');
         created_at := clock_timestamp();
         o.run_at := created_at + awa.debounce_time(o, 'seconds');
         IF job_id = no_job THEN
             -- Drawn while the key is held, so that the later call has the higher id.
             job_id := nextval('awa.job_positions');
-            UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = wanted;
+            UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = job_key;
             PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[recipe],
                                     ARRAY[p_args], ARRAY[o]);
-            PERFORM awa.cancel_superseded(ARRAY[wanted]);
+            PERFORM awa.cancel_superseded(ARRAY[job_key]);
             outcome := 'inserted'; state := 'scheduled';
             RETURN;
-        ELSIF awa.replace_debounced(own_txid, job_id, wanted, p_args, o) THEN
+        ELSIF awa.replace_debounced(own_txid, job_id, job_key, p_args, o) THEN
             outcome := 'replaced';
             RETURN;
         END IF;
@@ -59,12 +59,12 @@ CREATE OR REPLACE FUNCTION awa.replace_debounced(
     p_txid xid8, p_holder bigint, p_key bytea, p_args json, o awa.job_options) RETURNS boolean
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    place record;
+    holder record;
     job record;
     due_by timestamptz;
 BEGIN
     PERFORM FROM awa.deferred_jobs d WHERE d.job_id = p_holder FOR UPDATE;
-    SELECT * INTO place FROM awa.lock_waiting_by_id(ARRAY[p_holder]);
+    SELECT * INTO holder FROM awa.lock_waiting_by_id(ARRAY[p_holder]);
     IF NOT FOUND THEN
         PERFORM awa.wait_for_lane_job(p_holder);
         RETURN false;
@@ -75,15 +75,15 @@ BEGIN
       FROM awa.deferred_jobs d WHERE d.job_id = p_holder
     UNION ALL
     SELECT r.created_at, r.attempt, r.kind, r.concurrency_key, l.queue
-      FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = place.lane_id
-     WHERE r.slot = place.slot AND r.lane_id = place.lane_id AND r.lane_seq = place.lane_seq;
+      FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = holder.lane_id
+     WHERE r.slot = holder.slot AND r.lane_id = holder.lane_id AND r.lane_seq = holder.lane_seq;
     due_by := job.created_at + awa.debounce_time(o, 'max_seconds');
     IF job.kind <> o.kind OR job.concurrency_key <> o.concurrency_key THEN
         NULL;  -- an operator has made it the job of another task or key, so it still has to run
     ELSIF job.attempt > 0
        OR EXISTS (SELECT FROM awa.older_debounced_jobs x WHERE x.job_id = p_holder)
        -- Each call would lock the job and put it at the end of its lane, away from the workers.
-       OR place.lane_id IS NOT NULL AND due_by <= clock_timestamp() AND awa.is_served(job.queue)
+       OR holder.lane_id IS NOT NULL AND due_by <= clock_timestamp() AND awa.is_served(job.queue)
     THEN
         INSERT INTO awa.older_debounced_jobs VALUES (p_holder, p_key) ON CONFLICT DO NOTHING;
     ELSE

@@ -68,7 +68,7 @@ BEGIN
         SELECT q.queue, coalesce(m.enqueue_shards, 1) AS shards
           FROM (SELECT DISTINCT o.queue FROM unnest(p_options) o) q
           LEFT JOIN awa.queue_meta m ON m.queue = q.queue
-    ), given AS MATERIALIZED (
+    ), new_jobs AS MATERIALIZED (
         SELECT u.*, awa.shard_for(q.shards, u.ordering_key) AS shard,
                coalesce(u.run_at > p_started, false) AS later
           FROM ROWS FROM (unnest(p_ids), unnest(p_recipes), unnest(p_args), unnest(p_parent_steps),
@@ -77,7 +77,7 @@ BEGIN
     ), lanes AS MATERIALIZED (
         -- In one order, so that two transactions that create the same lanes can't deadlock.
         SELECT k.queue, k.priority, k.shard, awa.lane_for(k.queue, k.priority, k.shard) AS lane_id
-          FROM (SELECT DISTINCT g.queue, g.priority, g.shard FROM given g
+          FROM (SELECT DISTINCT g.queue, g.priority, g.shard FROM new_jobs g
                  WHERE NOT g.later AND g.concurrency_key IS NULL
                  ORDER BY g.queue, g.priority, g.shard) k
     ), deferred AS (
@@ -91,7 +91,7 @@ BEGIN
                g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key),
                g.concurrency_key,
                CASE WHEN g.concurrency_key IS NOT NULL THEN g.concurrency_limit END, g.parent_step
-          FROM given g WHERE g.later OR g.concurrency_key IS NOT NULL
+          FROM new_jobs g WHERE g.later OR g.concurrency_key IS NOT NULL
     )
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, max_attempts,
@@ -99,7 +99,7 @@ BEGIN
     SELECT g.id, g.id, p_txid, p_started, p_started, g.run_at, l.lane_id, c.current_slot,
            g.max_attempts, CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END, g.kind, g.args,
            g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key), g.parent_step
-      FROM given g
+      FROM new_jobs g
       JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
      CROSS JOIN awa.ring c
      WHERE NOT g.later AND g.concurrency_key IS NULL;

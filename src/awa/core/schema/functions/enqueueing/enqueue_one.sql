@@ -17,7 +17,7 @@ DECLARE
     new_state constant text := CASE WHEN o.run_at > started THEN 'scheduled' ELSE 'available' END;
     recipe constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN
         awa.new_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue) END;
-    wanted constant bytea := awa.held_key(recipe, o.queue);
+    job_key constant bytea := awa.held_key(recipe, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
 BEGIN
@@ -29,7 +29,7 @@ BEGIN
     FOR round IN 1 .. rounds_limit LOOP
         IF recipe IS NOT NULL THEN
             job_id := awa.settle_key(
-                wanted, CASE WHEN awa.holds_key_in(recipe, new_state) THEN new_id END);
+                job_key, CASE WHEN awa.holds_key_in(recipe, new_state) THEN new_id END);
         END IF;
         IF job_id IS NULL OR job_id = new_id THEN
             IF new_state = 'available' AND (CASE WHEN o.concurrency_key IS NULL THEN true
@@ -44,7 +44,7 @@ BEGIN
         END IF;
         outcome := CASE o.unique_opts ->> 'on_conflict'
             WHEN 'ignore' THEN 'ignored'
-            WHEN 'replace' THEN awa.replace_holder(own_txid, job_id, wanted, p_args, o)
+            WHEN 'replace' THEN awa.replace_holder(own_txid, job_id, job_key, p_args, o)
             ELSE 'conflict' END;
         IF outcome <> 'again' THEN RETURN; END IF;
         PERFORM pg_sleep(0.01);
@@ -107,10 +107,10 @@ RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     -- A variable, because the query would compute it again for each row.
-    wanted bytea;
+    job_key bytea;
 BEGIN
     PERFORM awa.check_unique_opts(unique_opts);
-    wanted := awa.held_key(awa.new_recipe(kind, args, unique_opts,
+    job_key := awa.held_key(awa.new_recipe(kind, args, unique_opts,
                                           coalesce(run_at, clock_timestamp()), queue), queue);
-    RETURN (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = wanted);
+    RETURN (SELECT k.job_id FROM awa.unique_keys k WHERE k.key = job_key);
 END $$;

@@ -41,7 +41,7 @@ LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
     by_args constant jsonb := coalesce(p_opts -> 'by_args', to_jsonb(NOT p_opts ? 'key'));
     form jsonb;
-    given jsonb;
+    call_args jsonb;
     complete jsonb;
     shortest jsonb;
     earlier jsonb;
@@ -51,11 +51,11 @@ BEGIN
         SELECT k.args_form INTO form FROM awa.task_keys k WHERE k.kind = p_kind;
     END IF;
     IF form IS NULL THEN RETURN awa.unique_recipe(p_kind, p_args, p_opts, p_at); END IF;
-    given := awa.unique_args(p_args, 'true');
-    complete := awa.with_form(given, form);
-    shortest := given - ARRAY(SELECT d.key FROM jsonb_each(form -> 'defaults') d
-                               WHERE d.value = given -> d.key);
-    FOREACH earlier IN ARRAY ARRAY[given, nullif(shortest, given)] LOOP
+    call_args := awa.unique_args(p_args, 'true');
+    complete := awa.with_form(call_args, form);
+    shortest := call_args - ARRAY(SELECT d.key FROM jsonb_each(form -> 'defaults') d
+                                   WHERE d.value = call_args -> d.key);
+    FOREACH earlier IN ARRAY ARRAY[call_args, nullif(shortest, call_args)] LOOP
         CONTINUE WHEN earlier IS NULL OR earlier::text = complete::text;
         IF by_args <> 'true' THEN
             CONTINUE WHEN NOT earlier ?& ARRAY(SELECT jsonb_array_elements_text(by_args));

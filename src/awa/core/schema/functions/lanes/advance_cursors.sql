@@ -43,7 +43,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     head record;
     cursor_ bigint;
-    owed int8multirange;
+    pending int8multirange;
 BEGIN
     IF NOT awa.take_lock(awa.lane_lock(), p_lane) THEN RETURN false; END IF;
     PERFORM awa.pause_point('advance.before_snapshot');
@@ -58,10 +58,10 @@ BEGIN
     PERFORM awa.pause_point('advance.after_snapshot');
     -- After a restore into another cluster, transaction ids mean nothing; see awa.claim_lane.
     IF pg_snapshot_xmax(head.snap) < head.last_txid THEN RETURN false; END IF;
-    owed := head.owed;
+    pending := head.owed;
     IF head.seen IS NOT NULL THEN
-        owed := owed + awa.late_positions(p_lane, head.cursor, head.seen, head.snap,
-                                          head.trusted_from);
+        pending := pending + awa.late_positions(p_lane, head.cursor, head.seen, head.snap,
+                                                head.trusted_from);
     END IF;
     cursor_ := awa.end_of_tombstones(p_lane, head.cursor);
     PERFORM awa.pause_point('advance.after_walk');
@@ -69,7 +69,7 @@ BEGIN
     INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, total, lane_id, jobs, slot, seqs,
                                  seen, owed)
     VALUES (head.claim_no + 1, cursor_, clock_timestamp(), head.total, p_lane, 0, head.current_slot,
-            '{}', head.snap, owed);
+            '{}', head.snap, pending);
     RETURN true;
 END $$;
 

@@ -69,19 +69,19 @@ DECLARE
     inside bigint := p_newest;  -- a claim after that time
     outside bigint := NULL;  -- claims up to this number are older, or pruned
     step bigint := 1;
-    seen record;
+    probe record;
     at bigint;
     latest constant timestamptz := clock_timestamp() + interval '1 minute';
 BEGIN
     WHILE outside IS NULL OR inside - outside > 1 LOOP
         at := CASE WHEN outside IS NULL THEN inside - step ELSE (inside + outside) / 2 END;
-        SELECT c.claim_no, c.claimed_at INTO seen
+        SELECT c.claim_no, c.claimed_at INTO probe
           FROM awa.lane_claims c WHERE c.lane_id = p_lane AND c.claim_no <= at
          ORDER BY c.claim_no DESC LIMIT 1;
-        IF seen.claim_no IS NULL OR seen.claimed_at <= p_since OR seen.claimed_at > latest THEN
+        IF probe.claim_no IS NULL OR probe.claimed_at <= p_since OR probe.claimed_at > latest THEN
             outside := at;
         ELSE
-            inside := seen.claim_no;
+            inside := probe.claim_no;
             step := step * 2;
         END IF;
     END LOOP;

@@ -12,13 +12,13 @@ SET jit = off AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
-    WITH found AS MATERIALIZED (
+    WITH job_rows AS MATERIALIZED (
         SELECT e.job_id, e.ctid AS address, e.slot, e.lane_id, e.lane_seq
           FROM awa.ready_entries e WHERE e.job_id = ANY (p_ids)
     ), claims AS MATERIALIZED (
         SELECT g.slot, c.lane_id, c.claim_no, c.seqs * int8multirange(g.run) AS seqs
           FROM (SELECT f.slot, unnest(range_agg(int8range(f.lane_seq, f.lane_seq + 1))) AS run
-                  FROM found f GROUP BY f.slot) g
+                  FROM job_rows f GROUP BY f.slot) g
          CROSS JOIN LATERAL (SELECT k.lane_id, k.claim_no, k.seqs FROM awa.lane_claims k
                               WHERE k.slot = g.slot AND k.jobs > 0 AND k.seqs && g.run OFFSET 0) c
     ), attempts AS (
@@ -48,8 +48,8 @@ BEGIN
                                   THEN 'left' ELSE 'available' END),
            a.closed_at, l.queue, l.priority
       -- A full join prevents a nested loop. It adds no rows, because everything has a match.
-      FROM found f FULL JOIN attempts a ON a.lane_seq = f.lane_seq
+      FROM job_rows f FULL JOIN attempts a ON a.lane_seq = f.lane_seq
       FULL JOIN (SELECT x.* FROM awa.lanes x
-                  WHERE x.lane_id = ANY (ARRAY(SELECT DISTINCT k.lane_id FROM found k))) l
+                  WHERE x.lane_id = ANY (ARRAY(SELECT DISTINCT k.lane_id FROM job_rows k))) l
         ON l.lane_id = f.lane_id;
 END $$;

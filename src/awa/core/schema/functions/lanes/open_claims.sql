@@ -70,21 +70,22 @@ END $$;
 -- bound: as awa.all_open_attempts
 CREATE OR REPLACE FUNCTION awa.check_claims(p_limit int) RETURNS int
 LANGUAGE sql VOLATILE SET jit = off AS $$
-    WITH still AS MATERIALIZED (
+    WITH still_open AS MATERIALIZED (
         SELECT o.lane_id, array_agg(DISTINCT o.claim_no) AS open_nos
           FROM awa.all_open_attempts(0) o GROUP BY o.lane_id
     )
     UPDATE awa.checked_claims k SET open_nos = coalesce(s.open_nos, '{}')
-      FROM awa.checked_claims b LEFT JOIN still s ON s.lane_id = b.lane_id
+      FROM awa.checked_claims b LEFT JOIN still_open s ON s.lane_id = b.lane_id
      WHERE b.lane_id = k.lane_id
        AND cardinality(k.open_nos) > coalesce(cardinality(s.open_nos), 0);
 
-    WITH more AS MATERIALIZED (
+    WITH unchecked AS MATERIALIZED (
         SELECT * FROM awa.unchecked_claims(p_limit)
     ), stored AS (
-        INSERT INTO awa.checked_claims AS k SELECT m.lane_id, m.claim_no, m.open_nos FROM more m
+        INSERT INTO awa.checked_claims AS k
+        SELECT m.lane_id, m.claim_no, m.open_nos FROM unchecked m
         ON CONFLICT (lane_id) DO UPDATE
            SET claim_no = excluded.claim_no, open_nos = k.open_nos || excluded.open_nos
     )
-    SELECT coalesce(sum(m.claims), 0)::int FROM more m;
+    SELECT coalesce(sum(m.claims), 0)::int FROM unchecked m;
 $$;

@@ -103,20 +103,20 @@ LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.with_operation_ids(p_filter jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    given constant text := p_filter ->> 'operation_id';
+    id_text constant text := p_filter ->> 'operation_id';
     named uuid[];
 BEGIN
     IF p_filter @? 'strict $.exclude[*] ? (exists (@.operation_id))' THEN
         p_filter := jsonb_set(p_filter, '{exclude}', to_jsonb(ARRAY(
             SELECT awa.with_operation_ids(x) FROM jsonb_array_elements(p_filter -> 'exclude') x)));
     END IF;
-    IF given IS NULL THEN RETURN p_filter; END IF;
-    named := awa.operations_named(given);
+    IF id_text IS NULL THEN RETURN p_filter; END IF;
+    named := awa.operations_named(id_text);
     IF cardinality(named) > 1 THEN
-        RAISE EXCEPTION 'several operations begin with %', given
+        RAISE EXCEPTION 'several operations begin with %', id_text
             USING ERRCODE = '22023', COLUMN = 'operation_id', HINT = 'Give the whole id.';
     ELSIF awa.operation_chain(named[1]::text) IS NULL THEN
-        RAISE EXCEPTION 'there is no operation %, or its record was purged', quote_literal(given)
+        RAISE EXCEPTION 'there is no operation %, or its record was purged', quote_literal(id_text)
             USING ERRCODE = '22023', COLUMN = 'operation_id';
     END IF;
     RETURN p_filter || jsonb_build_object('operation_id', named[1]);
