@@ -58,8 +58,8 @@ async def rows(conn: Conn, query: Any, *params: Any) -> list[Row]:
 
 async def value(conn: Conn, query: Any, *params: Any) -> Any:
     """Return the first column of the first row."""
-    found = await rows(conn, query, *params)
-    return next(iter(found[0].values())) if found else None
+    result_rows = await rows(conn, query, *params)
+    return next(iter(result_rows[0].values())) if result_rows else None
 
 
 async def add_jobs(
@@ -177,8 +177,8 @@ async def check_sums(conn: Conn, operation_id: UUID) -> Row:
 
 async def jobs_by(conn: Conn, column: str) -> dict[Any, int]:
     """Count the jobs for each value of a column of awa.jobs."""
-    found = await rows(conn, "SELECT to_jsonb(j) AS job FROM awa.jobs j")
-    return dict(Counter(row["job"][column] for row in found))
+    result_rows = await rows(conn, "SELECT to_jsonb(j) AS job FROM awa.jobs j")
+    return dict(Counter(row["job"][column] for row in result_rows))
 
 
 async def pictures(conn: Conn) -> list[Row]:

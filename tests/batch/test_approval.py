@@ -92,8 +92,8 @@ async def test_operation_is_pending_until_somebody_else_approves_it(
         await bob.client.reject_batch_operation(wanted)
     await run_to_end(runner)
     assert await jobs_by(conn, "state") == {"cancelled": 30}
-    events = [one for one in await read.events(conn, wanted) if one["action"]]
-    assert [one["actor"] for one in events] == [ada.name, bob.name]
+    events = [event for event in await read.events(conn, wanted) if event["action"]]
+    assert [event["actor"] for event in events] == [ada.name, bob.name]
     assert events[-1]["reason"] == "checked"
     undo = await ada.client.undo_batch_operation(wanted)
     assert (undo["approval"]["state"], undo["approval"]["jobs"]) == ("requested", 30)
@@ -255,7 +255,9 @@ async def test_request_that_ends_releases_its_jobs_and_notifies(
     assert await value(conn, "SELECT count(*) FROM awa.active_rules") == 0
     action = (await actions(conn, operation))[-1]
     assert action.endswith(end)
-    assert f"batch_operation.{action}" in [one["event"] for one in await notices(pool, monkeypatch)]
+    assert f"batch_operation.{action}" in [
+        notice["event"] for notice in await notices(pool, monkeypatch)
+    ]
 
 
 async def test_only_a_trusted_role_can_name_its_callers(conn: Conn, users: Users) -> None:

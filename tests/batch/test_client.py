@@ -120,7 +120,7 @@ async def test_submission_with_a_plan_token_rejects_a_changed_backlog(
     assert isinstance(refused.value, awa.Conflict)
     drift = refused.value.drift
     assert (drift.planned.jobs, drift.now.jobs) == (30, 50)
-    assert [(one.value, one.by) for one in drift.queues + drift.states] == [
+    assert [(share.value, share.by) for share in drift.queues + drift.states] == [
         ("default", 20),
         ("available", 20),
     ]

@@ -94,28 +94,28 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ),
 ]
 CASES += [
-    ({"exclude": [given]}, lambda j, holds=holds: not holds(j))
-    for given, holds in CASES
-    if len(given) == 1 and not given.keys() & NOT_IN_EXCLUSIONS.keys()
+    ({"exclude": [job_filter]}, lambda j, holds=holds: not holds(j))
+    for job_filter, holds in CASES
+    if len(job_filter) == 1 and not job_filter.keys() & NOT_IN_EXCLUSIONS.keys()
 ]
 
 
-async def selected(conn: Conn, relation: str, given: dict[str, Any]) -> list[int]:
+async def selected(conn: Conn, relation: str, job_filter: dict[str, Any]) -> list[int]:
     """Return the ids that the compiled filter selects from a relation."""
-    predicate = compile_filter(JobFilter.parse(given))
+    predicate = compile_filter(JobFilter.parse(job_filter))
     statement = run.statement("selecting/sample").format(
         filter=predicate.sql, jobs=sql.SQL(relation)
     )
-    found = await run.rows_of(conn, statement, predicate.params | {"limit": 1000})
-    return [row["id"] for row in found]
+    selected_rows = await run.rows_of(conn, statement, predicate.params | {"limit": 1000})
+    return [row["id"] for row in selected_rows]
 
 
-async def scanned(conn: Conn, runner: Runner, given: dict[str, Any]) -> list[int]:
+async def scanned(conn: Conn, runner: Runner, job_filter: dict[str, Any]) -> list[int]:
     """Return the ids that a scan lists.
 
     The operation is cancelled afterwards, so that nothing changes.
     """
-    submitted = await submit(conn, "set_priority", given, {"priority": 1}, allow_all=True)
+    submitted = await submit(conn, "set_priority", job_filter, {"priority": 1}, allow_all=True)
     while (operation := await batch.get(conn, submitted["id"]))["state"] != "running":
         assert operation["state"] != "failed", operation
         await runner.step()
@@ -125,9 +125,9 @@ async def scanned(conn: Conn, runner: Runner, given: dict[str, Any]) -> list[int
     return [item["job_id"] for item in items]
 
 
-async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[int]:
+async def rechecked(conn: Conn, job_filter: dict[str, Any], ids: list[int]) -> list[int]:
     """Return the ids that a chunk over these jobs would still change. Everything is rolled back."""
-    predicate = compile_filter(JobFilter.parse(given), recheck=True)
+    predicate = compile_filter(JobFilter.parse(job_filter), recheck=True)
     apply = sql.SQL(
         "SELECT unnest(ids) AS job_id, 'moved' AS outcome, NULL AS detail, NULL::jsonb AS before,"
         " NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS slot, NULL::smallint "
@@ -141,7 +141,7 @@ async def rechecked(conn: Conn, given: dict[str, Any], ids: list[int]) -> list[i
         jobs=sql.SQL("locked_job_summaries" if predicate.asks_for_places_only else "locked_jobs"),
         alike=run.statement("running/none_alike"),
     )
-    submitted = await submit(conn, "set_priority", given, {"priority": 1}, allow_all=True)
+    submitted = await submit(conn, "set_priority", job_filter, {"priority": 1}, allow_all=True)
     add = (
         "INSERT INTO awa.batch_operation_items (operation_id, job_id) SELECT %s, "
         "unnest(%s::bigint[])"
@@ -168,18 +168,18 @@ async def test_list_preview_scan_and_recheck_see_the_same_jobs(conn: Conn, runne
     jobs = await fill(conn)
     everything = [job["id"] for job in jobs]
     cause = await value(conn, """SELECT awa.error_fingerprint('{"error": "boom"}')""")
-    for given, holds in [*CASES, ({"error_fingerprint": cause}, lambda j: j["attempt"] == 2)]:
+    for job_filter, holds in [*CASES, ({"error_fingerprint": cause}, lambda j: j["attempt"] == 2)]:
         expected = [job["id"] for job in jobs if holds(job)]
         for relation in ("awa.jobs", "awa.waiting_jobs", "awa.waiting_backlog"):
-            assert await selected(conn, relation, given) == expected, (relation, given)
-        seen = await preview(conn, "set_priority", given, {"priority": 1})
-        assert seen["total_matched"] == len(expected), given
-        assert [job["id"] for job in seen["sample"]] == expected[:10], given
-        assert await scanned(conn, runner, given) == expected, given
-        admitted = await rechecked(conn, given, everything)
-        if given.get("state") in {"scheduled", "retryable"}:
+            assert await selected(conn, relation, job_filter) == expected, (relation, job_filter)
+        seen = await preview(conn, "set_priority", job_filter, {"priority": 1})
+        assert seen["total_matched"] == len(expected), job_filter
+        assert [job["id"] for job in seen["sample"]] == expected[:10], job_filter
+        assert await scanned(conn, runner, job_filter) == expected, job_filter
+        admitted = await rechecked(conn, job_filter, everything)
+        if job_filter.get("state") in {"scheduled", "retryable"}:
             expected = [job["id"] for job in jobs if holds(job) or job["state"] == "available"]
-        assert admitted == expected, given
+        assert admitted == expected, job_filter
 
 
 async def test_filter_finalized_at_selects_ended_jobs(conn: Conn) -> None:
@@ -204,9 +204,9 @@ def test_every_field_of_the_filter_has_a_condition_and_a_cost() -> None:
 
 
 def test_recheck_of_a_chunk_does_not_send_the_ids_of_the_filter() -> None:
-    given = JobFilter.parse({"ids": [1, 2], "queue": "a"})
-    assert set(compile_filter(given).params) == {"f_ids", "f_queue"}
-    assert set(compile_filter(given, ids=False).params) == {"f_queue"}
+    job_filter = JobFilter.parse({"ids": [1, 2], "queue": "a"})
+    assert set(compile_filter(job_filter).params) == {"f_ids", "f_queue"}
+    assert set(compile_filter(job_filter, ids=False).params) == {"f_queue"}
     nothing = JobFilter.parse({"ids": []})
     assert compile_filter(nothing, ids=False) == compile_filter(nothing)
 

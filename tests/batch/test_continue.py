@@ -129,10 +129,10 @@ async def test_rest_of_an_approved_operation_needs_an_approval(conn, client, run
 async def test_undo_of_either_operation_offers_the_other(conn, runner, begun, command, console):
     rest = await continued(conn, runner, begun)
     assert f"rest of {str(begun['id'])[:8]}" in (await command("bulk list")).out
-    for one, other in ((begun, rest), (rest, begun)):
+    for viewed, other in ((begun, rest), (rest, begun)):
         offer = f"awa bulk undo {other['id']}"
-        assert offer in " ".join((await undoing.preview_undo(conn, one["id"]))["warnings"])
-        assert str(other["id"])[:8] in (await console.get(f"/operations/{one['id']}")).text
+        assert offer in " ".join((await undoing.preview_undo(conn, viewed["id"]))["warnings"])
+        assert str(other["id"])[:8] in (await console.get(f"/operations/{viewed['id']}")).text
     back = await undone(conn, runner, rest)
     assert f"awa bulk undo {begun['id']}" in (await command(f"bulk show {back['id']}")).out
     assert (await continued(conn, runner, begun))["processed"] == 4

@@ -92,8 +92,8 @@ async def test_every_interface_shows_the_reason(
     assert (await api.get(f"/api/batch-ops/{operation}")).json()["throttle"] == held
     assert held["reason"] in (await console.get(f"/operations/{operation}")).text
     assert "reports" in (await asyncio.to_thread(awa, "batch-ops", "show", str(operation))).out
-    found = {finding.code: finding for finding in await diagnosis.examine(conn)}
-    assert held["reason"] in found["operations_throttled"].detail
+    findings = {finding.code: finding for finding in await diagnosis.examine(conn)}
+    assert held["reason"] in findings["operations_throttled"].detail
     assert (await control.pause(conn, operation))["throttle"] is None
 
 

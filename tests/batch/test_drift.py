@@ -9,9 +9,9 @@ from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between
 
 
 def drift(planned: Count, now: Count, tolerance: int = 0) -> Drift:
-    found = drift_between(planned, now, tolerance)
-    assert found is not None
-    return found
+    difference = drift_between(planned, now, tolerance)
+    assert difference is not None
+    return difference
 
 
 def count(noop: int = 0, **queues: int) -> Count:
@@ -35,9 +35,15 @@ def test_difference_is_reported_by_queue_and_state() -> None:
     now = Count(
         47_310, 0, {"email": 46_350, "sms": 960}, {"available": 47_000, "waiting_external": 310}
     )
-    found = drift(planned, now)
-    assert re.findall(r"[\d,]*\d", found.sentence()) == ["47,000", "47,310", "350", "40", "310"]
-    assert found.details() == {
+    difference = drift(planned, now)
+    assert re.findall(r"[\d,]*\d", difference.sentence()) == [
+        "47,000",
+        "47,310",
+        "350",
+        "40",
+        "310",
+    ]
+    assert difference.details() == {
         "planned": 47_000,
         "now": 47_310,
         "difference": 310,
@@ -54,25 +60,25 @@ def test_difference_is_reported_by_queue_and_state() -> None:
 
 def test_queues_missing_from_the_plan_are_summed_up() -> None:
     planned = Count(100, 0, {"a": 60}, {"available": 100})
-    found = drift(planned, count(a=50, b=20, c=50))
-    assert [(one.value, one.planned, one.now) for one in found.queues] == [
+    difference = drift(planned, count(a=50, b=20, c=50))
+    assert [(share.value, share.planned, share.now) for share in difference.queues] == [
         ("a", 60, 50),
         (None, 40, 70),
     ]
-    assert re.findall(r"\d+", found.sentence()) == ["100", "120", "10", "30", "20"]
+    assert re.findall(r"\d+", difference.sentence()) == ["100", "120", "10", "30", "20"]
 
 
 def test_new_and_empty_queues_are_named() -> None:
-    found = drift(count(a=5), count(b=1))
-    assert [(one.value, one.by) for one in found.queues] == [("a", -5), ("b", 1)]
-    assert [(one.value, one.by) for one in found.states] == [("available", -4)]
+    difference = drift(count(a=5), count(b=1))
+    assert [(share.value, share.by) for share in difference.queues] == [("a", -5), ("b", 1)]
+    assert [(share.value, share.by) for share in difference.states] == [("available", -4)]
 
 
 def test_only_the_largest_differences_are_reported() -> None:
     now = count(**{f"q{number:02}": number for number in range(1, 31)})
-    found = drift(count(), now)
-    assert len(found.queues) == 10
-    assert re.findall(r"q\d+", found.sentence()) == ["q30", "q29", "q28"]
+    difference = drift(count(), now)
+    assert len(difference.queues) == 10
+    assert re.findall(r"q\d+", difference.sentence()) == ["q30", "q29", "q28"]
 
 
 @pytest.mark.parametrize(
@@ -82,9 +88,9 @@ def test_only_the_largest_differences_are_reported() -> None:
 def test_different_number_of_changes_is_a_difference(
     planned_noop: int, now_noop: int, numbers: list[str]
 ) -> None:
-    found = drift(count(planned_noop, a=100), count(now_noop, a=100), 10)
-    assert not found.is_of_population
-    assert re.findall(r"\d+", found.sentence()) == numbers
+    difference = drift(count(planned_noop, a=100), count(now_noop, a=100), 10)
+    assert not difference.is_of_population
+    assert re.findall(r"\d+", difference.sentence()) == numbers
 
 
 def test_error_contains_all_differences() -> None:

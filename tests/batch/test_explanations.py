@@ -76,7 +76,7 @@ async def test_new_values_of_arguments_stay_out_of_urls(conn: Conn, console: Vis
     fields = {"q": "in:n=1,2", "op_kind": "edit_args", "edit_args.set": "key=hunter2", "check": "1"}
     for action, more in (("check", {}), ("list", {"values": "1\n2", "arg": "n"})):
         shown = await console.send(page, f"/operations/new/{action}", 200, **fields, **more)
-        links = [one.attributes.get("href", "") for one in shown.all("a")]
+        links = [anchor.attributes.get("href", "") for anchor in shown.all("a")]
         assert "hunter2" not in "".join(links)
         if action == "check":
             assert shown.says("1 job will be")

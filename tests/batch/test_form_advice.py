@@ -15,7 +15,7 @@ NEW = "/operations/new"
 
 
 def link(page: Page, text: str) -> str:
-    return next(one.attributes["href"] for one in page.all("a") if one.text == text)
+    return next(element.attributes["href"] for element in page.all("a") if element.text == text)
 
 
 @pytest.mark.parametrize("q", ["queue:default", "state:failed,retryable,available attempt:>=1"])
@@ -100,7 +100,10 @@ async def test_buttons_of_the_list_count_the_matches_that_they_change(
     console: Visitor, world: World
 ) -> None:
     async def buttons(q: str) -> list[str]:
-        return [one.text for one in (await console.get("/jobs", q=q)).all("button", name="op_kind")]
+        return [
+            element.text
+            for element in (await console.get("/jobs", q=q)).all("button", name="op_kind")
+        ]
 
     await fail(world, 2, "no", "failed")
     await world.enqueue(3)

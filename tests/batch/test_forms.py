@@ -28,7 +28,7 @@ async def test_controls_are_disabled_with_the_reason(visit, client, operation, w
     controls = (await console.get(f"/operations/{operation}")).one(data_part="controls")
     assert (why in controls.text, list(controls.all("form"))) == (True, [])
     buttons = [button.attributes for button in controls.all("button")]  # pause, change, cancel
-    assert [(one["aria-disabled"], bool(one["title"])) for one in buttons] == [("true", True)] * 3
+    assert [(tag["aria-disabled"], bool(tag["title"])) for tag in buttons] == [("true", True)] * 3
 
     page = await console.get("/operations/new", **CHECK)
     check = page.one(id="check")

@@ -34,10 +34,10 @@ async def test_set_priority_changes_available_and_scheduled_jobs(
     assert operation["state"] == "completed", operation["last_error"]
     assert (operation["total_matched"], operation["processed"]) == (50, 50)
     assert await jobs_by(conn, "priority") == {1: 50, 2: 5}
-    found = await rows(conn, "SELECT id, state, metadata FROM awa.jobs WHERE queue = 'email'")
-    assert {row["id"] for row in found} == {*ready, *later}
-    assert {row["state"] for row in found} == {"available", "scheduled"}
-    assert all(row["metadata"] == {"_awa_original_priority": 2} for row in found)
+    job_rows = await rows(conn, "SELECT id, state, metadata FROM awa.jobs WHERE queue = 'email'")
+    assert {row["id"] for row in job_rows} == {*ready, *later}
+    assert {row["state"] for row in job_rows} == {"available", "scheduled"}
+    assert all(row["metadata"] == {"_awa_original_priority": 2} for row in job_rows)
 
 
 async def test_move_queue_moves_jobs_and_records_their_original_queue(

@@ -193,7 +193,7 @@ async def test_operation_lists_no_more_jobs_than_max_jobs(
 
 
 @pytest.mark.parametrize(
-    ("given", "field"),
+    ("options", "field"),
     [
         ({"max_jobs": 0}, "max_jobs"),
         ({"max_jobs": True}, "max_jobs"),
@@ -202,10 +202,10 @@ async def test_operation_lists_no_more_jobs_than_max_jobs(
     ],
 )
 async def test_invalid_submit_options_are_rejected_with_their_fields(
-    conn: Conn, given: dict[str, Any], field: str
+    conn: Conn, options: dict[str, Any], field: str
 ) -> None:
     with pytest.raises(ValidationError) as refused:
-        await submit(conn, "set_priority", {"queue": "a"}, {"priority": 1}, **given)
+        await submit(conn, "set_priority", {"queue": "a"}, {"priority": 1}, **options)
     assert [problem.field for problem in refused.value.fields] == [field]
 
 

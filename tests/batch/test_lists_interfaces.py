@@ -65,13 +65,13 @@ async def test_only_admins_can_compare_hidden_values_with_a_list(
     conn: Conn, runner: Runner, new_api: NewApi, more: list[str]
 ) -> None:
     await add_jobs(conn, 1, args={"card": {"number": "4242"}})
-    given = {"args_in": {"path": "card.number", "values": ["4242", "1111", *more]}}
+    job_filter = {"args_in": {"path": "card.number", "values": ["4242", "1111", *more]}}
     admin, operator = (new_api(tokens=TOKENS, token=role) for role in ("admin", "operator"))
-    body = {"op_kind": "cancel", "filter": given}
+    body = {"op_kind": "cancel", "filter": job_filter}
     for path in "/api/batch-ops/preview", "/api/batch-ops":
         error_of(await operator.post(path, json=body), 403, "forbidden")
     assert (await admin.post("/api/batch-ops/preview", json=body)).json()["total_matched"] == 1
-    done = await operate(conn, runner, "cancel", {}, given)
+    done = await operate(conn, runner, "cancel", {}, job_filter)
     path = f"/api/batch-ops/{done['id']}"
     assert (await operator.get(path)).json()["filter"]["args_in"]["values"] == ["•••"]
     for end in "unmatched", "unmatched.csv":
@@ -137,13 +137,13 @@ async def test_a_fleet_reports_values_that_match_in_no_database(
 ) -> None:
     for name, order, run_at in ("eu", 1, "2100-01-01"), ("us", 2, "2100-01-01"), ("us", 3, "now"):
         two.value(name, f"""SELECT awa.enqueue('ship', '{{"n": {order}}}', run_at => '{run_at}')""")
-    given = {"args_in": {"path": "n", "values": [1, 2, 3, *FILLERS]}, "state": "scheduled"}
+    job_filter = {"args_in": {"path": "n", "values": [1, 2, 3, *FILLERS]}, "state": "scheduled"}
     report = {"path": "n", "no_job": FILLERS, "not_eligible": ["3"], "unchecked": []}
     databases = connections(two.urls)
-    assert (await previews.preview(databases, "cancel", given, {}))["unmatched"] == report
+    assert (await previews.preview(databases, "cancel", job_filter, {}))["unmatched"] == report
     with two.down("us"):
-        partial = (await previews.preview(databases, "cancel", given, {}))["unmatched"]
-        operation = await submit(databases, "cancel", given, {})
+        partial = (await previews.preview(databases, "cancel", job_filter, {}))["unmatched"]
+        operation = await submit(databases, "cancel", job_filter, {})
     assert (partial["no_job"], partial["unchecked"]) == ([], ["2", "3", *FILLERS])
     token = (await service.preview_missing(databases, operation["id"]))["plan_token"]
     await service.submit_missing(databases, operation["id"], plan_token=token)

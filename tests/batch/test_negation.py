@@ -45,8 +45,8 @@ async def test_each_term_and_its_negation_divide_the_jobs(world, client, runner)
         term = f"operation:{tagged['id']}" if example.startswith("operation:") else example
         sides = read(term), read(f"-{term}")
         assert read(write(sides[1])) == sides[1]
-        found = [job.id for side in sides for job in await client.list_jobs(side)]
-        assert sorted(found) == list(range(1, 8)), term
+        listed_ids = [job.id for side in sides for job in await client.list_jobs(side)]
+        assert sorted(listed_ids) == list(range(1, 8)), term
         counts = [row["jobs"] for side in sides for row in await client.count_jobs(side, by="kind")]
         assert sum(counts) == 7, term
 
@@ -99,8 +99,8 @@ async def test_cancel_rule_spares_a_job_that_it_cant_compare(world):
 async def test_hold_of_an_operation_lets_excluded_jobs_start(world):
     first, _ = await world.enqueue(2)
     other = await world.enqueue(kind="other")
-    given = read(f"-kind:other -id:{first} -state:retryable")
-    await submit(world.conn, "cancel", given, {}, hold_jobs=True)
+    job_filter = read(f"-kind:other -id:{first} -state:retryable")
+    await submit(world.conn, "cancel", job_filter, {}, hold_jobs=True)
     assert await take_ids(world) == [first, *other]
 
 
@@ -116,15 +116,15 @@ async def test_misspelt_exclusion_gets_a_warning(conn):
     ["-arg:password=hunter2", '-args:{"password":"hunter2"}', '-match:$.password=="hunter2"'],
 )
 async def test_excluded_values_are_hidden_and_erased(conn, text):
-    mask, given = Mask.of("password"), read(text)
-    assert "hunter2" not in str(masked_filter(given.to_json(), mask))
+    mask, job_filter = Mask.of("password"), read(text)
+    assert "hunter2" not in str(masked_filter(job_filter.to_json(), mask))
     token = hidden_from_filters.set(mask)
     try:
         with pytest.raises(Forbidden):
-            compile_filter(given)
+            compile_filter(job_filter)
     finally:
         hidden_from_filters.reset(token)
     both = "SELECT awa.erased_values(%(f)s), ARRAY(SELECT awa.erasable_values(%(f)s))"
-    erased, values = await (await conn.execute(both, {"f": Jsonb(given.to_json())})).fetchone()
+    erased, values = await (await conn.execute(both, {"f": Jsonb(job_filter.to_json())})).fetchone()
     assert values == ["hunter2"]
     assert "hunter2" not in write(erased)

@@ -134,5 +134,5 @@ def test_registered_kind_can_be_submitted_and_undone(submit: Submit, database_ur
 
 
 def places_of(client: awa.Client, jobs: list[awa.Job[Any]]) -> set[tuple[str, int]]:
-    found = [client.get_job(job.id) for job in jobs]
-    return {(job.queue, job.priority) for job in found}
+    stored_jobs = [client.get_job(job.id) for job in jobs]
+    return {(job.queue, job.priority) for job in stored_jobs}

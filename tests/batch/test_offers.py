@@ -46,7 +46,7 @@ def test_terminal_asks_about_cancelled_jobs(
 ):
     left = answering(*answers)
     assert awa("bulk", "retry", *words.split()).code == (0 if filters else 4)
-    submitted = [given for (given,) in rows("SELECT filter FROM awa.batch_operations")]
+    submitted = [job_filter for (job_filter,) in rows("SELECT filter FROM awa.batch_operations")]
     assert (submitted, left) == (filters, [])
 
 

@@ -55,14 +55,14 @@ def without(operation):
 async def selected(conn, where):
     """Return the ids that a list finds, and check that the other ways to search agree."""
     jobs = await fleet.jobs_for_program(conn, where, {}, limit=500, before_id=None)
-    ids, given, mask = sorted(job.id for job in jobs), JobFilter.parse(where), Mask.of(None)
+    ids, job_filter, mask = sorted(job.id for job in jobs), JobFilter.parse(where), Mask.of(None)
     await export_to(as_databases(conn), file := BytesIO(), where, "ndjson")
     assert [orjson.loads(line)["id"] for line in file.getvalue().splitlines()] == ids
     for sort in ("", "kind"):
-        page = await fleet.list_jobs(conn, given, limit=500, cursor=None, mask=mask, sort=sort)
+        page = await fleet.list_jobs(conn, job_filter, limit=500, cursor=None, mask=mask, sort=sort)
         assert sorted(row["id"] for row in page.rows) == ids
-    assert (await count.count(conn, given)).jobs == len(ids)
-    assert (await count_by(conn, given, "kind", mask=mask))["jobs"] == len(ids)
+    assert (await count.count(conn, job_filter)).jobs == len(ids)
+    assert (await count_by(conn, job_filter, "kind", mask=mask))["jobs"] == len(ids)
     return ids
 
 

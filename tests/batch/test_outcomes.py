@@ -98,8 +98,8 @@ async def test_jobs_that_no_longer_match_the_filter_are_skipped(conn: Conn, runn
         "processed": {"changed": 5},
         "skipped": {"filter_drift": 3},
     }
-    found = await rows(conn, "SELECT id FROM awa.jobs WHERE priority = 2 ORDER BY id")
-    assert [row["id"] for row in found] == [ids[0], ids[1], ids[7]]
+    job_rows = await rows(conn, "SELECT id FROM awa.jobs WHERE priority = 2 ORDER BY id")
+    assert [row["id"] for row in job_rows] == [ids[0], ids[1], ids[7]]
 
 
 async def test_jobs_moved_after_the_scan_are_changed_if_they_still_match(
@@ -218,9 +218,9 @@ async def test_original_queue_in_the_metadata_is_written_once(conn: Conn, runner
     await add_jobs(conn, 2, queue="a")
     await operate(conn, runner, "move_queue", {"queue": "b"}, {"queue": "a"})
     await operate(conn, runner, "move_queue", {"queue": "c", "priority": 1}, {"queue": "b"})
-    found = await rows(conn, "SELECT metadata FROM awa.jobs")
+    job_rows = await rows(conn, "SELECT metadata FROM awa.jobs")
     stamps = {"_awa_original_queue": "a", "_awa_original_priority": 2}
-    assert [row["metadata"] for row in found] == [stamps] * 2
+    assert [row["metadata"] for row in job_rows] == [stamps] * 2
 
 
 async def test_paused_queue_accepts_moved_jobs(conn: Conn, runner: Runner) -> None:
@@ -296,4 +296,4 @@ async def test_item_is_retried_while_an_open_insert_has_its_unique_key(
         assert (seen["processed"], seen["pending"], seen["errored"]) == (1, 1, 0)
     assert await ended(conn, runner, operation) == {"processed": {"changed": 2}}
     places = await world.audit()
-    assert {places[one].queue for one in (plain, job)} == {"there"}
+    assert {places[job_id].queue for job_id in (plain, job)} == {"there"}

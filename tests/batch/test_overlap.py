@@ -45,8 +45,8 @@ async def work(conn: Conn, queues: list[str], stop: asyncio.Event, ran: list[int
 
 async def done(conn: Conn, ids: list[Any]) -> bool:
     """Return whether all these operations have ended."""
-    found = [await batch.get(conn, operation_id) for operation_id in ids]
-    return all(operation["finalized_at"] is not None for operation in found)
+    operations = [await batch.get(conn, operation_id) for operation_id in ids]
+    return all(operation["finalized_at"] is not None for operation in operations)
 
 
 @pytest.mark.parametrize("workers", [0, 4])

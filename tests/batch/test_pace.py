@@ -57,7 +57,7 @@ def test_fixed_cost_of_an_overloaded_server_does_not_shrink_chunks_to_nothing() 
 NOISY = {
     "waits for a processor": lambda dice, work_s: work_s + dice.expovariate(1 / 0.3),
     "a tenth of a processor": lambda dice, work_s: 10 * work_s * dice.lognormvariate(0, 0.8),
-    "frequent stalls": lambda dice, work_s: work_s + 0.5 * (dice.random() < 0.6),
+    "frequent stalls": lambda dice, work_s: work_s + (0.5 if dice.random() < 0.6 else 0),
 }
 
 

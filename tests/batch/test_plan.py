@@ -42,8 +42,8 @@ async def submit_with(conn: Conn, token: str, **changed: Any) -> dict[str, Any]:
 
 
 async def operations(conn: Conn) -> int:
-    found: int = await value(conn, "SELECT count(*) FROM awa.batch_operations")
-    return found
+    count: int = await value(conn, "SELECT count(*) FROM awa.batch_operations")
+    return count
 
 
 async def test_submission_with_a_plan_token_succeeds_if_nothing_changed(conn: Conn) -> None:

@@ -128,7 +128,7 @@ def test_token_is_rejected_for_another_operation_with_the_difference(
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("first", "other"),
     [
         ({"ids": [3, 1, 2]}, {"ids": [1, 2, 3, 3]}),
         ({"queues": ["a", "b"], "tag": "x"}, {"tag": "x", "queues": ["b", "a"]}),
@@ -136,12 +136,12 @@ def test_token_is_rejected_for_another_operation_with_the_difference(
         ({"args_contains": {"a": 1, "b": 2}}, {"args_contains": {"b": 2, "a": 1}}),
     ],
 )
-def test_equivalent_filters_are_equal(one: Any, other: Any) -> None:
-    assert digest_of_filter(JobFilter.parse(one)) == digest_of_filter(JobFilter.parse(other))
+def test_equivalent_filters_are_equal(first: Any, other: Any) -> None:
+    assert digest_of_filter(JobFilter.parse(first)) == digest_of_filter(JobFilter.parse(other))
 
 
 @pytest.mark.parametrize(
-    ("one", "other"),
+    ("first", "other"),
     [
         ({"ids": [1, 2]}, {"ids": [1, 2, 3]}),
         ({"ids": []}, {}),
@@ -153,8 +153,8 @@ def test_equivalent_filters_are_equal(one: Any, other: Any) -> None:
         ),
     ],
 )
-def test_different_filters_are_not_equal(one: Any, other: Any) -> None:
-    assert digest_of_filter(JobFilter.parse(one)) != digest_of_filter(JobFilter.parse(other))
+def test_different_filters_are_not_equal(first: Any, other: Any) -> None:
+    assert digest_of_filter(JobFilter.parse(first)) != digest_of_filter(JobFilter.parse(other))
 
 
 def test_token_expires_at_its_expiry_time() -> None:

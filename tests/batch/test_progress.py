@@ -11,7 +11,7 @@ from awa.batch.watching.progress import operation_status
 NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 
 
-def operation(**given: Any) -> dict[str, Any]:
+def operation(**columns: Any) -> dict[str, Any]:
     """Return a row as `read.get` does: half done after ten seconds, with one chunk per second."""
     row: dict[str, Any] = {
         "state": "running",
@@ -34,7 +34,7 @@ def operation(**given: Any) -> dict[str, Any]:
             for at in range(1, 11)
         ],
     }
-    return row | given
+    return row | columns
 
 
 def test_rate_and_time_left_are_based_on_the_last_ten_seconds() -> None:
@@ -121,13 +121,13 @@ WAITS: list[tuple[dict[str, Any], bool, int, str]] = [
 
 
 @pytest.mark.parametrize(
-    ("given", "led", "ahead", "held"),
+    ("columns", "led", "ahead", "held"),
     WAITS,
 )
 def test_status_names_the_reason_why_an_operation_does_not_proceed(
-    given: dict[str, Any], led: bool, ahead: int, held: str
+    columns: dict[str, Any], led: bool, ahead: int, held: str
 ) -> None:
-    now = operation_status(operation(**given), now=NOON, led=led, ahead=ahead, side_by_side=2)
+    now = operation_status(operation(**columns), now=NOON, led=led, ahead=ahead, side_by_side=2)
     assert now.held is not None
     assert re.search(held, now.held)
 

@@ -24,9 +24,9 @@ LEFT = """
 
 async def left(conn: Conn) -> tuple[Any, ...]:
     """Count the operations, items, totals and events."""
-    found = await (await conn.execute(LEFT)).fetchone()
-    assert found is not None
-    return tuple(found)
+    row = await (await conn.execute(LEFT)).fetchone()
+    assert row is not None
+    return tuple(row)
 
 
 async def done(conn: Conn, runner: Runner, jobs: int, queue: str) -> Row:

@@ -58,13 +58,13 @@ async def walk(
         page = await Scan(conn, operation, ParsedOperation.of(operation)).page(cursor, size)
         walked, listed, cursor = walked + page.rows, listed + page.listed, page.cursor
     assert not actions, f"never came to {actions}"
-    found = await rows(
+    item_rows = await rows(
         conn,
         "SELECT job_id FROM awa.batch_operation_items WHERE operation_id = %s ORDER BY 1",
         operation_id,
     )
-    assert len(found) == listed
-    return [row["job_id"] for row in found], walked
+    assert len(item_rows) == listed
+    return [row["job_id"] for row in item_rows], walked
 
 
 def move(conn: Conn, ids: list[int], queue: str) -> Action:
@@ -162,8 +162,8 @@ async def test_job_moved_while_its_lane_is_being_read_is_listed_once(conn: Conn)
             await move(conn, [second[3]], "a")()
             moved = True
     assert moved
-    found = await rows(conn, "SELECT job_id FROM awa.batch_operation_items ORDER BY 1")
-    assert [row["job_id"] for row in found] == first + second
+    item_rows = await rows(conn, "SELECT job_id FROM awa.batch_operation_items ORDER BY 1")
+    assert [row["job_id"] for row in item_rows] == first + second
 
 
 @pytest.mark.parametrize("phase", ["deferred", "window", "late", "owed", "since"])
@@ -242,8 +242,8 @@ async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
     await move(conn, ids[3:6], "b")()
     listed, _ = await walk(conn, await begin(conn, {"queue": "a"}), size=2)
     assert listed == ids[6:]
-    found = await rows(conn, "SELECT lane_seq = job_id AS same FROM awa.batch_operation_items")
-    assert all(row["same"] for row in found)
+    item_rows = await rows(conn, "SELECT lane_seq = job_id AS same FROM awa.batch_operation_items")
+    assert all(row["same"] for row in item_rows)
 
 
 async def test_interrupted_scan_continues_with_the_same_upper_bound(
@@ -286,5 +286,5 @@ async def test_jobs_found_twice_count_only_once_towards_max_jobs(conn: Conn, pla
         page = await scan.page(cursor, 100)
         listed, cursor = listed + page.listed, page.cursor
     assert listed == 3
-    found = await rows(conn, "SELECT job_id FROM awa.batch_operation_items ORDER BY 1")
-    assert [row["job_id"] for row in found] == ids[:5]
+    item_rows = await rows(conn, "SELECT job_id FROM awa.batch_operation_items ORDER BY 1")
+    assert [row["job_id"] for row in item_rows] == ids[:5]

@@ -25,7 +25,9 @@ async def test_jobs_of_the_queues_are_found_on_small_pages(
     await operate(conn, runner, "move_queue", {"queue": "available"}, {"ids": [moved]})
     done = await operate(conn, runner, "erase", {}, {"queues": list(ids)})
     assert done["processed"] == len(ids) + 4
-    assert await rows(conn, "SELECT id FROM awa.jobs ORDER BY id") == [{"id": one} for one in kept]
+    assert await rows(conn, "SELECT id FROM awa.jobs ORDER BY id") == [
+        {"id": job_id} for job_id in kept
+    ]
 
 
 async def test_other_queues_are_not_read(conn, database_url):

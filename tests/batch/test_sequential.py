@@ -161,8 +161,8 @@ async def test_fleet_keeps_the_jobs_of_a_key_in_one_database(two):
     async with awa.Fleet(two.urls) as fleet:
         for _ in range(6):
             await fleet.insert({}, kind="apply", concurrency_key="k", sequential=True)
-        found = [await fleet[name].list_jobs(kind="apply") for name in two.urls]
-    assert sorted(map(len, found)) == [0, 6]
+        jobs_by_database = [await fleet[name].list_jobs(kind="apply") for name in two.urls]
+    assert sorted(map(len, jobs_by_database)) == [0, 6]
 
 
 async def test_options_that_contradict_the_order_are_refused(database_url, world):

@@ -29,9 +29,9 @@ async def found(world, *codes):
 async def test_keys_with_one_cause_are_one_finding_without_their_names(world):
     halts = [await stop_key(world, f"secret-{n}", "failed") for n in range(12)]
     other = await stop_key(world, "other", "failed", {"kind": "OSError", "error": "down"})
-    many, one = await found(world, "key_halted")
-    assert (many.job_id, one.job_id) == (halts[0][0], other[0])
-    assert ("12 keys, with 36 jobs" in many.title, "3 jobs behind" in one.title) == (True, True)
+    many, single = await found(world, "key_halted")
+    assert (many.job_id, single.job_id) == (halts[0][0], other[0])
+    assert ("12 keys, with 36 jobs" in many.title, "3 jobs behind" in single.title) == (True, True)
     assert not re.search("secret|ada@", repr(many))
     (failed,) = await found(world, "jobs_failed")
     assert "Later jobs with the same key wait" in failed.detail

@@ -65,8 +65,8 @@ async def test_bulk_repair_of_the_doctor_retries_only_jobs_that_halt_a_key(world
     first, *_ = await halt(world)
     await world.enqueue_keyed(1, "other", metadata={"_awa_sequential": "continue"})
     await world.finish(await world.claim(), "failed")
-    (found,) = (f for f in await examine(world.conn, stale_after_s=600) if f.code == "key_halted")
-    assert "awa bulk retry is:halting" in found.next_step
+    (finding,) = (f for f in await examine(world.conn, stale_after_s=600) if f.code == "key_halted")
+    assert "awa bulk retry is:halting" in finding.next_step
     await operate(world.conn, runner, "retry", {}, {"ties": ["halting"]})
     assert await world.claim_ids() == [first]
 

@@ -144,9 +144,9 @@ SQL_REFUSALS = [
 
 async def test_submission_in_sql_rejects_invalid_input(conn: Conn) -> None:
     await publish_kinds(conn)
-    for (*given, more), named in SQL_REFUSALS:
+    for (*arguments, more), named in SQL_REFUSALS:
         with pytest.raises(psycopg.errors.InvalidParameterValue) as refused:
-            await value(conn, SQL_CALL + more + ")", *given)
+            await value(conn, SQL_CALL + more + ")", *arguments)
         assert named in (refused.value.diag.message_primary or "")
     assert await value(conn, "SELECT count(*) FROM awa.batch_operations") == 0
 
@@ -159,15 +159,15 @@ async def test_sql_accepts_the_kinds_of_the_leader(
     conn: Conn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     call = SQL_CALL + ")"
-    given = ("expedite", '{"queue": "a"}', "{}")
-    assert await value(conn, call, *given), "no leader has published its kinds yet"
+    arguments = ("expedite", '{"queue": "a"}', "{}")
+    assert await value(conn, call, *arguments), "no leader has published its kinds yet"
     await publish_kinds(conn)
     with pytest.raises(psycopg.errors.InvalidParameterValue) as refused:
-        await value(conn, call, *given)
+        await value(conn, call, *arguments)
     assert ", ".join(sorted(KINDS)) in (refused.value.diag.message_hint or "")
     monkeypatch.setitem(KINDS, "expedite", KINDS["set_priority"])
     await publish_kinds(conn)
-    assert await value(conn, call, *given)
+    assert await value(conn, call, *arguments)
 
 
 async def test_same_idempotency_key_submits_only_once_in_sql(conn: Conn) -> None:

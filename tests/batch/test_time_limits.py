@@ -50,11 +50,11 @@ async def old_job(conn, monkeypatch):
     oldest = await value(conn, "SELECT min(id) FROM awa.jobs")
     walk = listed_jobs._Search._walk
 
-    async def only_newest(self, given, prefilter, max_ms):
+    async def only_newest(self, job_filter, prefilter, max_ms):
         with monkeypatch.context() as patch:
             if not math.isinf(max_ms):
                 patch.setattr(listed_jobs, "next_range", expire_after_first_range)
-            return await walk(self, given, prefilter, max_ms)
+            return await walk(self, job_filter, prefilter, max_ms)
 
     monkeypatch.setattr(listed_jobs, "RANGE_FIRST_ROWS", 2)
     monkeypatch.setattr(listed_jobs._Search, "_walk", only_newest)
@@ -142,11 +142,11 @@ async def test_preview_always_counts_running_jobs_and_names_the_uncounted_states
 
 @pytest.mark.usefixtures("each_state", "nothing_is_quick")
 async def test_preview_of_a_misspelt_name_leaves_nothing_out(conn, monkeypatch):
-    for given in {"kind": "wrok"}, {"queues": ["mial", "defualt"]}:
-        seen = await preview(conn, "cancel", given, {})
+    for job_filter in {"kind": "wrok"}, {"queues": ["mial", "defualt"]}:
+        seen = await preview(conn, "cancel", job_filter, {})
         assert (seen["ineligible"], outline(seen).left_out) == ({}, [])
-    for given in {"kinds": ["wrok", "work"]}, {"exclude": [{"kind": "wrok"}]}:
-        assert outline(await preview(conn, "cancel", given, {})).has_uncounted
+    for job_filter in {"kinds": ["wrok", "work"]}, {"exclude": [{"kind": "wrok"}]}:
+        assert outline(await preview(conn, "cancel", job_filter, {})).has_uncounted
     expire(monkeypatch, "advising/unknown_kinds")
     assert outline(await preview(conn, "cancel", {"kind": "wrok"}, {})).has_uncounted
 
@@ -179,7 +179,7 @@ async def test_short_limit_of_a_preview_does_not_reach_later_statements(conn):
 
 
 @pytest.mark.parametrize(
-    ("statement", "given", "spec"),
+    ("statement", "job_filter", "spec"),
     [
         ("unknown_queues", {"queue": "mial"}, {}),
         ("unknown_queues", {}, {"queue": "mial"}),
@@ -189,9 +189,9 @@ async def test_short_limit_of_a_preview_does_not_reach_later_statements(conn):
         ("any_job", {"is_workflow": False}, {}),
     ],
 )
-async def test_unfinished_check_of_a_name_says_so(conn, monkeypatch, statement, given, spec):
+async def test_unfinished_check_of_a_name_says_so(conn, monkeypatch, statement, job_filter, spec):
     expire(monkeypatch, f"advising/{statement}")
-    (remark,) = await remarks.about(conn, given, spec)
+    (remark,) = await remarks.about(conn, job_filter, spec)
     assert "took too long" in remark
 
 

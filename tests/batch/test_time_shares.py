@@ -24,10 +24,10 @@ async def big(conn: Conn, queue: str, **more: Any) -> Row:
 
 async def progress(conn: Conn) -> dict[str, tuple[str, int]]:
     """Return state and accounted items of each operation, by the queue of its filter."""
-    found = await rows(
+    result_rows = await rows(
         conn, "SELECT filter ->> 'queue' AS q, state, processed FROM awa.batch_operations"
     )
-    return {row["q"]: (row["state"], row["processed"]) for row in found}
+    return {row["q"]: (row["state"], row["processed"]) for row in result_rows}
 
 
 async def test_equal_operations_take_turns(conn: Conn, runner: Runner) -> None:

@@ -84,7 +84,7 @@ async def test_sample_that_cannot_run_is_explained_and_reported_once(
         operation = await advance(conn, runner, operation)
     assert (operation["state"], operation["processed"]) == ("running", 10)
     assert "paused" in operation["trial"]["why"]
-    assert [one["event"] for one in await notices(pool, monkeypatch)] == [
+    assert [notice["event"] for notice in await notices(pool, monkeypatch)] == [
         "batch_operation.trial_stalled"
     ]
     assert "trial_stalled" in {finding.code for finding in await examine(conn)}
@@ -117,15 +117,19 @@ async def test_trial_of_a_rerun_follows_the_copies(conn: Conn, runner: Runner) -
 
 async def test_python_and_sql_accept_and_refuse_the_same_trials(conn: Conn) -> None:
     wrong = [50, {"job": 5}, {"jobs": 0}, {"jobs": 1.5}, {"jobs": 1001}, {"min_success": 90}]
-    cases = [("retry", one) for one in wrong] + [(kind, {"jobs": 5}) for kind in (*KINDS, "undo")]
+    cases = [("retry", invalid) for invalid in wrong] + [
+        (kind, {"jobs": 5}) for kind in (*KINDS, "undo")
+    ]
     call = "SELECT awa.new_trial(%s, %s::jsonb)"
-    for kind, given in cases:
-        if given in wrong or kind in trial.KINDS_WITHOUT_RUNS:
+    for kind, trial_option in cases:
+        if trial_option in wrong or kind in trial.KINDS_WITHOUT_RUNS:
             with pytest.raises(awa.ValidationError, match="trial"):
-                trial.new_trial(kind, given)
+                trial.new_trial(kind, trial_option)
             with pytest.raises(psycopg.errors.InvalidParameterValue):
-                await value(conn, call, kind, json.dumps(given))
+                await value(conn, call, kind, json.dumps(trial_option))
         else:
-            assert await value(conn, call, kind, json.dumps(given)) == trial.new_trial(kind, given)
+            assert await value(conn, call, kind, json.dumps(trial_option)) == trial.new_trial(
+                kind, trial_option
+            )
     call = """SELECT awa.submit_batch_operation('retry', '{"queue": "a"}', '{}', trial => '{}')"""
     assert (await read.get(conn, await value(conn, call)))["trial"]["jobs"] == 50

@@ -186,8 +186,8 @@ async def test_undo_restores_a_job_that_was_promoted_since(conn: Conn, runner: R
     moved = await operate(conn, runner, "move_queue", TO, {"kind": "work"})
     await promote(conn, scheduled)
     assert (await undone(conn, runner, moved))["processed"] == 2
-    found = await rows(conn, "SELECT queue, state, metadata FROM awa.jobs")
-    assert found == 2 * [{"queue": "default", "state": "available", "metadata": {}}]
+    job_rows = await rows(conn, "SELECT queue, state, metadata FROM awa.jobs")
+    assert job_rows == 2 * [{"queue": "default", "state": "available", "metadata": {}}]
 
 
 async def test_undo_skips_a_scheduled_job_that_was_moved_since(conn: Conn, runner: Runner) -> None:
@@ -280,7 +280,7 @@ async def test_second_undo_restores_the_jobs_that_the_first_one_left(
     assert (second["total_matched"], second["processed"]) == (6, 6)
     assert await jobs_by(conn, "queue") == {"default": 10}
     shown = (await batch_read.get(conn, moved["id"]))["undos"]
-    assert [(one["id"], one["processed"]) for one in shown] == [
+    assert [(summary["id"], summary["processed"]) for summary in shown] == [
         (str(first["id"]), 4),
         (str(second["id"]), 6),
     ]

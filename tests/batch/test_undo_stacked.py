@@ -55,7 +55,9 @@ async def test_stack_of_all_kinds_can_be_undone_and_redone(
     before = await everything(conn)
     stack = [await apply(conn, runner, kind) for kind in list(SPECS)[::step]]
     for _ in ("undo", "redo", "undo"):
-        stack = [await undo(conn, runner, one) for one in reversed(stack) if one["processed"]]
+        stack = [
+            await undo(conn, runner, earlier) for earlier in reversed(stack) if earlier["processed"]
+        ]
     assert await everything(conn) == before
 
 

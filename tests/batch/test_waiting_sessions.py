@@ -78,14 +78,14 @@ async def test_runner_checks_for_waiting_sessions_after_each_page_and_chunk_but_
     async with pool_of(database_url) as pool:
         runner = await new_runner(conn, pool)
         gave: Counter[str] = Counter()
-        state, given = "pending", 0
+        state, yields = "pending", 0
         while state in {"pending", "scanning", "running"}:
             await runner.step()
             after = (await check_sums(conn, submitted["id"]))["state"]
-            before, given = given, await value(conn, "SELECT count(*) FROM shadow.given")
+            before, yields = yields, await value(conn, "SELECT count(*) FROM shadow.given")
             # The commit that changes the operation's state waits for the disk itself.
-            assert given - before == (after == state != "pending")
-            gave[after] += given - before
+            assert yields - before == (after == state != "pending")
+            gave[after] += yields - before
             state = after
     assert state == "completed"
     assert gave["scanning"] > 1

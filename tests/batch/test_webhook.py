@@ -66,7 +66,9 @@ async def test_failed_notice_is_reported_and_retried_until_it_is_delivered(
     for response in (status, 204):
         receiver.status = response
         assert [await webhook.send_next(pool, receiver.settings) for _ in range(2)] == [True, False]
-        assert ("webhook" in {one.code for one in await examine(conn)}) == (response == status)
+        assert ("webhook" in {finding.code for finding in await examine(conn)}) == (
+            response == status
+        )
         await conn.execute(
             "UPDATE awa.operation_notices SET retry_at = retry_at - interval '1 day'"
         )

@@ -31,10 +31,10 @@ async def test_rerun_gets_the_metadata_with_which_the_job_was_enqueued(database_
 
 
 def test_checkpoint_can_be_taken_out_of_the_metadata():
-    metadata = given = {"page": None, "by": "ada"}
+    metadata = original_metadata = {"page": None, "by": "ada"}
     for changes in ({"page": 2}, {"page": 3, "row": 1}, {"row": 2}):
         metadata = metadata | changes | noted(metadata, changes)
-    assert without_checkpoint(metadata) == given
+    assert without_checkpoint(metadata) == original_metadata
 
 
 @pytest.mark.long

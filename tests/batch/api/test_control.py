@@ -20,8 +20,8 @@ async def submitted(api: httpx.AsyncClient, **more: Any) -> str:
 async def patched(api: httpx.AsyncClient, path: str, **body: Any) -> dict[str, Any]:
     response = await api.patch(path, json=body)
     assert response.status_code == 200, response.text
-    found: dict[str, Any] = response.json()
-    return found
+    operation: dict[str, Any] = response.json()
+    return operation
 
 
 async def test_operation_can_be_paused_and_resumed(
@@ -48,8 +48,8 @@ async def test_rate_and_priority_can_be_changed_alone_or_with_the_state(
     changed = await patched(api, path, state="paused", priority=1, max_rows_per_second=None)
     assert (changed["state"], changed["priority"]) == ("paused", 1)
     assert changed["max_rows_per_second"] is None
-    found = await conn.execute("SELECT changes FROM awa.batch_operation_events ORDER BY id")
-    assert [row[0] for row in await found.fetchall()] == [
+    cursor = await conn.execute("SELECT changes FROM awa.batch_operation_events ORDER BY id")
+    assert [row[0] for row in await cursor.fetchall()] == [
         None,
         {"max_rows_per_second": [100, 500]},
         {"max_rows_per_second": [500, None], "priority": [3, 1]},
@@ -107,11 +107,11 @@ async def test_submit_accepts_rate_priority_and_start_time(api: httpx.AsyncClien
         "not_before": "2999-01-01T00:00:00Z",
         "max_jobs": 10,
     }
-    found = (await api.get(await submitted(api, **terms))).json()
-    assert {name: found[name] for name in terms} | {"not_before": None} == terms | {
+    operation = (await api.get(await submitted(api, **terms))).json()
+    assert {name: operation[name] for name in terms} | {"not_before": None} == terms | {
         "not_before": None
     }
-    assert found["not_before"].startswith("2999-01-01T00:00:00")
+    assert operation["not_before"].startswith("2999-01-01T00:00:00")
     for wrong in ({"max_jobs": 0}, {"not_before": "2999-01-01"}, {"priority": 0}):
         response = await api.post("/api/batch-ops", json=MOVE | wrong)
         assert fields_of(response) == set(wrong)

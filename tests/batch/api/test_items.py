@@ -34,20 +34,23 @@ async def operation(api: httpx.AsyncClient, conn: AsyncConnection[Any]) -> str:
     """An operation with nine items whose errors contain special characters, and one processed
     item.
     """
-    found: str = (await api.post("/api/batch-ops", json=MOVE)).json()["id"]
+    operation_id: str = (await api.post("/api/batch-ops", json=MOVE)).json()["id"]
     async with conn.cursor() as cursor:
         await cursor.executemany(
             "INSERT INTO awa.batch_operation_items (operation_id, job_id, state, reason, error, "
             "processed_at)"
             " VALUES (%s, %s, 'errored', 'unexpected', %s, %s)",
-            [(found, at, text, PROCESSED_AT) for at, text in enumerate(SPECIAL_TEXTS, start=1)],
+            [
+                (operation_id, at, text, PROCESSED_AT)
+                for at, text in enumerate(SPECIAL_TEXTS, start=1)
+            ],
         )
     await conn.execute(
         "INSERT INTO awa.batch_operation_items (operation_id, job_id, state, processed_at, before)"
         " VALUES (%s, 100, 'processed', %s, %s)",
-        (found, PROCESSED_AT, '{"queue": "email"}'),
+        (operation_id, PROCESSED_AT, '{"queue": "email"}'),
     )
-    return found
+    return operation_id
 
 
 async def test_items_are_paged(api: httpx.AsyncClient, operation: str) -> None:
@@ -56,7 +59,7 @@ async def test_items_are_paged(api: httpx.AsyncClient, operation: str) -> None:
     for _ in range(3):
         params = {"limit": "4"} | ({"cursor": cursor} if cursor else {})
         page = (await api.get(f"/api/batch-ops/{operation}/items", params=params)).json()
-        seen += [one["job_id"] for one in page["items"]]
+        seen += [item["job_id"] for item in page["items"]]
         cursor = page["next_cursor"]
     assert (seen, cursor) == ([*range(1, 10), 100], None)
 
@@ -64,7 +67,7 @@ async def test_items_are_paged(api: httpx.AsyncClient, operation: str) -> None:
 async def test_items_can_be_filtered(api: httpx.AsyncClient, operation: str) -> None:
     async def ids(**params: str) -> list[int]:
         response = await api.get(f"/api/batch-ops/{operation}/items", params=params)
-        return [one["job_id"] for one in response.json()["items"]]
+        return [item["job_id"] for item in response.json()["items"]]
 
     assert await ids(outcome="processed") == [100]
     assert await ids(outcome="errored", reason="unexpected") == [*range(1, 10)]
@@ -149,11 +152,11 @@ async def test_long_report_is_created_in_pages(
 async def test_report_can_contain_the_current_state_of_the_jobs(
     api: httpx.AsyncClient, operation: str, conn: AsyncConnection[Any]
 ) -> None:
-    found = await conn.execute(
+    cursor = await conn.execute(
         "SELECT awa.enqueue('work', queue => 'email'), awa.enqueue('work', run_at => now() + '1 "
         "day')"
     )
-    first, second = await found.fetchone() or (0, 0)
+    first, second = await cursor.fetchone() or (0, 0)
     await conn.execute("DELETE FROM awa.batch_operation_items")
     for job_id in (first, second, 4_711):
         await conn.execute(
@@ -163,7 +166,7 @@ async def test_report_can_contain_the_current_state_of_the_jobs(
         )
     path = f"/api/batch-ops/{operation}/report.ndjson"
     response = await api.get(path, params={"with_jobs": "true"})
-    rows = {one["job_id"]: one for one in map(orjson.loads, response.content.splitlines())}
+    rows = {item["job_id"]: item for item in map(orjson.loads, response.content.splitlines())}
     assert (rows[first]["job_state"], rows[first]["job_queue"]) == ("available", "email")
     assert (rows[second]["job_state"], rows[second]["job_queue"]) == ("scheduled", "default")
     assert rows[4_711]["job_state"] is None

@@ -13,23 +13,23 @@ from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of, fields_of
 @pytest.fixture
 async def jobs(conn: AsyncConnection[Any]) -> list[int]:
     """Three jobs in the queue `email`, and one in another queue."""
-    found = await conn.execute(
+    cursor = await conn.execute(
         "SELECT awa.enqueue('send', queue => q) FROM unnest('{email,email,email,other}'::text[]) q"
     )
-    return [row[0] for row in await found.fetchall()]
+    return [row[0] for row in await cursor.fetchall()]
 
 
 async def operations(conn: AsyncConnection[Any]) -> int:
-    found = await (await conn.execute("SELECT count(*) FROM awa.batch_operations")).fetchone()
-    assert found is not None
-    return int(found[0])
+    row = await (await conn.execute("SELECT count(*) FROM awa.batch_operations")).fetchone()
+    assert row is not None
+    return int(row[0])
 
 
 async def submitted(api: httpx.AsyncClient, **more: Any) -> dict[str, Any]:
     response = await api.post("/api/batch-ops", json=MOVE | more)
     assert response.status_code == 201, response.text
-    found: dict[str, Any] = response.json()
-    return found
+    operation: dict[str, Any] = response.json()
+    return operation
 
 
 async def test_preview_returns_count_and_sample_without_changes(
@@ -37,31 +37,31 @@ async def test_preview_returns_count_and_sample_without_changes(
 ) -> None:
     response = await api.post("/api/batch-ops/preview", json=MOVE)
     assert response.status_code == 200, response.text
-    found = response.json()
-    assert found["total_matched"] == 3
-    assert [job["id"] for job in found["sample"]] == jobs[:3]
-    assert set(found["sample"][0]) >= {"id", "kind", "queue", "state"}
+    preview = response.json()
+    assert preview["total_matched"] == 3
+    assert [job["id"] for job in preview["sample"]] == jobs[:3]
+    assert set(preview["sample"][0]) >= {"id", "kind", "queue", "state"}
     assert await operations(conn) == 0
 
 
 async def test_submit_returns_the_operation(api: httpx.AsyncClient, conn, jobs: list[int]) -> None:
-    found = await submitted(api, reason="mail provider is down")
-    assert str(UUID(found["id"])) == found["id"]
+    operation = await submitted(api, reason="mail provider is down")
+    assert str(UUID(operation["id"])) == operation["id"]
     table = await conn.execute("SELECT * FROM awa.batch_operations")
-    assert {column.name for column in table.description} - set(found) == set()
-    assert found["state"] == "pending"
-    assert found["submitted_by"] == "local"
-    assert found["reason"] == "mail provider is down"
-    assert found["filter"] == MOVE["filter"]
-    assert found["spec"] == MOVE["spec"]
+    assert {column.name for column in table.description} - set(operation) == set()
+    assert operation["state"] == "pending"
+    assert operation["submitted_by"] == "local"
+    assert operation["reason"] == "mail provider is down"
+    assert operation["filter"] == MOVE["filter"]
+    assert operation["spec"] == MOVE["spec"]
 
 
 async def test_submit_and_get_return_the_same_document(api: httpx.AsyncClient) -> None:
-    found = await submitted(api)
-    response = await api.get(f"/api/batch-ops/{found['id']}")
+    operation = await submitted(api)
+    response = await api.get(f"/api/batch-ops/{operation['id']}")
     assert response.status_code == 200
-    assert "escalations" in found.pop("warnings")[0]
-    assert response.json() == found
+    assert "escalations" in operation.pop("warnings")[0]
+    assert response.json() == operation
 
 
 async def test_operation_records_the_token_name_as_submitter(
@@ -208,7 +208,7 @@ async def test_pages_contain_each_operation_once(api: httpx.AsyncClient) -> None
         params = {"limit": "2"} | ({"cursor": cursor} if cursor else {})
         page = (await api.get("/api/batch-ops", params=params)).json()
         assert set(page) == {"items", "next_cursor"}
-        seen += [one["id"] for one in page["items"]]
+        seen += [listed["id"] for listed in page["items"]]
         await submitted(api)  # a new operation doesn't change the following pages
         cursor = page["next_cursor"]
     assert seen == expected
@@ -219,7 +219,7 @@ async def test_operations_can_be_filtered_by_state(api: httpx.AsyncClient) -> No
     waiting, ended = (await submitted(api))["id"], (await submitted(api))["id"]
     await api.patch(f"/api/batch-ops/{ended}", json={"state": "cancelling"})
     page = (await api.get("/api/batch-ops", params={"state": "pending"})).json()
-    assert [one["id"] for one in page["items"]] == [waiting]
+    assert [listed["id"] for listed in page["items"]] == [waiting]
     page = (await api.get("/api/batch-ops", params={"state": "running"})).json()
     assert page == {"items": [], "next_cursor": None}
 
@@ -248,9 +248,9 @@ async def test_invalid_query_is_rejected_by_parameter(
 async def test_pending_operation_is_cancelled_at_once(
     api: httpx.AsyncClient, conn: AsyncConnection[Any]
 ) -> None:
-    found = await submitted(api)
+    operation = await submitted(api)
     response = await api.patch(
-        f"/api/batch-ops/{found['id']}", json={"state": "cancelling", "reason": "a mistake"}
+        f"/api/batch-ops/{operation['id']}", json={"state": "cancelling", "reason": "a mistake"}
     )
     assert response.status_code == 200, response.text
     assert response.json()["state"] == "cancelled"
@@ -264,9 +264,9 @@ async def test_pending_operation_is_cancelled_at_once(
 async def test_running_operation_is_cancelled_after_its_chunk(
     api: httpx.AsyncClient, conn: AsyncConnection[Any]
 ) -> None:
-    found = await submitted(api)
+    operation = await submitted(api)
     await conn.execute("UPDATE awa.batch_operations SET state = 'running'")
-    response = await api.patch(f"/api/batch-ops/{found['id']}", json={"state": "cancelling"})
+    response = await api.patch(f"/api/batch-ops/{operation['id']}", json={"state": "cancelling"})
     assert response.json()["state"] == "cancelling"
 
 
@@ -274,9 +274,9 @@ async def test_running_operation_is_cancelled_after_its_chunk(
 async def test_second_cancel_returns_409_with_the_current_state(
     api: httpx.AsyncClient, conn: AsyncConnection[Any], state: str
 ) -> None:
-    found = await submitted(api)
+    operation = await submitted(api)
     await conn.execute("UPDATE awa.batch_operations SET state = %s", (state,))
-    response = await api.patch(f"/api/batch-ops/{found['id']}", json={"state": "cancelling"})
+    response = await api.patch(f"/api/batch-ops/{operation['id']}", json={"state": "cancelling"})
     error = error_of(response, 409, "conflict")
     assert error["details"]["state"] == state
     assert state in error["message"]

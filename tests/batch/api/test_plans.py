@@ -20,16 +20,16 @@ async def enqueue(conn: AsyncConnection[Any], count: int, queue: str = "email") 
 
 
 async def operations(conn: AsyncConnection[Any]) -> int:
-    found = await (await conn.execute("SELECT count(*) FROM awa.batch_operations")).fetchone()
-    assert found is not None
-    return int(found[0])
+    row = await (await conn.execute("SELECT count(*) FROM awa.batch_operations")).fetchone()
+    assert row is not None
+    return int(row[0])
 
 
 async def planned(api: httpx.AsyncClient, **changed: Any) -> dict[str, Any]:
     response = await api.post("/api/batch-ops/preview", json=MOVE | changed)
     assert response.status_code == 200, response.text
-    found: dict[str, Any] = response.json()
-    return found
+    preview: dict[str, Any] = response.json()
+    return preview
 
 
 async def submit(api: httpx.AsyncClient, token: Any, **changed: Any) -> httpx.Response:

@@ -51,7 +51,7 @@ def commands_for(site: Site, operation: dict[str, Any]) -> dict[str, Command]:
         "headers": [(b"host", host.encode())],
         "app": site.app,
     }
-    return {one.name: one for one in submit_commands(Request(scope), operation)}
+    return {command.name: command for command in submit_commands(Request(scope), operation)}
 
 
 async def run(*words: str, stdin: str | None = None) -> str:

@@ -150,7 +150,7 @@ async def test_only_valid_options_are_offered(site: Site, open_page: OpenPage) -
     page = (await open_page(site)).page
     await page.goto("operations/new?q=state:completed")
     offered = await page.locator("[type=radio][name=op_kind]:enabled").all()
-    assert {await one.get_attribute("value") for one in offered} == {"rerun", "erase"}
+    assert {await radio.get_attribute("value") for radio in offered} == {"rerun", "erase"}
 
 
 @pytest.mark.long

@@ -55,7 +55,9 @@ def test_time_is_local_and_is_echoed_with_its_zone(awa, jobs, rows, in_berlin):
     ((text,),) = rows("SELECT spec ->> 'run_at' FROM awa.batch_operations")
     moment = datetime.fromisoformat(text).astimezone()
     assert moment.hour == 9
-    today = {one.astimezone().date() for one in (began, datetime.now(UTC))}  # midnight may pass
+    today = {
+        instant.astimezone().date() for instant in (began, datetime.now(UTC))
+    }  # midnight may pass
     assert moment.date() - timedelta(days=1) in today
 
 

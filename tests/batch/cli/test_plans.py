@@ -36,8 +36,8 @@ def token_of(awa: Awa) -> str:
 
 
 def submitted(rows: Rows) -> int:
-    found: int = rows("SELECT count(*) FROM awa.batch_operations")[0][0]
-    return found
+    count: int = rows("SELECT count(*) FROM awa.batch_operations")[0][0]
+    return count
 
 
 def test_preview_ends_with_the_command_that_submits_it(awa: Awa, rows: Rows) -> None:

@@ -9,10 +9,10 @@ IDS = ("abcd1111-0000-4000-8000-000000000000", "abcd2222-0000-4000-8000-00000000
 
 
 def test_short_id_must_be_unique(awa: Awa, rows: Callable[[str], list[Any]]) -> None:
-    for one in IDS:
+    for operation_id in IDS:
         rows(
             "INSERT INTO awa.batch_operations (id, op_kind, filter, spec) "
-            f"VALUES ('{one}', 'cancel', '{{}}', '{{}}')"
+            f"VALUES ('{operation_id}', 'cancel', '{{}}', '{{}}')"
         )
     assert IDS[0] in awa("batch-ops", "list").out  # only a terminal gets the short ones
     for command in ("show", "items", "pause", "resume", "cancel", "watch"):

@@ -119,7 +119,7 @@ def test_every_tie_has_a_scene():
 
 
 @pytest.mark.parametrize(
-    "tie", [pytest.param(tie, marks=[pytest.mark.long] * (tie not in QUICK)) for tie in SCENES]
+    "tie", [pytest.param(tie, marks=[] if tie in QUICK else [pytest.mark.long]) for tie in SCENES]
 )
 async def test_no_job_is_harmed_unless_the_preview_has_said_so(tie, database_url, conn):
     scene = SCENES[tie]()

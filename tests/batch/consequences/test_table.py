@@ -193,7 +193,7 @@ async def test_cancel_rule_spares_compensations_unless_it_names_them(world, sear
     assert said(seen) == [("compensation", 1, "compensation" if is_spared else None)]
     await rules.create(world, "cancel", **search)
     await rules.serve(world)
-    assert await rules.take_ids(world) == [job] * is_spared
+    assert await rules.take_ids(world) == ([job] if is_spared else [])
 
 
 async def test_rule_cannot_depend_on_holds(world):

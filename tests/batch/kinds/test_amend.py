@@ -109,10 +109,10 @@ async def test_undo_skips_jobs_whose_maximum_was_changed_since(conn: Conn, runne
     assert (await undone(conn, runner, done))["totals"] == {"skipped": {"changed_since": 1}}
 
 
-@pytest.mark.parametrize("given", [[], "a", [""], [1], None])
-def test_invalid_tags_are_rejected(given: Any) -> None:
+@pytest.mark.parametrize("tags", [[], "a", [""], [1], None])
+def test_invalid_tags_are_rejected(tags: Any) -> None:
     with pytest.raises(ValidationError):
-        get("add_tags").parse({"tags": given})
+        get("add_tags").parse({"tags": tags})
 
 
 def test_form_takes_tags_separated_by_commas() -> None:

@@ -94,7 +94,7 @@ async def test_preview_warns_if_the_kept_job_is_due_later_or_in_another_queue(co
 
 async def test_all_tags_of_the_name_have_to_be_the_same(conn, runner):
     tags = [["o:1"], ["o:1", "o:2"], ["order:1"], ["order:1"], ["x", "o:2", "o:1"], ["o:1", "y"]]
-    ids = [(await add(conn, "{}", tags=one))[0] for one in tags]
+    ids = [(await add(conn, "{}", tags=job_tags))[0] for job_tags in tags]
     await operate(conn, runner, "dedupe", {"per": "tag:o"}, WORK)
     assert await cancelled(conn) == ids[-2:]
     await operate(conn, runner, "dedupe", {"per": "kind"}, WORK)

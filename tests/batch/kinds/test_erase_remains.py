@@ -47,9 +47,9 @@ async def test_an_erasure_names_the_places_that_keep_its_value(conn, runner, wor
     await schedule(conn, "retired of another", {"customer": "bob"}, retired=True)
     rule = await value(conn, "SELECT awa.create_rule('hold', '{}', %s)", Jsonb(HERS))
     done = await operate(conn, runner, "erase", {}, HERS, reason=f"asked by {ADA}")
-    found = {place: sorted(one["names"]) for place, one in done["remains"].items()}
-    assert found.pop("event")
-    assert found == {
+    names_by_place = {place: sorted(entry["names"]) for place, entry in done["remains"].items()}
+    assert names_by_place.pop("event")
+    assert names_by_place == {
         "job": sorted(map(str, others)),
         "rule": [str(rule)],
         "schedule": ["(erased)", "active"],
@@ -109,7 +109,8 @@ async def test_only_a_retired_schedule_can_be_removed(conn):
 async def test_report_finds_a_value_however_it_is_written(conn, runner, erased, text, is_found):
     job_id = await value(conn, "SELECT awa.enqueue('work', %s::json)", f'{{"cc": {text}}}')
     done = await operate(conn, runner, "erase", {}, {"tag": erased})
-    assert done["remains"].get("job", {"names": []})["names"] == [str(job_id)] * is_found
+    expected = [str(job_id)] if is_found else []
+    assert done["remains"].get("job", {"names": []})["names"] == expected
 
 
 async def test_report_finds_a_value_in_jobs_of_every_state(conn, runner):

@@ -46,7 +46,7 @@ async def test_only_admins_edit_erase_and_undo_an_edit(
     shown = [begun, await operator.post(f"{path}/undo/preview")]
     addresses = (path, f"{path}/items", f"{path}/report.csv", page, f"{page}/undo")
     shown += [await operator.get(address) for address in addresses]
-    assert [(one.is_success, "hunter" in one.text) for one in shown] == [(True, False)] * 7
+    assert [(reply.is_success, "hunter" in reply.text) for reply in shown] == [(True, False)] * 7
     error_of(await operator.post(f"{path}/undo"), 403, "forbidden")
     origin = {"origin": "http://localhost:8080"}
     assert (
