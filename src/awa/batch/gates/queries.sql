@@ -53,7 +53,7 @@ SELECT * FROM stored
 
 
 -- name: unknown_role
--- Returns a name that is not that of a role, or null.
+-- Returns a name for which no role exists, or null.
 -- params: trusted_roles
 SELECT min(n) FROM unnest(%(trusted_roles)s::text[]) n
  WHERE NOT EXISTS (SELECT FROM pg_roles r WHERE r.rolname = n)

@@ -1,5 +1,5 @@
 -- name: dedupe
--- Cancels those of the selected jobs that are still duplicates.
+-- Cancels the selected jobs that are still duplicates.
 -- moves: available | scheduled | retryable -> cancelled
 -- params: id (operation), per
 SELECT r.*

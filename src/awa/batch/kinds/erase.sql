@@ -2,7 +2,7 @@
 -- Erases the selected jobs, and those of the chunk that are running or completed and still match.
 -- moves: any state -> gone
 -- params: id (operation), and those of the filter
-WITH wanted AS MATERIALIZED (
+WITH lookup AS MATERIALIZED (
     SELECT p.rest AS ids FROM chunk p
 ), claimed AS MATERIALIZED (
     SELECT j.id, j.state, ({filter}) IS TRUE AS matches
@@ -15,7 +15,7 @@ SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
           FROM jobs_to_change s
          CROSS JOIN LATERAL awa.erase_jobs(
                %(id)s, s.ids, s.lanes, s.seqs, s.slots,
-               ARRAY(SELECT unnest(w.ids) FROM wanted w
+               ARRAY(SELECT unnest(w.ids) FROM lookup w
                      EXCEPT SELECT c.id FROM claimed c WHERE NOT c.matches),
                ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'running'),
                ARRAY(SELECT c.id FROM claimed c WHERE c.matches AND c.state = 'completed')) e
@@ -43,7 +43,7 @@ WITH edit AS MATERIALIZED (
                   NULL::jsonb AS errors, NULL::jsonb AS metadata, NULL::text AS state
              FROM awa.batch_operation_items i WHERE i.operation_id = e.id AND i.job_id > e.after
             ORDER BY i.job_id LIMIT %(rows)s) j
-), found AS MATERIALIZED (
+), to_erase AS MATERIALIZED (
     SELECT ARRAY(SELECT unnest(CASE WHEN %(only_gone)s THEN awa.gone_jobs(k.ids) ELSE k.ids END)
                   ORDER BY 1) AS ids
       FROM (SELECT ARRAY(SELECT p.id FROM page p WHERE p.matches) AS ids) k
@@ -51,7 +51,7 @@ WITH edit AS MATERIALIZED (
 SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
        (SELECT max(p.id) FROM page p HAVING count(*) = %(rows)s) AS after,
        awa.erase_records(%(id)s, f.ids, e.id) IS NULL AS erased
-  FROM edit e, found f
+  FROM edit e, to_erase f
 
 
 -- name: erased_records

@@ -74,14 +74,14 @@ SELECT awa.step_name(s.key) AS name, count(DISTINCT s.workflow_id) AS workflows,
 -- params: from_step, max_jobs (whose steps are listed), max_names, and those of the filter
 WITH workflows AS MATERIALIZED (
     SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
-), found AS MATERIALIZED (
+), with_step AS MATERIALIZED (
     SELECT FROM workflows w CROSS JOIN LATERAL (
            SELECT FROM awa.workflow_steps s
             WHERE s.workflow_id = w.id AND awa.names_step(%(from_step)s::text, s.key)
               AND awa.is_step(s.type, s.function) LIMIT 1) s
      LIMIT 1
 )
-SELECT EXISTS (SELECT FROM found) AS is_found, EXISTS (SELECT FROM workflows) AS has_workflows,
+SELECT EXISTS (SELECT FROM with_step) AS is_found, EXISTS (SELECT FROM workflows) AS has_workflows,
        ARRAY(SELECT s.name || CASE WHEN s.number = '#1' THEN '' ELSE s.number END
                FROM (SELECT id FROM workflows LIMIT %(max_jobs)s) w
               CROSS JOIN LATERAL (
@@ -89,7 +89,7 @@ SELECT EXISTS (SELECT FROM found) AS is_found, EXISTS (SELECT FROM workflows) AS
                            substring(awa.call_of(x.key) FROM '#[0-9]+$') AS number
                       FROM awa.workflow_steps x
                      WHERE x.workflow_id = w.id AND awa.is_step(x.type, x.function) OFFSET 0) s
-              WHERE NOT EXISTS (SELECT FROM found)
+              WHERE NOT EXISTS (SELECT FROM with_step)
               GROUP BY s.name, s.number ORDER BY s.number <> '#1', min(s.id)
               LIMIT %(max_names)s) AS steps
 

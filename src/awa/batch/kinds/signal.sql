@@ -3,7 +3,7 @@
 -- from getting it twice.
 -- index: those of awa.signal_waiting and awa.send_signal
 -- params: id (operation), signal, payload, and those of the filter
-WITH wanted AS MATERIALIZED (
+WITH lookup AS MATERIALIZED (
     SELECT p.rest AS ids FROM chunk p
 ), signal AS MATERIALIZED (
     SELECT %(signal)s::text AS name, %(payload)s::jsonb::json AS payload,

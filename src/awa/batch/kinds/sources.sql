@@ -151,7 +151,7 @@ SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot
 
 -- name: undone_items
 -- Returns the items of the jobs that an operation changed and no undo has restored. For a rerun,
--- job_id is that of the copy.
+-- job_id is the copy's id.
 -- index: batch_operation_items primary key
 -- params: undo_of, undos (the earlier ones)
 SELECT c.job_id, x.lane_id, x.lane_seq, x.attempt, x.before, x.processed_at, x AS item

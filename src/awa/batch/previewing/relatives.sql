@@ -1,7 +1,7 @@
 -- name: any_workflows
 -- Returns whether any workflow has a journal.
 -- index: workflow_steps primary key
-SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS found
+SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS has_workflows
 
 
 -- name: relatives
@@ -66,15 +66,15 @@ SELECT count(c.before) AS restored,
 -- bound: the matching jobs, the backlog, and the descendants
 -- params: operation (null, or only its confirmed jobs count), cancels, revives, and those of the
 --         filter
-WITH found AS MATERIALIZED (
+WITH matched AS MATERIALIZED (
     SELECT j.id FROM {jobs} j
      WHERE {filter} AND (%(operation)s::uuid IS NULL OR j.id <@ (
            SELECT c.ids FROM awa.confirmed_jobs c
             WHERE c.operation_id = %(operation)s AND c.block = j.id >> 12))
 ), family AS MATERIALIZED (
     SELECT range_agg(awa.descendants(w.id))
-           - (SELECT range_agg(int8range(f.id, f.id + 1)) FROM found f) AS ids
-      FROM unnest(awa.with_journal(ARRAY(SELECT f.id FROM found f))) w(id)
+           - (SELECT range_agg(int8range(f.id, f.id + 1)) FROM matched f) AS ids
+      FROM unnest(awa.with_journal(ARRAY(SELECT f.id FROM matched f))) w(id)
 )
 SELECT (SELECT count(*) FROM (SELECT w.id FROM awa.waiting_backlog w
                               UNION ALL

@@ -5,7 +5,7 @@
 -- params: id (operation), bound (greatest job id), selected_at (later jobs weren't meant), ids_max,
 --         whole (whether to return all ids), looked_up_max, operations (those whose changes
 --         count), and those of the filter and of the kind
-WITH found AS MATERIALIZED (
+WITH matched AS MATERIALIZED (
     SELECT j.id, j.state,
            (greatest(j.created_at, {since}) > %(selected_at)s) IS TRUE AS is_later
       FROM {jobs} j
@@ -18,8 +18,8 @@ WITH found AS MATERIALIZED (
     UNION ALL
     SELECT s.job_id FROM awa.announced_skips s WHERE s.operation_id = %(id)s
 ), unsettled AS MATERIALIZED (
-    SELECT f.* FROM found f
-     WHERE CASE WHEN (SELECT count(*) <= %(looked_up_max)s FROM found)
+    SELECT f.* FROM matched f
+     WHERE CASE WHEN (SELECT count(*) <= %(looked_up_max)s FROM matched)
                 THEN EXISTS (SELECT FROM settled s WHERE s.job_id = f.id OFFSET 0)
                 ELSE f.id <@ (SELECT range_agg(int8range(s.job_id, s.job_id + 1)) FROM settled s)
            END IS NOT TRUE

@@ -62,7 +62,7 @@ SELECT application_name AS name, extract(epoch FROM replay_lag)::float8 AS lag_s
 -- changed.
 -- bound: the active operations; locked ones are updated by the next check
 -- params: signal and reason (null: full speed), hold_s (null: only slow down)
-WITH wanted AS (
+WITH new_throttles AS (
     SELECT o.id, o.throttle ->> 'action' AS before,
            CASE WHEN %(hold_s)s::float8 IS NOT NULL AND o.priority > 1 THEN 'held'
                 WHEN %(signal)s::text IS NOT NULL THEN 'slowed' END AS action
@@ -77,10 +77,10 @@ WITH wanted AS (
                              ELSE to_jsonb(now()) END) END,
            wait_until = CASE WHEN w.action = 'held' THEN now() + make_interval(secs => %(hold_s)s)
                              WHEN w.before IS DISTINCT FROM 'held' THEN o.wait_until END
-      FROM wanted w
+      FROM new_throttles w
      WHERE o.id = w.id
 )
-SELECT id, action FROM wanted WHERE action IS DISTINCT FROM before
+SELECT id, action FROM new_throttles WHERE action IS DISTINCT FROM before
 
 
 -- name: throttled

@@ -1,9 +1,9 @@
 -- name: confirmed
--- Selects those jobs `p` of `found` that were confirmed for the operation.
+-- Selects the jobs `p` of `matched` that were confirmed for the operation.
 -- index: confirmed_jobs primary key
 p.id <@ (SELECT coalesce(range_agg(c.ids), int8multirange()) FROM awa.confirmed_jobs c
           WHERE c.operation_id = %(id)s
-            AND c.block = ANY (ARRAY(SELECT DISTINCT f.id >> 12 FROM found f)))
+            AND c.block = ANY (ARRAY(SELECT DISTINCT f.id >> 12 FROM matched f)))
 
 
 -- name: held_ids
@@ -82,15 +82,16 @@ j.id <= %(bound)s AND (%(ids)s::bigint[] IS NULL OR j.id = ANY (%(ids)s::bigint[
 -- index: that of {places}
 -- bound: the backlog; the caller sets a statement timeout
 -- params: id (operation), left (items that may be listed; null: any number), and those of {places}
-WITH found AS MATERIALIZED (
+WITH matched AS MATERIALIZED (
     SELECT j.id, j.lane_id, j.lane_seq, j.slot, j.note FROM {places} j
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, before)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot, p.note FROM found p
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot, p.note FROM matched p
      WHERE {confirmed} ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
-SELECT count(*) AS listed, (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later FROM listed
+SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
+  FROM listed
 
 
 -- name: scan_deferred
@@ -114,17 +115,17 @@ WITH page AS MATERIALIZED (
                AND (NOT %(parked_only)s::boolean OR d.state = 'available')
              ORDER BY d.job_id
              LIMIT %(rows)s) j
-), found AS NOT MATERIALIZED (
+), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM found p
+    SELECT %(id)s, p.id FROM matched p
      WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
 SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
   FROM page k
 
 
@@ -135,14 +136,14 @@ SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) A
 -- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
 --         and those of the filter
 -- Jobs that were added before don't count towards the limit.
-WITH found AS MATERIALIZED (
+WITH matched AS MATERIALIZED (
     SELECT j.id, j.lane_id, j.lane_seq, j.slot
       FROM {jobs} j
      WHERE j.id = ANY (%(ids)s::bigint[]) AND j.id <= %(bound)s AND {filter}
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
-      FROM found p
+      FROM matched p
      WHERE {confirmed} AND (%(left)s::bigint IS NULL OR NOT EXISTS (
            SELECT FROM awa.batch_operation_items i WHERE i.operation_id = %(id)s AND i.job_id = p.id
            OFFSET 0))
@@ -151,7 +152,8 @@ WITH found AS MATERIALIZED (
     ON CONFLICT (operation_id, job_id) DO NOTHING
     RETURNING 1
 )
-SELECT count(*) AS listed, (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later FROM listed
+SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
+  FROM listed
 
 
 -- name: scan_lanes
@@ -198,12 +200,12 @@ WITH lanes AS MATERIALIZED (
                         FROM seen e) AS dead
              FROM seen s) k
      LIMIT %(rows)s
-), found AS NOT MATERIALIZED (
+), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches AND p.dead IS NOT TRUE
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot
-      FROM found p
+      FROM matched p
      WHERE {confirmed} AND {unlisted}
      ORDER BY p.id
      LIMIT %(left)s
@@ -211,7 +213,7 @@ WITH lanes AS MATERIALIZED (
 )
 -- Where the next page begins: after the last row of a full page, or else in the next lane.
 SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later,
+       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later,
        coalesce((SELECT jsonb_build_object('lane', lane_id, 'txid', txid::text, 'seq', lane_seq)
                    FROM (SELECT * FROM page OFFSET %(rows)s - 1) last),
                 (SELECT jsonb_build_object('lane', max(lane_id) + 1, 'txid', '0', 'seq', 0)
@@ -231,17 +233,17 @@ WITH page AS MATERIALIZED (
                AND (%(queue)s::text IS NULL OR k.queue = %(queue)s)
              ORDER BY k.id
              LIMIT %(rows)s) j
-), found AS NOT MATERIALIZED (
+), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id)
-    SELECT %(id)s, p.id FROM found p
+    SELECT %(id)s, p.id FROM matched p
      WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1
 )
 SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later
+       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later
   FROM page k
 
 
@@ -267,11 +269,11 @@ WITH page AS MATERIALIZED (
               FROM awa.batch_operation_items x
              WHERE x.operation_id = %(undo_of)s AND x.job_id > %(after)s
              ORDER BY x.job_id LIMIT %(rows)s) i
-), found AS NOT MATERIALIZED (
+), matched AS NOT MATERIALIZED (
     SELECT * FROM page p WHERE p.matches
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot)
-    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM found p
+    SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot FROM matched p
      WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING 1

@@ -53,44 +53,44 @@ SELECT count(*) AS walked, max(job_id) AS last_id, (SELECT by_lanes FROM way),
 
 
 -- name: scan_stored
--- Adds those of some jobs in any place that match. Also returns the other jobs with an older copy
+-- Lists the given jobs that match, in any place. Also returns the other jobs with an older copy
 -- in the ring that matches.
 -- index: primary keys; those of {lane_rows}
 -- bound: the rows of the given jobs
 -- params: id (operation), ids, bound (greatest job id), states (eligible ones), left (items that
 --         may still be listed; null: any number), and those of the filter
-WITH wanted AS MATERIALIZED (
+WITH lookup AS MATERIALIZED (
     SELECT %(ids)b::bigint[] AS ids
-), matching AS MATERIALIZED (
+), in_any_state AS MATERIALIZED (
     SELECT j.id, j.state, j.lane_id, j.lane_seq, j.slot, j.attempt
       FROM ({lane_rows}
             UNION ALL
             SELECT k.id, k.kind, k.queue, k.state, k.priority, k.attempt, k.created_at, k.run_at,
                    k.args, k.metadata, k.tags, k.errors, k.finalized_at, NULL, NULL, NULL
               FROM (SELECT * FROM awa.deferred_places UNION ALL SELECT * FROM awa.finished_places) k
-             WHERE k.id = ANY ((SELECT ids FROM wanted)::bigint[])
+             WHERE k.id = ANY ((SELECT ids FROM lookup)::bigint[])
             OFFSET 0) j
      WHERE j.id <= %(bound)s AND {filter}
-), found AS NOT MATERIALIZED (
-    SELECT * FROM matching m WHERE m.state = ANY (%(states)s)
+), matched AS NOT MATERIALIZED (
+    SELECT * FROM in_any_state m WHERE m.state = ANY (%(states)s)
 ), listed AS (
     INSERT INTO awa.batch_operation_items (operation_id, job_id, lane_id, lane_seq, slot, attempt)
     SELECT %(id)s, p.id, p.lane_id, p.lane_seq, p.slot,
            CASE WHEN p.state = 'completed' AND p.lane_id IS NOT NULL THEN p.attempt END
-      FROM found p  -- for the attempt, see awa.pick_chunk
+      FROM matched p  -- for the attempt, see awa.pick_chunk
      WHERE {confirmed} AND {unlisted}
      ORDER BY p.id LIMIT %(left)s
     RETURNING job_id
 )
 SELECT (SELECT count(*) FROM listed) AS listed,
-       (SELECT count(*) FROM found p WHERE NOT {confirmed}) AS later,
-       ARRAY(SELECT m.id FROM matching m
+       (SELECT count(*) FROM matched p WHERE NOT {confirmed}) AS later,
+       ARRAY(SELECT m.id FROM in_any_state m
               WHERE m.state IN ('left', 'recorded')
                 AND m.id NOT IN (SELECT job_id FROM listed)) AS leftovers
 
 
 -- name: lane_rows
--- Returns the rows in lanes of the jobs in `wanted`, with the columns that filters read.
+-- Returns the rows in lanes of the jobs in `lookup`, with the columns that filters read.
 -- index: those of awa.lane_states_of
 SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
@@ -98,6 +98,6 @@ SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
        coalesce(r.errors, jsonb_build_array()) AS errors, s.closed_at AS finalized_at,
        s.lane_id, s.lane_seq, s.slot
-  FROM awa.lane_states_of((SELECT ids FROM wanted)) s
+  FROM awa.lane_states_of((SELECT ids FROM lookup)) s
  CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
                       WHERE e.slot = s.slot AND e.ctid = s.address OFFSET 0) r

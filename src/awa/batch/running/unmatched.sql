@@ -7,7 +7,7 @@ SELECT %(id)s, unnest(%(values)b::text[])
 
 
 -- name: unmatched_ids
--- Notes those of the ids that aren't items of an operation.
+-- Records the given ids that aren't items of an operation.
 -- index: batch_operation_items primary key, that of awa.job_places
 -- bound: the ids given
 -- params: id, ids
@@ -30,7 +30,7 @@ SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
 -- bound: the items and the suspects of the range
 -- params: id, from_id, below_id, suspects (ids), and those of the filter
 -- An item counts even if its job has stopped matching the rest of the filter since.
-WITH found AS MATERIALIZED (
+WITH job_values AS MATERIALIZED (
     SELECT {key} AS value, bool_or(j.is_item) AS has_item
       FROM (SELECT k.*, (SELECT true FROM awa.batch_operation_items i
                           WHERE i.operation_id = %(id)s AND i.job_id = k.id) IS TRUE AS is_item
@@ -46,10 +46,10 @@ WITH found AS MATERIALIZED (
 ), matched AS (
     DELETE FROM awa.unmatched_values u
      WHERE u.operation_id = %(id)s
-       AND u.value = ANY (ARRAY(SELECT f.value FROM found f WHERE f.has_item))
+       AND u.value = ANY (ARRAY(SELECT f.value FROM job_values f WHERE f.has_item))
 ), marked AS (
     UPDATE awa.unmatched_values u SET has_job = true
      WHERE u.operation_id = %(id)s AND NOT u.has_job
-       AND u.value = ANY (ARRAY(SELECT f.value FROM found f WHERE NOT f.has_item))
+       AND u.value = ANY (ARRAY(SELECT f.value FROM job_values f WHERE NOT f.has_item))
 )
 SELECT EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = %(id)s) AS are_left

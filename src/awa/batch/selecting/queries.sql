@@ -29,7 +29,7 @@ SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 TH
 
 
 -- name: among
--- Returns those of {jobs} that have one of some ids.
+-- Returns the rows of {jobs} with the given ids.
 -- params: among (a multirange)
 (SELECT * FROM {jobs} a WHERE a.id <@ (SELECT %(among)s::int8multirange))
 

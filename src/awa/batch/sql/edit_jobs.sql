@@ -191,7 +191,7 @@ BEGIN
            array_agg(e.lane_id) FILTER (WHERE e.needs_place) AS lanes,
            array_agg(e.lane_seq) FILTER (WHERE e.needs_place) AS seqs,
            array_agg(e.slot) FILTER (WHERE e.needs_place) AS slots,
-           array_agg(e.concurrency_key) AS wanted
+           array_agg(e.concurrency_key) AS to_admit
       INTO k FROM (SELECT x.*, x.source = 'lane' AND x.old_key IS NOT NULL
                                AND x.old_key IS DISTINCT FROM x.concurrency_key AS leaves_key
                      FROM unnest(p_edits) x WHERE x.state = 'available') e;
@@ -203,7 +203,7 @@ BEGIN
             SELECT c FROM awa.locked_jobs(NULL, k.lanes, k.seqs, k.slots) j,
                           awa.change_of(j, 'available', j.run_at) c));
     END IF;
-    PERFORM awa.admit(p_txid, k.wanted || ARRAY(SELECT e.old_key FROM unnest(p_edits) e
+    PERFORM awa.admit(p_txid, k.to_admit || ARRAY(SELECT e.old_key FROM unnest(p_edits) e
                                                  WHERE e.source <> 'lane'));
 END $$;
 

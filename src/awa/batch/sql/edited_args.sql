@@ -103,11 +103,11 @@ EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
                                    p_values)::text, stand_in, nul)::json;
 END $$;
 
--- Returns the recipe of a unique job for a new kind or new arguments, or null if it can't be
+-- Returns the stored unique key of a job for a new kind or new arguments, or null if it can't be
 -- computed.
--- params: the recipe; the old and the new kind; the old and the new arguments
--- A recipe doesn't contain the names of by_args or the length of by_period. Those of the old or the
--- new task are used if they reproduce the old recipe.
+-- params: the stored key; the old and the new kind; the old and the new arguments
+-- The key doesn't contain the names of by_args or the length of by_period. The uniqueness options
+-- of the old or the new task are used if they reproduce the old key.
 CREATE OR REPLACE FUNCTION awa.changed_recipe(p_recipe bytea, p_old_kind text, p_kind text,
                                               p_old json, p_new json) RETURNS bytea
 LANGUAGE plpgsql STABLE STRICT AS $$
@@ -130,8 +130,8 @@ EXCEPTION WHEN invalid_parameter_value THEN  -- the arguments lack a field of by
     RETURN NULL;
 END $$;
 
--- Returns whether the unique options of a task produce the recipe of a job.
--- params: the job's recipe, kind and arguments; the task's kind and options; a time in the period
+-- Returns whether a task's uniqueness options produce a job's stored unique key.
+-- params: the job's key, kind and arguments; the task's kind and options; a time in the period
 CREATE OR REPLACE FUNCTION awa.is_recipe_of(p_recipe bytea, p_kind text, p_args json, p_task text,
                                             p_opts jsonb, p_at timestamptz) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT COST 1000 AS $$

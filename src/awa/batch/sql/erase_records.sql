@@ -142,16 +142,16 @@ DECLARE
     -- Up to this many values are also found inside of words, if they aren't too short.
     parts_max constant int := 100;
     part_min_chars constant int := 4;
-    wanted constant text[] := awa.erasure_values(p_operation);
-    parts constant text[] := ARRAY(SELECT lower(w) FROM unnest(wanted) w
+    erased_texts constant text[] := awa.erasure_values(p_operation);
+    parts constant text[] := ARRAY(SELECT lower(w) FROM unnest(erased_texts) w
                                     WHERE length(w) >= part_min_chars
-                                      AND cardinality(wanted) <= parts_max);
+                                      AND cardinality(erased_texts) <= parts_max);
 BEGIN
-    IF wanted = '{}' THEN RETURN; END IF;
-    PERFORM awa.erase_rule_values(awa.rule_values_mentioning(wanted));
+    IF erased_texts = '{}' THEN RETURN; END IF;
+    PERFORM awa.erase_rule_values(awa.rule_values_mentioning(erased_texts));
     DELETE FROM awa.unmatched_values u USING awa.batch_operations o
      WHERE o.id = u.operation_id AND o.filter ? 'args_in' AND o.id <> p_operation
-       AND (u.value IN (SELECT unnest(wanted)) OR EXISTS (
+       AND (u.value IN (SELECT unnest(erased_texts)) OR EXISTS (
             SELECT FROM unnest(parts) p WHERE strpos(lower(u.value COLLATE "default"), p) > 0));
     PERFORM awa.mark_to_erase(ARRAY(
         WITH records AS MATERIALIZED (
@@ -170,12 +170,12 @@ BEGIN
                              UNION ALL SELECT awa.erasable_values(r.spec)) v(value)
          CROSS JOIN LATERAL unnest(v.value || regexp_split_to_array(
                                        v.value, '[[:space:]"'',;:=()<>]+')) word
-         WHERE word IN (SELECT unnest(wanted))
+         WHERE word IN (SELECT unnest(erased_texts))
             OR EXISTS (SELECT FROM unnest(parts) p WHERE strpos(lower(word), p) > 0)
         UNION
         SELECT r.id FROM records r
          WHERE EXISTS (SELECT FROM awa.list_values v WHERE v.list = r.filter #>> '{args_in,list}'
-                          AND v.value = ANY (wanted) OFFSET 0)));
+                          AND v.value = ANY (erased_texts) OFFSET 0)));
     PERFORM awa.drop_unused_lists(ARRAY(SELECT l.name FROM awa.lists l WHERE l.path <> ''));
 END $$;
 

@@ -148,7 +148,7 @@ $$;
 CREATE OR REPLACE FUNCTION awa.remains_in_records(p_operation uuid)
 RETURNS TABLE (place text, name text)
 LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit = off AS $$
-    WITH wanted AS MATERIALIZED (
+    WITH searched AS MATERIALIZED (
         -- Only texts with the last word of a value are compared with it.
         SELECT v AS value, (regexp_match(lower(v), '([[:alnum:]]+)[^[:alnum:]]*$'))[1] AS word
           FROM unnest(awa.erasure_values(p_operation)) v
@@ -161,12 +161,12 @@ LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit =
                           AND bool_or(awa.text_mentions(t.name, ARRAY[w.value]))
                          THEN '(erased)' ELSE t.name END
       FROM texts t CROSS JOIN LATERAL regexp_split_to_table(lower(t.text), '[^[:alnum:]]+') k(word)
-      JOIN wanted w ON w.word = k.word AND awa.text_mentions(t.text, ARRAY[w.value])
+      JOIN searched w ON w.word = k.word AND awa.text_mentions(t.text, ARRAY[w.value])
      GROUP BY t.place, t.name
     UNION ALL
     SELECT 'operation', o.id::text FROM awa.batch_operations o
      WHERE o.id <> p_operation AND o.filter #> '{args_in,list}' IS NOT NULL AND EXISTS (
-           SELECT FROM wanted w JOIN awa.list_values v ON v.value = w.value COLLATE "C"
+           SELECT FROM searched w JOIN awa.list_values v ON v.value = w.value COLLATE "C"
             WHERE v.list = o.filter #>> '{args_in,list}');
 $$;
 

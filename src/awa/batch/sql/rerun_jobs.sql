@@ -148,13 +148,13 @@ BEGIN
     SELECT * INTO done
       FROM (SELECT array_agg(c.original) AS originals, array_agg(c.id) AS ids,
                    array_agg(CASE WHEN c.is_ready THEN l.lane_id END) AS lanes,
-                   array_agg(c.concurrency_key) FILTER (WHERE c.state = 'available') AS wanted
+                   array_agg(c.concurrency_key) FILTER (WHERE c.state = 'available') AS to_admit
               FROM copies c LEFT JOIN lanes l USING (queue, priority, shard)) copied,
            (SELECT array_agg(n.original) AS refused, array_agg((k.refusal).holder) AS holders
               FROM conflicts k FULL JOIN new n ON n.id = (k.refusal).job_id
              WHERE coalesce((k.refusal).job_id, 0) > 0) left_alone,
            (SELECT array_agg(DISTINCT l.queue) AS queues FROM lanes l) woken;
-    PERFORM awa.admit(own_txid, array_remove(done.wanted, NULL));
+    PERFORM awa.admit(own_txid, array_remove(done.to_admit, NULL));
     PERFORM awa.notify_if_idle(q) FROM unnest(done.queues) q;
     PERFORM awa.pause_point('rerun.before_end');
     RETURN QUERY SELECT * FROM awa.rerun_results(p_ids, done.originals, done.ids, done.lanes,
