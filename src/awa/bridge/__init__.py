@@ -155,8 +155,8 @@ def at_once(work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never waits, and return its result."""
     try:
         work.send(None)
-    except StopIteration as done:
-        result: T = done.value
+    except StopIteration as stop:
+        result: T = stop.value
         return result
     work.close()
     raise RuntimeError("a blocking insert tried to wait; this is a defect of awa")

@@ -71,5 +71,5 @@ def _of_psycopg(error: BaseException) -> psycopg.Error:
 
 
 def _sqlstate(error: BaseException | None) -> str | None:
-    found = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
-    return found if isinstance(found, str) else None
+    code = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+    return code if isinstance(code, str) else None

@@ -37,29 +37,29 @@ class AsyncAlchemy(DriverAdapter):
         return not await self._connection.run_sync(_commits_at_once)
 
 
-def find(given: Any) -> DriverAdapter | None:
+def find(candidate: Any) -> DriverAdapter | None:
     """Return the adapter for a session or connection of SQLAlchemy, or None."""
     engine: Any = sys.modules.get("sqlalchemy.engine")
-    if engine is not None and isinstance(given, engine.Connection):
-        return Alchemy(given)
+    if engine is not None and isinstance(candidate, engine.Connection):
+        return Alchemy(candidate)
     orm: Any = sys.modules.get("sqlalchemy.orm")
     if orm is not None:
-        if isinstance(given, orm.scoped_session):
-            given = given.registry()
-        if isinstance(given, orm.Session):
-            return Alchemy(given)
+        if isinstance(candidate, orm.scoped_session):
+            candidate = candidate.registry()
+        if isinstance(candidate, orm.Session):
+            return Alchemy(candidate)
     aio: Any = sys.modules.get("sqlalchemy.ext.asyncio")
     if aio is not None:
-        if isinstance(given, aio.async_scoped_session):
-            given = given.registry()
-        if isinstance(given, aio.AsyncSession | aio.AsyncConnection):
-            return AsyncAlchemy(given)
+        if isinstance(candidate, aio.async_scoped_session):
+            candidate = candidate.registry()
+        if isinstance(candidate, aio.AsyncSession | aio.AsyncConnection):
+            return AsyncAlchemy(candidate)
     return None
 
 
-def _connection_of(given: Any) -> Any:
+def _connection_of(source: Any) -> Any:
     """Return a connection or that of a session, if it uses PostgreSQL and a supported driver."""
-    connection = given if hasattr(given, "exec_driver_sql") else given.connection()
+    connection = source if hasattr(source, "exec_driver_sql") else source.connection()
     dialect = connection.dialect
     if dialect.name != "postgresql" or dialect.driver not in DRIVERS:
         raise invalid_field(
@@ -71,10 +71,10 @@ def _connection_of(given: Any) -> Any:
     return connection
 
 
-def _run(given: Any, statement: Statement, params: Params) -> Result:
+def _run(source: Any, statement: Statement, params: Params) -> Result:
     from sqlalchemy.exc import DBAPIError
 
-    connection = _connection_of(given)
+    connection = _connection_of(source)
     convert = numbered if connection.dialect.driver == "asyncpg" else named
     with as_psycopg(DBAPIError):
         result = connection.exec_driver_sql(*convert(statement, params))
@@ -85,6 +85,6 @@ def _run(given: Any, statement: Statement, params: Params) -> Result:
         )
 
 
-def _commits_at_once(given: Any) -> bool:
+def _commits_at_once(source: Any) -> bool:
     """Return whether it uses AUTOCOMMIT. Otherwise SQLAlchemy begins a transaction."""
-    return bool(_connection_of(given).connection.dbapi_connection.autocommit)
+    return bool(_connection_of(source).connection.dbapi_connection.autocommit)

@@ -34,39 +34,39 @@ class Django(DriverAdapter):
         return bool(self._connection.in_atomic_block or not self._connection.get_autocommit())
 
 
-def find(given: Any) -> DriverAdapter | None:
+def find(candidate: Any) -> DriverAdapter | None:
     """Return the adapter for a Django connection, or None."""
     proxies: Any = sys.modules.get("django.utils.connection")
     if proxies is None:
         return None
-    if isinstance(given, proxies.ConnectionProxy):
+    if isinstance(candidate, proxies.ConnectionProxy):
         # The proxy returns the methods of the connection that it stands for.
-        given = getattr(getattr(given, "get_autocommit", None), "__self__", None)
+        candidate = getattr(getattr(candidate, "get_autocommit", None), "__self__", None)
     # Checked afterwards, because using the proxy loads Django's backend.
     base: Any = sys.modules.get("django.db.backends.base.base")
-    if base is None or not isinstance(given, base.BaseDatabaseWrapper):
+    if base is None or not isinstance(candidate, base.BaseDatabaseWrapper):
         return None
-    if given.vendor != "postgresql":
+    if candidate.vendor != "postgresql":
         raise invalid_field(
             "connection",
-            f"Django's connection {given.alias!r} uses {given.vendor}",
+            f"Django's connection {candidate.alias!r} uses {candidate.vendor}",
             hint='pass a PostgreSQL connection: django.db.connections["…"]',
         )
-    return Django(given)
+    return Django(candidate)
 
 
 def conninfo_of(connection: Any) -> str:
     """Return a connection string with the settings of a Django connection to PostgreSQL."""
-    known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
-    given = {
+    keywords = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
+    params = {
         name: value
         for name, value in connection.get_connection_params().items()
-        if name in known and value not in (None, "")
+        if name in keywords and value not in (None, "")
     }
     if role := connection.settings_dict["OPTIONS"].get("assume_role"):
         escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
-        given["options"] = f"{given.get('options', '')} -c role={escaped}".strip()
-    return make_conninfo(**given)
+        params["options"] = f"{params.get('options', '')} -c role={escaped}".strip()
+    return make_conninfo(**params)
 
 
 def _read_plainly(cursor: Any) -> None:

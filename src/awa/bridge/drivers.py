@@ -80,28 +80,28 @@ class Psycopg2(DriverAdapter):
             return fetched(cursor)
 
 
-def find(given: Any) -> DriverAdapter | None:
+def find(candidate: Any) -> DriverAdapter | None:
     """Return the adapter for a connection or cursor of a driver, or None."""
-    if isinstance(given, psycopg.AsyncCursor | psycopg.Cursor):
-        given = given.connection
-    if isinstance(given, psycopg.AsyncConnection):
-        return Psycopg(given)
-    if isinstance(given, psycopg.Connection):
-        return BlockingPsycopg(given)
+    if isinstance(candidate, psycopg.AsyncCursor | psycopg.Cursor):
+        candidate = candidate.connection
+    if isinstance(candidate, psycopg.AsyncConnection):
+        return Psycopg(candidate)
+    if isinstance(candidate, psycopg.Connection):
+        return BlockingPsycopg(candidate)
     # If a library wasn't imported, this can't be one of its connections.
     asyncpg: Any = sys.modules.get("asyncpg")
-    if asyncpg and isinstance(given, asyncpg.Connection | asyncpg.pool.PoolConnectionProxy):
-        return Asyncpg(given)
+    if asyncpg and isinstance(candidate, asyncpg.Connection | asyncpg.pool.PoolConnectionProxy):
+        return Asyncpg(candidate)
     extensions: Any = sys.modules.get("psycopg2.extensions")
     if extensions is None:
         return None
-    if isinstance(given, extensions.cursor):
-        given = given.connection
-    return Psycopg2(given) if isinstance(given, extensions.connection) else None
+    if isinstance(candidate, extensions.cursor):
+        candidate = candidate.connection
+    return Psycopg2(candidate) if isinstance(candidate, extensions.connection) else None
 
 
 def _columns(result: PGresult | None) -> list[str]:
     """Return the names of the columns. `cursor.description` would also look up their types."""
     if result is None:
         return []
-    return [(result.fname(place) or b"").decode() for place in range(result.nfields)]
+    return [(result.fname(index) or b"").decode() for index in range(result.nfields)]

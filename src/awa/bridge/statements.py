@@ -42,16 +42,16 @@ def numbered(statement: Statement, params: Mapping[str, Any] | None) -> tuple[st
 @lru_cache(CACHED_MAX_STATEMENTS)
 def _with_numbers(text: str) -> tuple[str, tuple[str, ...]]:
     """Return the statement with `$1`, and the names of its parameters in order."""
-    places: dict[str, int] = {}
+    numbers: dict[str, int] = {}
 
-    def place(found: re.Match[str]) -> str:
-        name, cast = found.groups()
-        number = places.setdefault(name, len(places) + 1)
+    def numbered_placeholder(match: re.Match[str]) -> str:
+        name, cast = match.groups()
+        number = numbers.setdefault(name, len(numbers) + 1)
         if cast is None:
             return f"${number}"
         return f"${number}::text{'[]' if cast.endswith('[]') else ''}{cast}"
 
-    return _PLACEHOLDER.sub(place, text).replace("%%", "%"), tuple(places)
+    return _PLACEHOLDER.sub(numbered_placeholder, text).replace("%%", "%"), tuple(numbers)
 
 
 def _text(statement: Statement) -> str:
@@ -64,5 +64,5 @@ def _plain(value: Any) -> Any:
     if isinstance(value, JsonArray):
         return [text.decode() for text in value.values]
     if isinstance(value, list):
-        return [_plain(each) for each in value]
+        return [_plain(item) for item in value]
     return value

@@ -46,7 +46,7 @@ def uninstrument(client: AsyncClient | Client) -> None:
         client: The client that was passed to `instrument`.
     """
     middleware = _middleware(client)
-    middleware[:] = [one for one in middleware if not isinstance(one, _Tracer)]
+    middleware[:] = [layer for layer in middleware if not isinstance(layer, _Tracer)]
     tracing.use_spans(tracing.untraced)
     tracing.step = nullcontext
 
@@ -62,7 +62,7 @@ class _Tracer:
     @contextmanager
     def produce(self, operation: str, options: Sequence[Options], jobs: int) -> Iterator[Span]:
         """Open a producer span, and add its context to the metadata in `options`."""
-        queues = {one["queue"] for one in options}
+        queues = {job_options["queue"] for job_options in options}
         queue = queues.pop() if len(queues) == 1 else None
         about = {"awa.job.kind": options[0]["kind"]} if len(options) == 1 else {}
         if jobs != 1:
@@ -72,8 +72,8 @@ class _Tracer:
             propagate.inject(carrier)
             if carrier:
                 stored = {tracing.KEY: carrier if jobs == 1 else carrier | {"batch": True}}
-                for one in options:
-                    one["metadata"] = one.get("metadata", {}) | stored
+                for job_options in options:
+                    job_options["metadata"] = job_options.get("metadata", {}) | stored
             yield span
 
     def step(self, key: str) -> AbstractContextManager[Span]:

@@ -65,7 +65,7 @@ def instrument(
         Conflict: If the client has already been started.
     """
     aio = client.aio if isinstance(client, Client) else client
-    if any(isinstance(one, _Reporter) for one in aio.tasks.middleware):
+    if any(isinstance(layer, _Reporter) for layer in aio.tasks.middleware):
         return
     reporter = _Reporter(aio, retries, arguments)
     for event in ("failed", "retried") if retries else ("failed",):
@@ -222,8 +222,8 @@ def _without_variables(event: Any, hint: Any) -> Any:
         stack = current_stacktrace() if _CAN_BUILD_EVENTS else {"frames": []}
         event["threads"] = {"values": [{"stacktrace": stack, "current": True}]}
     for part in "exception", "threads":
-        for one in event.get(part, {}).get("values", ()):
-            for frame in (one.get("stacktrace") or {}).get("frames", ()):
+        for entry in event.get(part, {}).get("values", ()):
+            for frame in (entry.get("stacktrace") or {}).get("frames", ()):
                 frame.pop("vars", None)
     return event
 

@@ -56,9 +56,9 @@ def lifespan(
         async with opened:
             if migrate:
                 await opened.migrate()
-            wanted = list(queues)
-            if wanted or roles is not None:
-                await opened.start(wanted, roles=roles)
+            worker_queues = list(queues)
+            if worker_queues or roles is not None:
+                await opened.start(worker_queues, roles=roles)
             if inner is None:
                 yield {"awa": opened}
                 return
@@ -80,10 +80,10 @@ def client_of(connection: HTTPConnection) -> AsyncClient:
     Raises:
         Conflict: If the application doesn't use `lifespan`.
     """
-    found = getattr(connection.state, "awa", None)
-    if not isinstance(found, AsyncClient):
+    client = getattr(connection.state, "awa", None)
+    if not isinstance(client, AsyncClient):
         raise Conflict(
             "this application has no Awa client",
             hint="add one: FastAPI(lifespan=awa.contrib.starlette.lifespan(client))",
         )
-    return found
+    return client

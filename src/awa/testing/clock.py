@@ -26,20 +26,20 @@ _first_shifts: Final[dict[tuple[int, float], timedelta]] = {}
 class Clock:
     """The time of a `drain`. `shift` is how far a test has moved Python's clock."""
 
-    def __init__(self, given: datetime | None, shift: timedelta) -> None:
-        self.given, self._shift = given, shift
+    def __init__(self, fixed_now: datetime | None, shift: timedelta) -> None:
+        self.fixed_now, self._shift = fixed_now, shift
 
     @classmethod
-    async def of(cls, conn: Connection, given: datetime | None) -> Clock:
+    async def of(cls, conn: Connection, fixed_now: datetime | None) -> Clock:
         """Compare Python's clock with the database's."""
         before, real, after = datetime.now(UTC), await run.value(conn, "db/now"), datetime.now(UTC)
         is_real = before - SKEW_MAX <= real <= after + SKEW_MAX
-        return cls(given, timedelta() if is_real else after - real)
+        return cls(fixed_now, timedelta() if is_real else after - real)
 
     @property
     def now(self) -> datetime | None:
         """The given time, or the moved one. None stands for the database's."""
-        return self.given or (datetime.now(UTC) if self._shift else None)
+        return self.fixed_now or (datetime.now(UTC) if self._shift else None)
 
     def now_for_timers(self, row: ClaimedJob) -> datetime | None:
         """Return the time of the database up to which the timers of a workflow have expired."""

@@ -111,14 +111,14 @@ async def drain(
                 raise DrainedTooMany(ran)
             due = clock.now_for_timers(attempt.row)
             ledger.journals = journals_in(client.pool, client.tasks, now=due, verifies=True)
-            ending, busy_s, kept = await attempted(attempt, client.tasks, threads)
+            ending, busy_s, recording = await attempted(attempt, client.tasks, threads)
             finisher.end(attempt, ending, busy_s)
             await finisher.run()
             await clock.move_next_attempt(client, attempt.row)
             job = await client.get_job(attempt.row.job_id, large_args=True)
-            ran.append(build_result(attempt, job, ending, kept))
-            if reraise and kept.exception is not None:
-                raise kept.exception
+            ran.append(build_result(attempt, job, ending, recording))
+            if reraise and recording.exception is not None:
+                raise recording.exception
     return ran
 
 
@@ -127,11 +127,11 @@ async def _next(
 ) -> Attempt | None:
     """Claim a job from the first queue that has one."""
     async with client.connection() as conn:
-        chores = partial(do_chores, conn, clock.given, settings=client.settings)
+        chores = partial(do_chores, conn, clock.fixed_now, settings=client.settings)
         hurry = partial(run.count, conn, "workflows/hurry_chores")
         while await chores() or (await hurry() and await chores()):
             pass
-        await advance_unread(conn, clock.given)
+        await advance_unread(conn, clock.fixed_now)
         await clock.defer_early_jobs(conn)
         await promote(conn, now=clock.now)
         for queue in queues:
@@ -153,13 +153,13 @@ async def _runtime(
 
     async def flush(attempt: Attempt) -> None:
         row = attempt.row
-        place = (row.lane_id, row.claim_no, row.lane_seq)
+        position = (row.lane_id, row.claim_no, row.lane_seq)
         async with client.connection() as conn:
             await runtimes.heartbeat(
                 conn,
                 runtime_id,
                 None,
-                [place],
+                [position],
                 progress=[attempt.progress],
                 metadata=[attempt.changes],
             )

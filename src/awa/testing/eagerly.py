@@ -147,10 +147,10 @@ class _Eager:
         return self._jobs[job_id]
 
     async def wait_job(self, job: Job[Any] | int, timeout: object = None) -> Job[Any]:  # noqa: ASYNC109
-        found = await self.get_job(job.id if isinstance(job, Job) else job)
-        if found.finalized_at is None:
-            raise Conflict(f"job {found.id} is {found.state}, and won't continue in eager mode")
-        return found
+        current = await self.get_job(job.id if isinstance(job, Job) else job)
+        if current.finalized_at is None:
+            raise Conflict(f"job {current.id} is {current.state}, and won't continue in eager mode")
+        return current
 
     async def result(self, job: Job[Any] | int, timeout: object = None) -> Any:  # noqa: ASYNC109
         ended = await self.wait_job(job)
@@ -203,7 +203,7 @@ class _Eager:
         ledger = memory_ledger()
         while True:
             attempt = Attempt(row, ledger, monotonic())
-            ending, _, kept = await attempted(attempt, self._tasks, threads)
+            ending, _, recording = await attempted(attempt, self._tasks, threads)
             state = "failed" if is_final(attempt, ending) else ending.outcome
             if ending.error is not None:
                 row = replace(row, errors=[*(row.errors or ()), ending.error])
@@ -217,9 +217,9 @@ class _Eager:
                 parent_id=running.parent_id,
                 result=None if ending.value is None else json.loads(ending.value),
             )
-            self.ran.append(build_result(attempt, job, ending, kept))
-            if self._reraise and kept.exception is not None:
-                raise kept.exception
+            self.ran.append(build_result(attempt, job, ending, recording))
+            if self._reraise and recording.exception is not None:
+                raise recording.exception
             if state != "retried":
                 following = {"completed": attempt.followers, "failed": attempt.if_failed}
                 return job, following.get(state) or []

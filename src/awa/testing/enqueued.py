@@ -109,39 +109,41 @@ async def find_enqueued(
     fields = {"kind": _kind(kind, tasks)} | {
         n: expected.get(n) for n in ("queue", "tag", "priority")
     }
-    wanted = {name: value for name, value in fields.items() if value is not None}
+    criteria = {name: value for name, value in fields.items() if value is not None}
     state, args, count = expected.get("state"), expected.get("args"), expected.get("count")
     task = task_of(_kind(kind, tasks), tasks)
     if isinstance(kind, FunctionTask) or (task is not None and task.signature is not None):
         args = orjson.loads(to_json(args, by_alias=True, bytes_mode="base64"))
     states = WAITING if state is None else (JobState(state),)
-    like = await _jobs(conn, wanted, states)
-    found = [job for job in like if args is None or _has_arguments(job, args)]
-    if len(found) == count or (count is None and found):
-        return found
+    candidates = await _jobs(conn, criteria, states)
+    matches = [job for job in candidates if args is None or _has_arguments(job, args)]
+    if len(matches) == count or (count is None and matches):
+        return matches
     if args is not None:
-        wanted["args"] = args
-    there = like or await _jobs(conn, {}, states)
+        criteria["args"] = args
+    existing = candidates or await _jobs(conn, {}, states)
     raise AssertionError(
         f"expected {'at least one job' if count is None else quantity(count, 'job')} in state "
-        f"{' or '.join(states)}{f' with {wanted}' if wanted else ''}, found {len(found)}. "
-        f"{_shown(there)}"
+        f"{' or '.join(states)}{f' with {criteria}' if criteria else ''}, found {len(matches)}. "
+        f"{_shown(existing)}"
     )
 
 
 async def _jobs(
-    conn: Connection, wanted: Mapping[str, Any], states: tuple[JobState, ...]
+    conn: Connection, criteria: Mapping[str, Any], states: tuple[JobState, ...]
 ) -> list[Job[Any]]:
-    found = [job for state in states for job in await _in_state(conn, wanted, state)]
-    return sorted(found, key=lambda job: job.id)
+    jobs = [job for state in states for job in await _in_state(conn, criteria, state)]
+    return sorted(jobs, key=lambda job: job.id)
 
 
-async def _in_state(conn: Connection, wanted: Mapping[str, Any], state: JobState) -> list[Job[Any]]:
+async def _in_state(
+    conn: Connection, criteria: Mapping[str, Any], state: JobState
+) -> list[Job[Any]]:
     """Return all jobs in this state, up to a limit that no test should reach."""
-    given = JobFilter.parse({**wanted, "state": state})
+    job_filter = JobFilter.parse({**criteria, "state": state})
     jobs: list[Job[Any]] = []
     while len(jobs) < SCAN_MAX_JOBS:
-        rows = await walk.read_jobs(conn, given, PAGE_MAX_ROWS, jobs[-1].id if jobs else None)
+        rows = await walk.read_jobs(conn, job_filter, PAGE_MAX_ROWS, jobs[-1].id if jobs else None)
         jobs += [job_from_row(_parsed(row)) for row in rows]
         if len(rows) < PAGE_MAX_ROWS:
             break
@@ -168,15 +170,15 @@ def _kind(kind: Kind, tasks: Tasks | None) -> str | None:
 
 
 def _has_arguments(job: Job[Any], args: Any) -> bool:
-    wanted: Any = orjson.loads(encode(args))
+    expected: Any = orjson.loads(encode(args))
     if isinstance(args, Mapping):
         match job.args:
             case {"backend": str(), "kwargs": dict(named)}:  # a task of Django
                 stored = {**job.args, **named}
             case _:
                 stored = job.args
-        return all(name in stored and stored[name] == value for name, value in wanted.items())
-    return bool(job.args == wanted)
+        return all(name in stored and stored[name] == value for name, value in expected.items())
+    return bool(job.args == expected)
 
 
 def _shown(jobs: list[Job[Any]]) -> str:

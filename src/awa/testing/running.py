@@ -101,17 +101,19 @@ class Recording(Tasks):
         if task is None:
             return None
         handler = self._awaited(task) if task.is_async else self._called(task)
-        expected = task.on_completed and self._kept(task.on_completed)
-        return replace(task, handler=handler, decode=self._kept(task.decode), on_completed=expected)
+        expected = task.on_completed and self._recording_errors(task.on_completed)
+        return replace(
+            task, handler=handler, decode=self._recording_errors(task.decode), on_completed=expected
+        )
 
     def need(self, kind: str) -> Task[Any]:
-        found: Task[Any] = self._kept(self._tasks.need)(kind)
-        return found
+        task: Task[Any] = self._recording_errors(self._tasks.need)(kind)
+        return task
 
     def _called(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         def handler(job: Job[Any]) -> Any:
             self.job, self.exception = job, None
-            self.returned = value = self._kept(task.handler)(job)
+            self.returned = value = self._recording_errors(task.handler)(job)
             if task.is_wrapped and isinstance(value, Coroutine):
                 return self._result_of(value)
             return value
@@ -121,7 +123,7 @@ class Recording(Tasks):
     def _awaited(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         async def handler(job: Job[Any]) -> Any:
             self.job, self.exception = job, None
-            return await self._result_of(self._kept(task.handler)(job))
+            return await self._result_of(self._recording_errors(task.handler)(job))
 
         return handler
 
@@ -133,7 +135,7 @@ class Recording(Tasks):
             raise
         return self.returned
 
-    def _kept(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    def _recording_errors(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
         def keep(argument: Any) -> Any:
             try:
                 return function(argument)
@@ -167,14 +169,16 @@ async def attempted(
     return ending, busy_s, recording
 
 
-def build_result(attempt: Attempt, job: Job[Any], ending: AttemptResult, kept: Recording) -> Ran:
+def build_result(
+    attempt: Attempt, job: Job[Any], ending: AttemptResult, recording: Recording
+) -> Ran:
     """Return the result for the test."""
     may_complete = ending.outcome in {"completed", "waiting"}
     return Ran(
         job,
         ending.outcome,
-        kept.returned,
-        kept.exception,
+        recording.returned,
+        recording.exception,
         ending.delay_s,
         ending.error,
         tuple(map(_following, (attempt.followers if may_complete else attempt.if_failed) or ())),
@@ -252,13 +256,13 @@ async def run_job(
     threads = threads_for(client.tasks)
     try:
         async with Lifespans(client.tasks):
-            ending, _, kept = await attempted(attempt_, client.tasks, threads)
+            ending, _, recording = await attempted(attempt_, client.tasks, threads)
     finally:
         threads.stop()
-    if reraise and kept.exception is not None:
-        raise kept.exception
-    job = kept.job or RunningJob(attempt_, orjson.loads(row.args))
-    ran = build_result(attempt_, job, ending, kept)
+    if reraise and recording.exception is not None:
+        raise recording.exception
+    job = recording.job or RunningJob(attempt_, orjson.loads(row.args))
+    ran = build_result(attempt_, job, ending, recording)
     on_cancel = tuple(map(_following, store.on_cancel()))
     return replace(ran, children=tuple(map(_following, store.started)), on_cancel=on_cancel)
 

@@ -90,7 +90,7 @@ class MemoryStore:
         self._journal.entries.pop(key, None)
 
     async def look(
-        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+        self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal]:
         """Return no signals, because all were sent before the start."""
         return []
@@ -127,11 +127,11 @@ class MemoryStore:
             if (
                 signature
                 and has_classes(outcome)
-                and (of := ResultClasses.of(signature, outcome, text))
+                and (described := ResultClasses.of(signature, outcome, text))
             ):
-                if of.classes is not None:
-                    self._journal.classes[job_id] = of.classes
-                self._journal.details[job_id] = of.details
+                if described.classes is not None:
+                    self._journal.classes[job_id] = described.classes
+                self._journal.details[job_id] = described.details
 
     def run(
         self, owner: Owner, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]

@@ -30,13 +30,13 @@ class Blocker(TypedDict):
 
 def blocker(row: Mapping[str, Any]) -> Blocker:
     """Describe a row of `awa.blocking_jobs`."""
-    why = _REASONS[row["reason"]].format(queue=row["queue"])
+    reason = _REASONS[row["reason"]].format(queue=row["queue"])
     return {
         "job_id": row["job_id"],
         "kind": row["kind"],
         "queue": row["queue"],
         "reason": row["reason"],
-        "description": f"Job {row['job_id']} ({row['kind']}) {why}",
+        "description": f"Job {row['job_id']} ({row['kind']}) {reason}",
     }
 
 

@@ -82,8 +82,9 @@ def _lines(steps: list[read.Step]) -> Iterator[dict[str, Any]]:
             if before[: depth + 1] != branches[: depth + 1]:
                 yield {"step": "│ " * depth + name, "state": "", "at": "", "details": ""}
         before, number = branches, step["key"].rpartition("#")[2]
+        label = step["name"] if number == "1" else f"{step['name']}#{number}"
         yield {
-            "step": "│ " * len(branches) + step["name"] + f"#{number}" * (number != "1"),
+            "step": "│ " * len(branches) + label,
             "state": step["state"].replace("_", " "),
             "at": short_time(step["recorded_at"]),
             "details": ", ".join(_details(step)),
@@ -98,7 +99,8 @@ def _details(step: read.Step) -> Iterator[str]:
         for state in ("completed", "open", "failed", "cancelled", "deleted"):
             is_estimate = not jobs["is_exact"] and state in ("failed", "cancelled")
             if jobs[state]:
-                yield f"{'about ' * is_estimate}{jobs[state]:,} {state}"
+                count = f"{jobs[state]:,} {state}"
+                yield f"about {count}" if is_estimate else count
     if jobs and jobs["is_handled"]:
         yield "handled"
     if step["type"] == "signal":

@@ -31,8 +31,8 @@ class ChildFailure:
 
     def __str__(self) -> str:
         ended = "was cancelled" if self.state == "cancelled" else "failed"
-        why = [part for part in (self.error_kind, self.error) if part]
-        return ": ".join([f"step {self.step} (job {self.job_id}) {ended}", *why])
+        details = [part for part in (self.error_kind, self.error) if part]
+        return ": ".join([f"step {self.step} (job {self.job_id}) {ended}", *details])
 
 
 class WaitFailed(TerminalError):

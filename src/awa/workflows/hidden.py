@@ -31,7 +31,8 @@ async def hidden_steps(
 def named_values(journal: Journal) -> Iterator[Mapping[str, Any]]:
     """Yield the results and payloads of a journal, each under the names that can hide it."""
     for key, entry in journal.entries.items():
-        name, texts = key.rpartition("/")[2], [entry.value] * (entry.type in ("step", "signal"))
+        name = key.rpartition("/")[2]
+        texts = [entry.value] if entry.type in ("step", "signal") else []
         if entry.type == "children":
             name += " " + (entry.function or "").rpartition(".")[2]
             texts = [journal.results.get(child) for child in entry.child_ids()]

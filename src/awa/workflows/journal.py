@@ -89,8 +89,8 @@ class Entry:
 
 def as_notes(**notes: object) -> str | None:
     """Return those of these notes that aren't empty, in ASCII, which each database can store."""
-    given = {name: note for name, note in notes.items() if note}
-    return json.dumps(given, separators=(",", ":")) if given else None
+    nonempty = {name: note for name, note in notes.items() if note}
+    return json.dumps(nonempty, separators=(",", ":")) if nonempty else None
 
 
 def write_job(job: NewJob) -> bytes:

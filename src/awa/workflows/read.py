@@ -121,12 +121,12 @@ async def get(
     async with bounded(conn, "reading this workflow", "ask for fewer steps"):
         if (job := await engine.read_job(conn, job_id)) is None:
             raise engine.no_job(job_id)
-        found = await of_job(conn, job, limit=limit, cursor=cursor, mask=mask)
-    if found is None:
+        workflow = await of_job(conn, job, limit=limit, cursor=cursor, mask=mask)
+    if workflow is None:
         parent = parent_of(job)
         hint = f"it is a step of the workflow {parent}" if parent else f"run: awa job show {job_id}"
         raise NotFound(f"job {job_id} is not a workflow, or hasn't started", hint=hint)
-    return found
+    return workflow
 
 
 async def of_job(
@@ -172,7 +172,8 @@ async def of_job(
         "steps": _by_branch(steps),
         "next_cursor": following,
         "unreceived_signals": [
-            one | {"payload": _masked(mask, one["name"], one["payload"])} for one in signals
+            signal | {"payload": _masked(mask, signal["name"], signal["payload"])}
+            for signal in signals
         ],
     }
 
@@ -189,9 +190,9 @@ def _masked(mask: Mask, name: str, value: Any) -> Any:
 
 
 def _step(row: Row, job_state: str, mask: Mask) -> Step:
-    *branches, own = _PART.findall(row["key"])
+    *branches, call = _PART.findall(row["key"])
     kind, state = _ENTRIES[row["type"]]
-    name, value, error, children = own.rpartition("#")[0], row["value"], None, None
+    name, value, error, children = call.rpartition("#")[0], row["value"], None, None
     if kind == "children":
         children = _children(row)
         state = "waiting" if children["open"] else "completed"
@@ -217,7 +218,7 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
     if kind == "signal":
         name = name.removeprefix("receive:")
     step: Step = {
-        "key": "/".join([*branches, own]),
+        "key": "/".join([*branches, call]),
         "branches": branches,
         "name": name,
         "type": kind,
@@ -312,12 +313,14 @@ def _wait(row: Row) -> Wait:
         parts.append(f"{row['open']:,} of {row['children']:,} children")
     if len(signals) > NAMED_MAX_SIGNALS:
         parts.append(quantity(len(signals), "signal"))
+    elif len(signals) > 1:
+        parts.append(f"the signals {', '.join(signals)}")
     elif signals:
-        parts.append(f"the signal{'s' * (len(signals) > 1)} {', '.join(signals)}")
-    joint = " or " if row["is_race"] else " and "
+        parts.append(f"the signal {signals[0]}")
+    conjunction = " or " if row["is_race"] else " and "
     idle = "Waiting to continue after its children" if row["children"] else "Sleeping"
     return {
-        "description": f"Waiting for {joint.join(parts)}" if parts else idle,
+        "description": f"Waiting for {conjunction.join(parts)}" if parts else idle,
         "children": row["children"],
         "open_children": row["open"],
         "signals": signals,
@@ -330,10 +333,10 @@ async def add_waits(target: Target, jobs: Sequence[Row]) -> None:
     scheduled = [job for job in jobs if job["state"] == "scheduled"]
 
     async def add(database: str, conn: Connection) -> None:
-        own = {job["id"]: job for job in scheduled if job.get("database", database) == database}
+        by_id = {job["id"]: job for job in scheduled if job.get("database", database) == database}
         async with bounded(conn, "counting the children of workflows", "search for fewer jobs"):
-            for job_id, wait in (await waits(conn, list(own))).items():
-                own[job_id]["waits_for"] = wait
+            for job_id, wait in (await waits(conn, list(by_id))).items():
+                by_id[job_id]["waits_for"] = wait
 
     if scheduled:
         (await gather(target, add)).check()

@@ -50,8 +50,8 @@ async def remove_signal(conn: Connection, job_id: int, signal_id: int, *, actor:
     """Remove a signal that a workflow hasn't received, and return its name. Raises NotFound."""
     check_whole_number(signal_id, "signal_id", 1, JOB_ID_MAX)
     params = {"job_id": engine.check_job_id(job_id), "signal_id": signal_id}
-    why = f"removed by {check_actor(actor, field='by') if actor else 'an operator'}"
-    if not (rows := await run.rows(conn, "workflows/remove_signal", params | {"why": why})):
+    reason = f"removed by {check_actor(actor, field='by') if actor else 'an operator'}"
+    if not (rows := await run.rows(conn, "workflows/remove_signal", params | {"why": reason})):
         hint = f"run: awa workflow show {job_id}"
         raise NotFound(f"job {job_id} has no unreceived signal {signal_id}", hint=hint)
     return str(rows[0]["name"])

@@ -48,7 +48,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a child waits for the operation that revives its workflow",
-        (Rewrite(RETRY, "IN (SELECT unnest(returning_))", "IS NULL"),),
+        (Rewrite(RETRY, "IN (SELECT unnest(reviving))", "IS NULL"),),
         family_races.test_children_wait_for_the_undo_of_their_workflow_in_the_same_chunk,
     ),
     Mutation(

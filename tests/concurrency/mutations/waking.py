@@ -12,7 +12,7 @@ from tests.concurrency.stage import Rewrite
 RECORD, ADVANCE = "workflows/record_steps", "workflows/advance_workflows"
 LOCK = "PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);"
 READ = "PERFORM awa.pause_point('wake.before_read');"
-CHECK = """due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d WHERE d.job_id = ANY (seen)
+CHECK = """due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d WHERE d.job_id = ANY (read_ids)
     AND CASE WHEN d.state = 'scheduled'
     THEN awa.can_continue(d.job_id, d.metadata -> '_awa_awaits', now_) END);"""
 COUNTS = races.test_only_completions_count_and_each_only_once
@@ -95,7 +95,7 @@ MUTATIONS = (
     ),
     Mutation(
         "workflows are checked after their rows are deleted",
-        (Rewrite(ADVANCE, CHECK, ""), Rewrite(ADVANCE, READ, f"seen := ids; {CHECK} {READ}")),
+        (Rewrite(ADVANCE, CHECK, ""), Rewrite(ADVANCE, READ, f"read_ids := ids; {CHECK} {READ}")),
         races.test_check_sees_the_event_of_each_row_that_it_deletes,
     ),
     Mutation(

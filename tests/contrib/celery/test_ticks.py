@@ -38,8 +38,8 @@ def tick(idle):
             app.conf.beat_schedule = {"entry": {"schedule": 1, **entry}}
             (schedule,) = celery.beat.schedules("ticks.beat")
             options = schedule.job.options
-            own = options["metadata"]["celery"]
-            return celery.publish_tick(Call(1, options["kind"], options["queue"], 2, 1, "{}", own))
+            meta = options["metadata"]["celery"]
+            return celery.publish_tick(Call(1, options["kind"], options["queue"], 2, 1, "{}", meta))
 
         yield publish
 
@@ -52,8 +52,8 @@ def test_each_tick_gets_its_own_id_expiry_and_lazy_arguments(tick):
         ('{"n":0}', "slow"),
         ('{"n":1}', "slow"),
     ]
-    assert first.own["id"] != second.own["id"] == second.effects.task_id
-    assert (time_of(second.own["expires"]) - before).total_seconds() >= 60
+    assert first.meta["id"] != second.meta["id"] == second.effects.task_id
+    assert (time_of(second.meta["expires"]) - before).total_seconds() >= 60
     assert first.delay_s == 0 < second.delay_s
 
 

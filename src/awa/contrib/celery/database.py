@@ -41,7 +41,7 @@ _JOINED_NOTE: Final = (
 )
 
 # The connection of `publish_through`, and for each database whether it leads there.
-_given: Final[ContextVar[tuple[Connection, dict[Database, bool]] | None]] = ContextVar(
+_explicit: Final[ContextVar[tuple[Connection, dict[Database, bool]] | None]] = ContextVar(
     "awa_celery_given", default=None
 )
 _is_outside: Final = ContextVar("awa_celery_outside", default=False)
@@ -91,11 +91,11 @@ def database_of(url: str | None) -> Database:
 @contextmanager
 def publish_through(connection: Any) -> Iterator[None]:
     """Publish through this connection until the block ends."""
-    token = _given.set((_bridged(connection), {}))
+    token = _explicit.set((_bridged(connection), {}))
     try:
         yield
     finally:
-        _given.reset(token)
+        _explicit.reset(token)
 
 
 @contextmanager
@@ -188,11 +188,11 @@ class Database:
             await effects.publish(conn, jobs, alone=alone)
 
         refuse_in_workflow("publish a Celery task")
-        if (given := self._given_connection()) is not None:
-            at_once(write(given))
+        if (explicit := self._explicit_connection()) is not None:
+            at_once(write(explicit))
             return
         atomic = in_atomic() if joins and not _is_outside.get() else []
-        same = next((one for one in atomic if self._contains(one)), None)
+        same = next((django for django in atomic if self._contains(django)), None)
         if same is not None and _write_in(same, write):
             return
         if atomic:
@@ -215,11 +215,11 @@ class Database:
         name = conninfo_to_dict(checked(url)).get("dbname")
         return name == django.settings_dict["NAME"] and self._contains(django)
 
-    def _given_connection(self) -> Connection | None:
+    def _explicit_connection(self) -> Connection | None:
         """Return the connection of `publish_through`, unless it leads to another database."""
-        if (given := _given.get()) is None:
+        if (explicit := _explicit.get()) is None:
             return None
-        conn, leads_to = given
+        conn, leads_to = explicit
         if self not in leads_to:
             leads_to[self] = self._has_identity(at_once(run.tuples(conn, "celery/identity")))
         return conn if leads_to[self] else None
@@ -231,8 +231,8 @@ class Database:
         if callable(self.connector.database) and django.alias == _django().DEFAULT_DB_ALIAS:
             return True
         if (key := _address(django)) not in self._is_same:
-            theirs = at_once(run.tuples(_bridged(django), "celery/identity"))
-            self._is_same[key] = self._has_identity(theirs)
+            identity = at_once(run.tuples(_bridged(django), "celery/identity"))
+            self._is_same[key] = self._has_identity(identity)
         return self._is_same[key]
 
     def _has_identity(self, rows: Sequence[object]) -> bool:
@@ -246,7 +246,7 @@ def in_atomic() -> list[Any]:
     if (django := _django()) is None:
         return []
     connections = django.connections.all(initialized_only=True)
-    return [one for one in connections if one.in_atomic_block and not _has_failed(one)]
+    return [conn for conn in connections if conn.in_atomic_block and not _has_failed(conn)]
 
 
 def _write_in(django: Any, write: Callable[[Connection], Coroutine[Any, Any, None]]) -> bool:

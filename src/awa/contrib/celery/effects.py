@@ -89,28 +89,36 @@ class Effects:
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
         """Write the effects of the attempts that this transaction has ended."""
-        if repeated := [job_id for job_id, one in by_job.items() if one.is_repeated]:
+        if repeated := [job_id for job_id, effects in by_job.items() if effects.is_repeated]:
             await run.count(conn, "celery/drop_failures", {"job_ids": repeated})
         results = {
-            task_id: (task_id, one.owner_id or job_id, *result)
-            for job_id, one in by_job.items()
-            for task_id, result in one.results.items()
+            task_id: (task_id, effects.owner_id or job_id, *result)
+            for job_id, effects in by_job.items()
+            for task_id, result in effects.results.items()
         }
         await store_results(conn, list(results.values()), is_final=True)
-        if retries := [(job_id, *one.retry) for job_id, one in by_job.items() if one.retry]:
+        if retries := [
+            (job_id, *effects.retry) for job_id, effects in by_job.items() if effects.retry
+        ]:
             columns = _columns("job_ids args queues priorities", retries)
             await run.count(conn, "celery/change_retries", columns)
-        if named := [(job_id, one.task_id) for job_id, one in by_job.items() if one.task_id]:
+        if named := [
+            (job_id, effects.task_id) for job_id, effects in by_job.items() if effects.task_id
+        ]:
             await run.count(conn, "celery/name_tasks", _columns("job_ids task_ids", named))
-        if joined := [one.joined for one in by_job.values() if one.joined]:
+        if joined := [effects.joined for effects in by_job.values() if effects.joined]:
             await run.count(conn, "celery/end_joins", {"group_ids": joined})
         publishing = await _not_continued(conn, by_job)
-        if ends := [(job_id, *one.unreported) for job_id, one in by_job.items() if one.unreported]:
+        if ends := [
+            (job_id, *effects.unreported)
+            for job_id, effects in by_job.items()
+            if effects.unreported
+        ]:
             columns = _columns("job_ids task_ids are_retried", ends)
             await run.count(conn, "celery/end_hooks", columns)
-        await size_chords(conn, {k: v for one in publishing for k, v in one.sizes.items()})
+        await size_chords(conn, {k: v for effects in publishing for k, v in effects.sizes.items()})
         await _end_parts(conn, by_job)
-        await publish(conn, [job for one in publishing for job in one.jobs])
+        await publish(conn, [job for effects in publishing for job in effects.jobs])
 
 
 @dataclass(slots=True)
@@ -138,9 +146,9 @@ class Running:
 
     def takes_as_retry(self, job: NewJob) -> bool:
         """Keep a message if it is the retry of this task."""
-        own = job.options["metadata"][KEY]
-        if self.retry is None and own["id"] == self.task_id:
-            self.retry = job if own.get("retries", 0) > self.retries else None
+        meta = job.options["metadata"][KEY]
+        if self.retry is None and meta["id"] == self.task_id:
+            self.retry = job if meta.get("retries", 0) > self.retries else None
         return self.retry is job
 
     def end_hooks(self, *, has_retried_quietly: bool = False) -> None:
@@ -237,31 +245,35 @@ def _job_as_text(job: NewJob) -> str:
 
 async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> list[Effects]:
     """Leave out tasks that have published their next ones before a hook, and have run again."""
-    asking = {job_id: one.continues for job_id, one in by_job.items() if one.continues and one.jobs}
+    asking = {
+        job_id: effects.continues
+        for job_id, effects in by_job.items()
+        if effects.continues and effects.jobs
+    }
     if asking:
         columns = _columns("job_ids task_ids", list(asking.items()))
         for (job_id,) in await run.tuples(conn, "celery/continue", columns):
             del asking[job_id]
-    return [one for job_id, one in by_job.items() if job_id not in asking]
+    return [effects for job_id, effects in by_job.items() if job_id not in asking]
 
 
 async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
     """Record the parts, and add a job for each chord that they complete."""
     parts = {
-        ids: (*ids, one.owner_id or job_id, *part)
-        for job_id, one in by_job.items()
-        for ids, part in one.parts.items()
+        ids: (*ids, effects.owner_id or job_id, *part)
+        for job_id, effects in by_job.items()
+        for ids, part in effects.parts.items()
     }
     if not parts:
         return
     columns = _columns(_PART_COLUMNS, list(parts.values()))
     complete = await run.tuples(conn, "awa.celery_end_parts", columns)
-    last = {group_id: one for one in by_job.values() for group_id in one.bodies}
+    last = {group_id: effects for effects in by_job.values() for group_id in effects.bodies}
     joins = []
     for group_id, failed_id in complete:
-        one = last[group_id]
-        args = {"group_id": group_id, "failed_id": failed_id, BODY: one.bodies[group_id]}
-        options = {"kind": JOIN_CHORD, "queue": one.queue, "priority": 1}
+        effects = last[group_id]
+        args = {"group_id": group_id, "failed_id": failed_id, BODY: effects.bodies[group_id]}
+        options = {"kind": JOIN_CHORD, "queue": effects.queue, "priority": 1}
         joins.append(NewJob(json.dumps(args), options))
     if joins:
         added = zip(complete, await enqueue_many(conn, joins), strict=True)

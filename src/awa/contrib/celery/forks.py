@@ -56,22 +56,22 @@ class Template:
         self._fork()
 
     def _fork(self) -> None:
-        self._requests, theirs = socket.socketpair()
+        self._requests, child_end = socket.socketpair()
         _flush()
-        with theirs:
+        with child_end:
             self._pid = os.fork()
             if not self._pid:
                 self._requests.close()
-                _run_and_exit(partial(_serve, theirs, self._on_fork))
+                _run_and_exit(partial(_serve, child_end, self._on_fork))
 
     async def start_keeper(self, connection: socket.socket) -> Keeper:
         """Start a keeper whose process serves this connection. Raises ProcessDied."""
-        ours, theirs = socket.socketpair()
-        with theirs:
-            reader, writer = await asyncio.open_connection(sock=ours)
+        parent_end, child_end = socket.socketpair()
+        with child_end:
+            reader, writer = await asyncio.open_connection(sock=parent_end)
             try:
-                await self._request([connection.fileno(), theirs.fileno()])
-                theirs.close()
+                await self._request([connection.fileno(), child_end.fileno()])
+                child_end.close()
                 if not (pid := await reader.readline()):
                     raise ProcessDied("the worker can't fork a process")
             except BaseException:
@@ -124,8 +124,8 @@ def _serve(requests: socket.socket, on_fork: Callable[[int], object]) -> None:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             os.setsid()
             os.dup2(stdin, 0)
-            for own in (requests, ended, wake):
-                own.close()
+            for inherited in (requests, ended, wake):
+                inherited.close()
             for descriptor in (stdin, *(other for _, other in keepers.values())):
                 os.close(descriptor)
             on_fork(index)

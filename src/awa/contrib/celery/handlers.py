@@ -28,8 +28,8 @@ from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END
 from awa.contrib.celery.internals.application import Application, Limits
 from awa.contrib.celery.internals.beat import SEND_TASK
 from awa.contrib.celery.internals.reports import Call, Report
-from awa.contrib.celery.messages import BODY, KEY, TICK, own_metadata, time_of
-from awa.contrib.celery.start_checks import Marks, RateLimit, Starts, own_of
+from awa.contrib.celery.messages import BODY, KEY, TICK, celery_metadata, time_of
+from awa.contrib.celery.start_checks import Marks, RateLimit, Starts, meta_of
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound
@@ -100,23 +100,25 @@ class Handlers:
     async def _handle(self, job: Job[Any]) -> object:
         attempt = _attempt_of(job)
         row, celery = attempt.row, self._celery
-        own = own_of(row)
+        meta = meta_of(row)
         call = Call(
-            row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, own, row.lane_seq
+            row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, meta, row.lane_seq
         )
-        if TICK in own:
+        if TICK in meta:
             return await self._tick(attempt, call)
         limits, rate = self._limits_of(row.kind)
         if row.errors and not limits.acks_late and await self._starts.is_interrupted(row):
             return await _ending_of(attempt, celery.lost, call, _LOST_CAUSE)
-        if _is_expired(attempt, own):
+        if _is_expired(attempt, meta):
             return await _ending_of(attempt, celery.revoked, call, "expired")
         if rate is not None and (back_s := await rate.wait()) is not None:
             return Snooze(back_s)
         await self._marks.renew(attempt)
         # A job that was cancelled and runs again was retried by an operator.
         is_overruled = row.errors and row.errors[-1].get("kind") in ("Cancelled", "Revoked")
-        if not is_overruled and (celery.is_revoked_here(own["id"]) or self._marks.is_revoked(own)):
+        if not is_overruled and (
+            celery.is_revoked_here(meta["id"]) or self._marks.is_revoked(meta)
+        ):
             return await _ending_of(attempt, celery.revoked, call, "revoked")
         if self._marks.is_probe(row):
             call = call._replace(is_probe=True)
@@ -125,17 +127,17 @@ class Handlers:
         return await self._run(job, call, limits)
 
     async def _tick(self, attempt: Attempt, call: Call) -> object:
-        if self._celery.beat.has(call.own[TICK]):
+        if self._celery.beat.has(call.meta[TICK]):
             return await _ending_of(attempt, self._celery.publish_tick, call)
         if time() < attempt.row.created_at_s + UNKNOWN_ENTRY_MAX_S:
             return Snooze(UNKNOWN_ENTRY_INTERVAL_S)
-        return Cancel(f"beat_schedule has no entry {call.own[TICK]!r}")
+        return Cancel(f"beat_schedule has no entry {call.meta[TICK]!r}")
 
     async def _run(self, job: Job[Any], call: Call, limits: Limits) -> AttemptResult:
         attempt, celery = _attempt_of(job), self._celery
         if attempt.ledger.processes is None:  # in awa.testing
             return await _ending_of(attempt, celery.run, call)
-        limit_s = (call.own.get("timelimit") or [None])[0] or limits.time_limit_s
+        limit_s = (call.meta.get("timelimit") or [None])[0] or limits.time_limit_s
         has_begun = False
 
         async def begin() -> None:
@@ -219,11 +221,11 @@ class Handlers:
             ended = await self._client.get_job(job.args["job_id"])
         except NotFound:
             return None
-        own = own_metadata(ended.metadata, ended.id, ended.created_at.timestamp())
-        if ended.state not in (JobState.FAILED, JobState.CANCELLED) or TICK in own:
+        meta = celery_metadata(ended.metadata, ended.id, ended.created_at.timestamp())
+        if ended.state not in (JobState.FAILED, JobState.CANCELLED) or TICK in meta:
             return None
         args = orjson.dumps(ended.args).decode()
-        call = Call(ended.id, ended.kind, ended.queue, ended.priority, 1, args, own)
+        call = Call(ended.id, ended.kind, ended.queue, ended.priority, 1, args, meta)
         lost = partial(self._celery.lost, is_final=True)
         reporter = lost if ended.state is JobState.FAILED else self._celery.revoked
         report = await asyncio.to_thread(reporter, call, ended.errors[-1]["error"])
@@ -248,10 +250,10 @@ def _report_later(job: Job[Any]) -> Draft[Any] | None:
     return Draft({"job_id": job.id}, kind=REPORT_END, queue=job.queue)
 
 
-def _is_expired(attempt: Attempt, own: Mapping[str, Any]) -> bool:
-    if "expires_s" in own:  # from a schedule of an older release
-        return bool(time() > attempt.row.created_at_s + own["expires_s"])
-    return "expires" in own and time() > time_of(own["expires"]).timestamp()
+def _is_expired(attempt: Attempt, meta: Mapping[str, Any]) -> bool:
+    if "expires_s" in meta:  # from a schedule of an older release
+        return bool(time() > attempt.row.created_at_s + meta["expires_s"])
+    return "expires" in meta and time() > time_of(meta["expires"]).timestamp()
 
 
 async def _ending_of(attempt: Attempt, report: Callable[..., Report], *args: Any) -> AttemptResult:
@@ -260,9 +262,9 @@ async def _ending_of(attempt: Attempt, report: Callable[..., Report], *args: Any
 
 
 def _ending(attempt: Attempt, report: Report) -> AttemptResult:
-    outcome, effects, error, delay_s, own, value = report
-    if own is not None:
-        attempt.add_metadata({KEY: own})
+    outcome, effects, error, delay_s, meta, value = report
+    if meta is not None:
+        attempt.add_metadata({KEY: meta})
     if outcome == "retried" and attempt.row.attempt + 1 >= attempt.row.max_attempts:
         outcome = "snoozed"  # Celery counts the retries, so they must not use up the attempts
     problem = None

@@ -93,14 +93,14 @@ def to_job(
     `shown` is what a worker needs to build `argsrepr`, `kwargsrepr` and `delivery_info`.
     """
     headers = message.headers
-    own = {
+    meta = {
         name: value
         for name, value in headers.items()
         if name not in _LEFT_OUT and DEFAULT_HEADERS.get(name, ...) != value
     }
-    own["id"] = str(own["id"])
-    if own.get("root_id") == own["id"]:
-        del own["root_id"]
+    meta["id"] = str(meta["id"])
+    if meta.get("root_id") == meta["id"]:
+        del meta["root_id"]
     form: dict[str, Any] = {"properties": message.properties, **shown}
     if max_retries is not None and max_retries < MAX_ATTEMPTS_MAX:
         form["max_retries"] = int(max_retries)
@@ -114,7 +114,7 @@ def to_job(
         "queue": check_queue(queue),
         "priority": priority,
         "max_attempts": int(min(attempts, MAX_ATTEMPTS_MAX)),
-        "metadata": {KEY: own | {"_call": form}} | link_to_parent(),
+        "metadata": {KEY: meta | {"_call": form}} | link_to_parent(),
     }
     if eta := headers.get("eta"):
         options["run_at"] = time_of(eta)
@@ -168,48 +168,48 @@ def _opaque_args(message: Message, form: dict[str, Any]) -> bytes:
     return _encode({BODY: base64.b64encode(body).decode()}).encode()
 
 
-def own_metadata(
+def celery_metadata(
     metadata: Mapping[str, Any] | None, job_id: int, created_s: float
 ) -> dict[str, Any]:
     """Return the part of a job's metadata that describes its message.
 
     A job of a schedule, or one that wasn't published by Celery, gets a task id of its own.
     """
-    given = (metadata or {}).get(KEY)
-    own = given if isinstance(given, dict) else {}
-    if "id" in own:
-        return own
-    return own | {"id": str(uuid5(NAMESPACE_OID, f"{job_id} {created_s:.3f}"))}
+    stored = (metadata or {}).get(KEY)
+    meta = stored if isinstance(stored, dict) else {}
+    if "id" in meta:
+        return meta
+    return meta | {"id": str(uuid5(NAMESPACE_OID, f"{job_id} {created_s:.3f}"))}
 
 
-def headers_of(kind: str, own: Mapping[str, Any]) -> dict[str, Any]:
+def headers_of(kind: str, meta: Mapping[str, Any]) -> dict[str, Any]:
     """Return the headers of a job's message."""
-    headers = {**DEFAULT_HEADERS, "stamps": {}, "root_id": own["id"], **own, "task": kind}
+    headers = {**DEFAULT_HEADERS, "stamps": {}, "root_id": meta["id"], **meta, "task": kind}
     headers.pop("_call", None)
     return headers
 
 
-def delivery_of(own: Mapping[str, Any], queue: str, attempt: int) -> dict[str, Any]:
+def delivery_of(meta: Mapping[str, Any], queue: str, attempt: int) -> dict[str, Any]:
     """Return the `delivery_info` of a job's message. A moved job has lost its route."""
-    form = own.get("_call", {})
+    form = meta.get("_call", {})
     routed_to, *route = form.get("route") or [None]
     exchange, routing_key = route if routed_to == queue else ("", queue)
     return {
         "exchange": exchange,
         "routing_key": routing_key,
         "priority": form.get("properties", {}).get("priority"),
-        "redelivered": attempt > own.get("retries", 0) + 1,
+        "redelivered": attempt > meta.get("retries", 0) + 1,
     }
 
 
 def body_of(
-    args_json: str, own: Mapping[str, Any], loads: Callable[[Any, str, str], Any]
+    args_json: str, meta: Mapping[str, Any], loads: Callable[[Any, str, str], Any]
 ) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
     """Return the positional and keyword arguments and the canvas of a job's message.
 
     `loads(data, content_type, content_encoding)` decodes what the application accepts.
     """
-    form = own.get("_call", {})
+    form = meta.get("_call", {})
     if "content" in form:
         args, kwargs, canvas = loads(
             base64.b64decode(json.loads(args_json)[BODY]), *form["content"]
@@ -246,7 +246,7 @@ def job_priority(priority: int | None, greatest: int | None) -> int:
 def stamp_keys(stamps: Mapping[str, Any]) -> list[str]:
     """Return the keys under which tasks with these stamps are revoked."""
     return [
-        json.dumps([name, one], default=str)
+        json.dumps([name, stamp], default=str)
         for name, value in stamps.items()
-        for one in (value if isinstance(value, list | tuple) else [value])
+        for stamp in (value if isinstance(value, list | tuple) else [value])
     ]

@@ -76,7 +76,7 @@ def _terminate_when_cancelled() -> None:
     number = signal.SIGTERM
     with suppress(AwaError):  # the database may be the reason for the cancellation
         database = database_of(_Process.application.broker_url)
-        number = control.requested_signal(database, Call(*job.args).own["id"])
+        number = control.requested_signal(database, Call(*job.args).meta["id"])
     if _Process.job is not job:
         return
     if number in _RAISED:

@@ -155,7 +155,7 @@ ON CONFLICT (job_id) DO UPDATE SET task_id = excluded.task_id
 -- index: celery_cancellations (due_at); awa.find_job
 -- bound: the due rows, until the limit is reached
 -- params: kinds, limit, lease_s
-WITH taken AS (
+WITH leased AS (
     UPDATE awa.celery_cancellations c SET due_at = now() + make_interval(secs => %(lease_s)s)
      WHERE c.job_id = ANY (ARRAY(
            SELECT k.job_id FROM awa.celery_cancellations k
@@ -165,7 +165,7 @@ WITH taken AS (
 )
 SELECT t.job_id, t.due_at, t.kind, j.state::text, j.metadata::text,
        extract(epoch FROM j.created_at)::float8, j.errors -> -1 ->> 'error'
-  FROM taken t LEFT JOIN LATERAL awa.find_job(t.job_id) j ON true
+  FROM leased t LEFT JOIN LATERAL awa.find_job(t.job_id) j ON true
 
 
 -- name: end_cancellations
@@ -209,7 +209,7 @@ WITH cancelled AS (
        AND NOT EXISTS (SELECT FROM awa.celery_parts p
                         WHERE p.group_id = c.group_id AND p.task_id = f.metadata #>> '{celery,id}')
      ORDER BY f.job_id LIMIT 100
-), silent AS (
+), stalled AS (
     SELECT c.group_id FROM awa.celery_chords c
      WHERE c.ended < c.size + c.added AND c.changed_at < now() - interval '1 minute'
        AND c.group_id NOT IN (SELECT k.group_id FROM cancelled k)
@@ -222,14 +222,14 @@ WITH cancelled AS (
                    x.args::text ~ '"secret_(body|canvas)"' AS is_opaque
               FROM awa.jobs x
              WHERE x.state IN ('scheduled', 'available', 'running', 'retryable')
-               AND EXISTS (SELECT FROM silent) LIMIT 2000) j
+               AND EXISTS (SELECT FROM stalled) LIMIT 2000) j
 )
 SELECT 'cancelled' AS cause, k.group_id, k.job_id FROM cancelled k
 UNION ALL
 (SELECT 'another_backend', c.group_id, NULL FROM awa.celery_chords c WHERE c.size IS NULL
   ORDER BY c.changed_at LIMIT 100)
 UNION ALL
-SELECT 'missing', s.group_id, NULL FROM silent s, open o
+SELECT 'missing', s.group_id, NULL FROM stalled s, open o
  WHERE o.is_whole AND strpos(o.text, s.group_id) = 0
 
 
@@ -302,7 +302,7 @@ WITH due AS (
     SELECT j.id, row_number() OVER (ORDER BY j.id DESC) - 1 AS place, count(*) OVER () AS length
       FROM awa.jobs j
      WHERE j.queue = %(queue)s::text AND j.state = 'available' AND j.metadata ? 'celery'
-), wanted AS (
+), page AS (
     SELECT d.id FROM due d
      WHERE d.place BETWEEN %(start)s::bigint + CASE WHEN %(start)s < 0 THEN d.length ELSE 0 END
                        AND %(end)s::bigint + CASE WHEN %(end)s < 0 THEN d.length ELSE 0 END
@@ -310,7 +310,7 @@ WITH due AS (
 )
 SELECT NULL::uuid, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.attempt,
        extract(epoch FROM j.created_at)::float8, extract(epoch FROM j.run_at)::float8
-  FROM wanted w CROSS JOIN LATERAL awa.find_job(w.id) j ORDER BY j.id DESC
+  FROM page w CROSS JOIN LATERAL awa.find_job(w.id) j ORDER BY j.id DESC
 
 
 -- name: queue_names

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.support.pacing import Retry
-from awa.contrib.celery.messages import KEY, own_metadata, stamp_keys
+from awa.contrib.celery.messages import KEY, celery_metadata, stamp_keys
 from awa.core import json
 from awa.core.db import run
 from awa.core.db.run import Connection
@@ -46,9 +46,9 @@ class Marks:
                 if self._read_s <= since_s:
                     await self._read(attempt)
 
-    def is_revoked(self, own: Mapping[str, Any]) -> bool:
+    def is_revoked(self, meta: Mapping[str, Any]) -> bool:
         """Return whether a task is revoked."""
-        return bool(self._revoked) and not self._revoked.isdisjoint(_keys(own))
+        return bool(self._revoked) and not self._revoked.isdisjoint(_keys(meta))
 
     def is_probe(self, row: ClaimedJob) -> bool:
         """Return whether a breaker has let a job through, as a probe or in a wave."""
@@ -56,8 +56,10 @@ class Marks:
 
     async def _read(self, attempt: Attempt) -> None:
         began_s = monotonic()
-        claimed = [one.row for one in attempt.ledger if not one.ended]
-        keys = [key for row in claimed if KEY in (row.metadata or ()) for key in _keys(own_of(row))]
+        claimed = [other.row for other in attempt.ledger if not other.ended]
+        keys = [
+            key for row in claimed if KEY in (row.metadata or ()) for key in _keys(meta_of(row))
+        ]
         revoked = {
             key
             for (key,) in await _query_with_retries(self._connection, "celery/revoked", keys=keys)
@@ -95,8 +97,8 @@ class Starts:
 
     async def _write(self, attempt: Attempt) -> bool:
         # Never in advance: if the host were lost, those tasks would fail without having run.
-        batch = [one for one in self._begun - self._recorded if one.ledger is attempt.ledger]
-        starts = [(a.row.job_id, a.row.attempt, str(own_of(a.row)["id"])) for a in batch]
+        batch = [other for other in self._begun - self._recorded if other.ledger is attempt.ledger]
+        starts = [(a.row.job_id, a.row.attempt, str(meta_of(a.row)["id"])) for a in batch]
         params = {"runtime": attempt.ledger.runtime_id, "starts": json.dumps(starts).decode()}
         ((is_alive,),) = await _query_with_retries(self._connection, "awa.celery_start", **params)
         if is_alive:
@@ -128,14 +130,14 @@ async def _query_with_retries(
             await retry.after(problem)
 
 
-def own_of(row: ClaimedJob) -> dict[str, Any]:
+def meta_of(row: ClaimedJob) -> dict[str, Any]:
     """Return Celery's part of the metadata of a claimed job."""
-    return own_metadata(row.metadata, row.job_id, row.created_at_s)
+    return celery_metadata(row.metadata, row.job_id, row.created_at_s)
 
 
-def _keys(own: Mapping[str, Any]) -> list[str]:
-    stamps = own.get("stamps")
-    return [str(own["id"]), *(stamp_keys(stamps) if stamps and isinstance(stamps, dict) else ())]
+def _keys(meta: Mapping[str, Any]) -> list[str]:
+    stamps = meta.get("stamps")
+    return [str(meta["id"]), *(stamp_keys(stamps) if stamps and isinstance(stamps, dict) else ())]
 
 
 class RateLimit:

@@ -27,17 +27,17 @@ _PARSERS: Final[dict[str, Callable[[str], object]]] = {
 def without_types(value: Any) -> tuple[Any, Any]:
     """Return a JSON value with text in place of kombu's objects, and their types or None."""
     if isinstance(value, list):
-        pairs = [without_types(one) for one in value]
+        pairs = [without_types(item) for item in value]
         shapes = [shape for _, shape in pairs]
         if shapes and shapes[0] and shapes.count(shapes[0]) == len(shapes):
-            return [one for one, _ in pairs], shapes[:1]
-        return [one for one, _ in pairs], {str(n): s for n, s in enumerate(shapes) if s} or None
+            return [item for item, _ in pairs], shapes[:1]
+        return [item for item, _ in pairs], {str(n): s for n, s in enumerate(shapes) if s} or None
     if not isinstance(value, dict):
         return value, None
     if value.keys() != {"__type__", "__value__"}:
-        named = {name: without_types(one) for name, one in value.items()}
+        named = {name: without_types(item) for name, item in value.items()}
         types = {name: shape for name, (_, shape) in named.items() if shape}
-        return {name: one for name, (one, _) in named.items()}, types or None
+        return {name: item for name, (item, _) in named.items()}, types or None
     match value["__type__"], value["__value__"]:
         case "uuid", {"hex": str(digits)}:
             return str(UUID(digits)), "uuid"
@@ -59,7 +59,7 @@ def with_types(value: Any, shape: Any, path: str = "args") -> Any:
         raise invalid_field(path, f"must be a {shape}, as it was when the task was published")
     if isinstance(value, list):
         shapes = [shape[0] if type(shape) is list else shape.get(str(n)) for n in range(len(value))]
-        return [with_types(one, shapes[n], f"{path}.{n}") for n, one in enumerate(value)]
+        return [with_types(item, shapes[n], f"{path}.{n}") for n, item in enumerate(value)]
     if isinstance(value, dict) and isinstance(shape, dict):
-        return {k: with_types(one, shape.get(k), f"{path}.{k}") for k, one in value.items()}
+        return {k: with_types(item, shape.get(k), f"{path}.{k}") for k, item in value.items()}
     return value

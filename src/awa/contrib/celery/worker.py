@@ -97,17 +97,17 @@ class CeleryClient(AsyncClient):
     def _add_schedules(self) -> str | None:
         """Add `beat_schedule`. Its ticks get a queue, so that they don't wait behind tasks."""
         queue = f"{self.app}.beat"
-        if not (schedules := {one.name: one for one in self._celery.beat.schedules(queue)}):
+        if not (schedules := {entry.name: entry for entry in self._celery.beat.schedules(queue)}):
             return None
         self.schedules.update(schedules)
         self._handlers.add_ticks(queue)
         return queue
 
-    def _complete_queues(self, given: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    def _complete_queues(self, requested: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Add Celery's defaults to the queues of `awa worker run`."""
         self._boot()  # here, because the process has no event loop and no connections yet
         names = sorted((self.tasks.queues() | self._celery.queues()) - {self._tick_queue})
-        queues = given or [{"queue": name} for name in names]
+        queues = requested or [{"queue": name} for name in names]
         return [{"max_workers": self._controller.pool.limit, **queue} for queue in queues]
 
     def _boot(self) -> None:
@@ -164,7 +164,7 @@ class CeleryClient(AsyncClient):
         if not options or self._node is not None:  # only maintenance, or a mistake
             await super().start(options, max_workers=max_workers, roles=roles)
             return
-        slots = max_workers or sum(one.max_workers for one in options)
+        slots = max_workers or sum(option.max_workers for option in options)
         if not self.settings.process_pool_size:
             self.settings = replace(self.settings, process_pool_size=min(slots, PROCESSES_MAX))
         await asyncio.to_thread(self._boot)
@@ -172,8 +172,8 @@ class CeleryClient(AsyncClient):
             slots = min(slots, self.settings.process_pool_size)
         elif self._controller.pool.kind == "solo":
             slots = 1
-        self._controller.consumer.select([one.queue for one in options])
-        if self._tick_queue and all(one.queue != self._tick_queue for one in options):
+        self._controller.consumer.select([option.queue for option in options])
+        if self._tick_queue and all(option.queue != self._tick_queue for option in options):
             reserved = int(max_workers is not None)
             options.append(
                 QueueOptions(queue=self._tick_queue, max_workers=1, min_workers=reserved)
@@ -244,9 +244,8 @@ class CeleryClient(AsyncClient):
         saved = "{}"
         while True:
             await asyncio.sleep(TOTALS_INTERVAL_S)
-            with suppress(
-                DatabaseError
-            ):  # the heartbeat reports it, and the next round repeats this
+            # The heartbeat reports database errors, and the next iteration tries again.
+            with suppress(DatabaseError):
                 if runtime_id != self._worker.runtime_id:
                     runtime_id, saved = await self._register(about), "{}"
                 if (totals := json.dumps(self._handlers.totals)) != saved:

@@ -105,7 +105,7 @@ class JobAdmin(_Pages):
 
     def _list(self, request: Any) -> Any:
         try:
-            found = _search(request)
+            query = _search(request)
         except ValidationError as error:
             messages.error(request, str(error))
             return self._render(request, "jobs", "Jobs")
@@ -114,9 +114,9 @@ class JobAdmin(_Pages):
             every = "all" in request.POST
             if not action or not (ids or every):
                 return self._nothing_selected(request)
-            q = found.frozen if every else f"id:{','.join(ids)}"
+            q = query.frozen if every else f"id:{','.join(ids)}"
             return self._redirect("job_operation", action=action, q=q)
-        rows, cursor = _run(jobs.page, found.filter, cursor=request.GET.get("cursor"))
+        rows, cursor = _run(jobs.page, query.filter, cursor=request.GET.get("cursor"))
         operations, _ = _run(operations_page, limit=OPERATIONS_MAX_ROWS)
         return self._render(
             request,
@@ -125,10 +125,10 @@ class JobAdmin(_Pages):
             columns=("ID", "Kind", "Queue", "State", "Priority", "Attempts", "Run at"),
             rows=rows,
             cursor=cursor,
-            states={state: found.having("state", f"state:{state}") for state in JobState},
+            states={state: query.having("state", f"state:{state}") for state in JobState},
             actions=self._bulk_actions(request),
             stops=_run(stopped_keys.of_all_keys),
-            operations=[{**one, "headline": headline(one)} for one in operations],
+            operations=[{**row, "headline": headline(row)} for row in operations],
         )
 
     def _detail(self, request: Any, job_id: int) -> Any:
@@ -145,19 +145,19 @@ class JobAdmin(_Pages):
 
     def _operation(self, request: Any) -> Any:
         """Show the fields of an operation, then its preview, and submit it on confirmation."""
-        kind, found = kinds.get(request.GET.get("action")), _search(request)
+        kind, query = kinds.get(request.GET.get("action")), _search(request)
         if not _may_submit(request, kind):
             raise PermissionDenied
         form = _SpecForm(kind, request.GET)
-        page = {"form": form, "selection": search_text.sentence(found.filter)}
+        page = {"form": form, "selection": search_text.sentence(query.filter)}
         if form.is_valid():
-            operation = kind.name, found.filter, form.spec.to_json()
+            operation = kind.name, query.filter, form.spec.to_json()
             if request.method == "POST" and _submitted(request, *operation):
                 return self._redirect("job_changelist")
-            seen = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
-            command = form.spec.command(seen["total_matched"])
-            page |= {"preview": seen, "command": command, "key": uuid4()}
-            page["facts"] = preview_outline(seen).facts
+            plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
+            command = form.spec.command(plan["total_matched"])
+            page |= {"preview": plan, "command": command, "key": uuid4()}
+            page["facts"] = preview_outline(plan).facts
         return self._render(request, "operation", kind.title, about=kind.__doc__, **page)
 
 
@@ -219,7 +219,7 @@ class _SpecForm(forms.Form):
         self._kind = kind
         for name, field in schema["properties"].items():
             values = {**field, **field.get("anyOf", [{}])[0]}.get("oneOf", ())
-            choices = [(one["const"], one["title"]) for one in values]
+            choices = [(choice["const"], choice["title"]) for choice in values]
             self.fields[name] = forms.CharField(
                 label=field["title"],
                 help_text=field.get("description", ""),
@@ -231,8 +231,10 @@ class _SpecForm(forms.Form):
         try:
             self.spec = self._kind.parse_form({k: v for k, v in self.cleaned_data.items() if v})
         except ValidationError as error:
-            for one in error.fields:
-                self.add_error(one.field if one.field in self.fields else None, one.message)
+            for problem in error.fields:
+                self.add_error(
+                    problem.field if problem.field in self.fields else None, problem.message
+                )
 
 
 def _needs_no_input(kind: type[kinds.Kind]) -> bool:
@@ -269,11 +271,11 @@ def _submitted(request: Any, *operation: Any) -> bool:
 
 
 def _search(request: Any) -> search.Search:
-    found = search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
+    query = search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
     if request.method == "GET":
-        for warning in found.warnings(get_current_timezone()):
+        for warning in query.warnings(get_current_timezone()):
             messages.warning(request, warning)
-    return found
+    return query
 
 
 def _mask() -> Mask:
@@ -285,7 +287,9 @@ def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
     if hasattr(settings, "TASKS"):
         from awa.contrib.django.clients import backends, connection_string
 
-        url = connection_string(next((one.database for one in backends()), DEFAULT_DB_ALIAS))
+        url = connection_string(
+            next((backend.database for backend in backends()), DEFAULT_DB_ALIAS)
+        )
     else:  # a Celery project may lack Django's tasks framework
         url = conninfo_of(connections[DEFAULT_DB_ALIAS])
 

@@ -80,11 +80,11 @@ def retries(*, max_attempts: int | None = None, backoff: Backoff | None = None) 
         if not isinstance(task, Task):
             raise invalid_field("task", f"got {task!r}", hint="put @retries(…) above @task")
         options: dict[str, Any] = {"max_attempts": max_attempts, "backoff": backoff}
-        given = {name: value for name, value in options.items() if value is not None}
+        overrides = {name: value for name, value in options.items() if value is not None}
         values: dict[str, Any] = {
-            one.name: getattr(task, one.name, None) for one in fields(AwaTask)
+            attribute.name: getattr(task, attribute.name, None) for attribute in fields(AwaTask)
         }
-        return cast("T", AwaTask(**values | given))
+        return cast("T", AwaTask(**values | overrides))
 
     return with_options
 
@@ -174,7 +174,9 @@ class AwaBackend(BaseTaskBackend):
         ]
 
     def _eager(self) -> Any:
-        return next((one._eager for one in clients[self.database] if one._eager is not None), None)
+        return next(
+            (client._eager for client in clients[self.database] if client._eager is not None), None
+        )
 
     def _job(self, result_id: str) -> Job[Any] | None:
         if not (result_id.isascii() and result_id.isdigit() and 0 < int(result_id) <= JOB_ID_MAX):
@@ -199,8 +201,8 @@ def draft(task: Any, /, *args: object, **kwargs: object) -> Draft[Any]:
 
 def backoff_of(task: Any) -> DelayOf:
     """Return the backoff of a task or its backend, so that another backend's never applies."""
-    own = check_backoff(getattr(task, "backoff", None))
-    return own or getattr(task.get_backend(), "backoff", None) or (lambda attempt, error: None)
+    backoff = check_backoff(getattr(task, "backoff", None))
+    return backoff or getattr(task.get_backend(), "backoff", None) or (lambda attempt, error: None)
 
 
 def awa_priority(priority: int) -> int:

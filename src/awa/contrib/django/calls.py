@@ -32,16 +32,16 @@ from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
 from awa.core.tasks.task import Handler, Task
 
 
-def published(backends: Sequence[AwaBackend], known: set[str]) -> Iterator[Task[Any]]:
+def published(backends: Sequence[AwaBackend], known_kinds: set[str]) -> Iterator[Task[Any]]:
     """Yield the imported tasks of these backends, except the known kinds."""
     by_alias = {backend.alias: backend for backend in backends}
-    for path in task_paths - known:
+    for path in task_paths - known_kinds:
         try:
-            found = find_task(path)
+            task = find_task(path)
         except (ImportError, TerminalError):  # its jobs report that
             continue
-        if backend := by_alias.get(found.backend):
-            yield replace(task_at(path), defaults=backend.job_options(found))
+        if backend := by_alias.get(task.backend):
+            yield replace(task_at(path), defaults=backend.job_options(task))
 
 
 def _imported(kind: str) -> Any:
@@ -68,9 +68,9 @@ def _find_without_event_loop(kind: str) -> Any:
 
 def task_at(kind: str) -> Task[Any]:
     """Return the task with this path. Raises ImportError, or TerminalError if it isn't a task."""
-    found = _imported(kind)
-    is_async = iscoroutinefunction(found.func)
-    handler: Handler[Any] = _async_handler(found) if is_async else _handler(found)
+    task = _imported(kind)
+    is_async = iscoroutinefunction(task.func)
+    handler: Handler[Any] = _async_handler(task) if is_async else _handler(task)
     return Task(
         kind=kind,
         args_type=dict,
@@ -78,7 +78,7 @@ def task_at(kind: str) -> Task[Any]:
         queue=None,
         is_async=is_async,
         decode=decoder(dict),
-        backoff=backoff_of(found),
+        backoff=backoff_of(task),
     )
 
 
@@ -149,15 +149,15 @@ class _Call:
         if isinstance(value, RetryAfter | Snooze | Cancel):
             return value
         try:
-            kept = normalize_json(value)
-            refuse_not_finite({"result": kept})
+            normalized = normalize_json(value)
+            refuse_not_finite({"result": normalized})
         except (TypeError, ValueError, RecursionError) as problem:
             # A retry would repeat the finished work.
             raise _final(type(problem), f"the task's result isn't JSON: {problem}") from problem
-        encode_result(kept)  # raises here, so that the signal reports the failure
+        encode_result(normalized)  # raises here, so that the signal reports the failure
         self._ended(TaskResultStatus.SUCCESSFUL)
-        set_return_value(self.result, kept)
-        return kept
+        set_return_value(self.result, normalized)
+        return normalized
 
     def raised(self, problem: BaseException) -> bool:
         """Return whether this was the last attempt."""

@@ -248,6 +248,6 @@ def make_client(alias: str = DEFAULT_DB_ALIAS) -> DjangoClient:
     postgresql(alias)
     client = DjangoClient()
     client._connector = _Connector(alias)
-    client.tasks = DjangoTasks([one for one in backends() if one.database == alias])
+    client.tasks = DjangoTasks([backend for backend in backends() if backend.database == alias])
     clients[alias].add(client)
     return client

@@ -72,7 +72,7 @@ def closing_in_process(job: Job[Any]) -> Iterator[None]:
 
 def _close_old() -> None:
     used = connections.all(initialized_only=True)
-    if not any(getattr(one, "force_debug_cursor", False) for one in used):  # assertNumQueries
+    if not any(getattr(conn, "force_debug_cursor", False) for conn in used):  # assertNumQueries
         reset_queries()
     for connection in used:
         if not connection.in_atomic_block:  # such as that of a TestCase that runs a job

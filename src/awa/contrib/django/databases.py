@@ -22,8 +22,8 @@ def backends() -> list[AwaBackend]:
     from awa.contrib.django.backend import AwaBackend
     from awa.contrib.django.library import task_backends
 
-    found = [task_backends[alias] for alias in sorted(task_backends, key="default".__ne__)]
-    return [backend for backend in found if isinstance(backend, AwaBackend)]
+    configured = [task_backends[alias] for alias in sorted(task_backends, key="default".__ne__)]
+    return [backend for backend in configured if isinstance(backend, AwaBackend)]
 
 
 def is_in_use(alias: str) -> bool:

@@ -37,7 +37,7 @@ else:
 class DjangoTasks(Tasks):
     """Finds Django's tasks by path. Tasks that are registered with the client come first."""
 
-    __slots__ = ("_backends", "_found")
+    __slots__ = ("_backends", "_imported")
     knows_all = False
 
     def __init__(self, backends: Sequence[AwaBackend] = ()) -> None:
@@ -51,16 +51,16 @@ class DjangoTasks(Tasks):
         self.add_middleware(closing_middleware)
         # A module of tasks may import models before it imports the client.
         self.process_setup.append(_ProcessSetup())
-        self._found: dict[str, Task[Any]] = {}
+        self._imported: dict[str, Task[Any]] = {}
         self.process_contexts.append(closing_in_process)
 
     def get(self, kind: str) -> Task[Any] | None:
         """Return the task of a kind. Raises ImportError for an unknown path, TerminalError if it
         isn't a task.
         """
-        task = super().get(kind) or self._found.get(kind)
+        task = super().get(kind) or self._imported.get(kind)
         if task is None and "." in kind:
-            task = self._found[kind] = self._import(kind)
+            task = self._imported[kind] = self._import(kind)
         return with_orm_thread(task) if task and task.is_async else task
 
     def need(self, kind: str) -> Task[Any]:
@@ -69,7 +69,7 @@ class DjangoTasks(Tasks):
             self.get(kind)
         except (ImportError, TerminalError) as problem:
             raise self.unknown(kind) from problem
-        return self._found.get(kind) or super().need(kind)
+        return self._imported.get(kind) or super().need(kind)
 
     def _import(self, kind: str) -> Task[Any]:
         try:
@@ -88,12 +88,12 @@ class DjangoTasks(Tasks):
 
     def published(self) -> list[Task[Any]]:
         """Return the client's tasks, and those of its backends that have been imported."""
-        known = {task.kind for task in self}
-        return [*self, *(calls.published(self._backends, known) if self._backends else ())]
+        kinds = {task.kind for task in self}
+        return [*self, *(calls.published(self._backends, kinds) if self._backends else ())]
 
     def queues(self) -> set[str]:
         """Return the queues in TASKS, and those that tasks name."""
-        named = ({*one.queues, *named_queues[one.database]} for one in self._backends)
+        named = ({*backend.queues, *named_queues[backend.database]} for backend in self._backends)
         return super().queues().union(*named)
 
 

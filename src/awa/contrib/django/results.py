@@ -41,10 +41,10 @@ STATUS: Final = {
 
 def find_task(kind: str) -> Any:
     """Return the task with this path. Raises ImportError, or TerminalError if it isn't a task."""
-    found = import_string(kind)
-    if not isinstance(found, Task):
+    task = import_string(kind)
+    if not isinstance(task, Task):
         raise TerminalError(f"{kind} is not a task of Django, so it is not run")
-    return found
+    return task
 
 
 def is_call(job: Job[Any], alias: str) -> bool:
@@ -57,7 +57,9 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
 
     `positional` lists these names in order, and `args` contains the values that have no name.
     """
-    parameters = list(signature_of(task.func).parameters.values())[int(task.takes_context) :]
+    parameters = list(signature_of(task.func).parameters.values())
+    if task.takes_context:
+        parameters = parameters[1:]
     named = {}
     for parameter, value in zip(parameters, args, strict=False):
         if parameter.kind > parameter.POSITIONAL_OR_KEYWORD or parameter.name in kwargs:

@@ -13,12 +13,12 @@ _SEARCHES: Final = {"key_halted": "is:halting", "key_blocked": "is:sequential st
 async def of_all_keys(conn: Connection) -> list[Row]:
     """Return a note for each cause that stops keys."""
     notes = []
-    for found in halt_findings.about_halts(await run_query(conn, halt_findings.query())):
+    for finding in halt_findings.about_halts(await run_query(conn, halt_findings.query())):
         repair: Row = {}
-        if found.job_id and (search := _SEARCHES.get(found.code)):
-            search += f" cause:{found.subject}" if found.subject else ""
-            repair = await _repair(conn, found.job_id) | {"q": search}
-        notes.append({"title": found.title, "next_step": found.next_step, **repair})
+        if finding.job_id and (search := _SEARCHES.get(finding.code)):
+            search += f" cause:{finding.subject}" if finding.subject else ""
+            repair = await _repair(conn, finding.job_id) | {"q": search}
+        notes.append({"title": finding.title, "next_step": finding.next_step, **repair})
     return notes
 
 

@@ -73,18 +73,18 @@ class Child(Generic[T_co]):
         digests = replay.digests.setdefault(self.name, [])
         digests += [b""] * (self.number - len(digests))  # an inline step may have the same name
         try:
-            digests[-1] = digest_of(given := arguments())
+            digests[-1] = digest_of(values := arguments())
             if self.place and (
-                (self.place[1].child_count or 0) <= CHUNK_CALLS or not are_scalars(given.values())
+                (self.place[1].child_count or 0) <= CHUNK_CALLS or not are_scalars(values.values())
             ):
-                replay.arguments[self.key] = given
+                replay.arguments[self.key] = values
             if self.place is None:  # now, because the arguments may change before the `await`
                 self.job = prepare()
                 replay.expect_await(self.key, self)
                 if "unique_opts" in self.job.options:
                     hint = "remove that option, or enqueue the job in an awa.step"
-                    why = "a child can't be unique or debounced"
-                    raise invalid_field("unique_opts", why, hint=hint)
+                    reason = "a child can't be unique or debounced"
+                    raise invalid_field("unique_opts", reason, hint=hint)
         except ValidationError as problem:
             remedy = problem.hint or "correct the call"
             replay.refuse(f"step {self.key} can't start: {problem.message}", remedy)
@@ -179,9 +179,11 @@ async def time_children(replay: Replay, host: Host) -> None:
     replay.untimed.clear()
     ids = {wait: wait.entry.child_ids()[-TIMED_MAX_CHILDREN:] for wait in waits}
     if ids:
-        times = await host.ended_at([job_id for some in ids.values() for job_id in some])
-        for wait, some in ids.items():
-            wait.ended_s = min(max(times.get(job_id, ENDED_S) for job_id in some), replay.clock())
+        times = await host.ended_at([job_id for child_ids in ids.values() for job_id in child_ids])
+        for wait, child_ids in ids.items():
+            wait.ended_s = min(
+                max(times.get(job_id, ENDED_S) for job_id in child_ids), replay.clock()
+            )
         replay.events.reorder(waits)
 
 
@@ -233,8 +235,8 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             )
         result_reader_of(replay, first)  # before the job runs in vain
         try:
-            given = [call.job for call in series if call.job is not None]
-            jobs = as_children(replay, given, link=_link(replay))
+            prepared = [call.job for call in series if call.job is not None]
+            jobs = as_children(replay, prepared, link=_link(replay))
         except ValidationError as problem:
             remedy = "children inherit the tags of their workflow, so use fewer"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
@@ -248,10 +250,13 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             entry.digest = _digest(replay, first, first.number, len(series))
         entry.function, entry.compensates = first.task.kind, replay.is_compensating()
         if replay.unreached.entries or replay.unreached.displaced:
-            each = replay.digests[first.name][first.number - 1 : series[-1].number]
-            alike = {combined(each), *(combined([one]) for one in each)}
+            call_digests = replay.digests[first.name][first.number - 1 : series[-1].number]
+            candidates = {
+                combined(call_digests),
+                *(combined([call_digest]) for call_digest in call_digests),
+            }
             names = (first.task.kind, *first.task.aliases)
-            signatures = [(name, digest) for name in names for digest in alike]
+            signatures = [(name, digest) for name in names for digest in candidates]
             for recorded in filter(None, map(replay.unreached.displaced.get, signatures)):
                 if not first.is_named:
                     replay.stop(repeat_error(first.key, recorded))
@@ -310,8 +315,8 @@ def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
 
 def _named_digests(replay: Replay, call: Child[Any], first: int, count: int) -> list[int]:
     """Return the digest of consecutive calls, and one that doesn't depend on their order."""
-    each = replay.digests[call.name][first - 1 : first - 1 + count]
-    return [combined(each), combined(sorted(each))]
+    digests = replay.digests[call.name][first - 1 : first - 1 + count]
+    return [combined(digests), combined(sorted(digests))]
 
 
 def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
@@ -349,8 +354,8 @@ def _check_call(replay: Replay, call: Child[Any], first: int, entry: Entry) -> N
         _check_order(replay, call, _named_digests(replay, call, first, count), entry)
     if entry.digest is None or _digest(replay, call, first, count) == entry.digest:
         return
-    each = enumerate(replay.digests[call.name][first - 1 : first - 1 + count], first)
-    calls = [replay.arguments.get(f"{call.name}#{number}", digest) for number, digest in each]
+    digests = enumerate(replay.digests[call.name][first - 1 : first - 1 + count], first)
+    calls = [replay.arguments.get(f"{call.name}#{number}", digest) for number, digest in digests]
     if call.task.signature and are_recorded(calls, call.task.signature._defaults, entry.digest):
         return
     if call.is_named:
@@ -384,8 +389,8 @@ def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
         failure = _GIVEN_UP if ended.failures is None else ended.failures.get(job_id)
         if failure is not None:
             state, kind, error = map(failure.get, ("state", "kind", "error"))
-            found = ChildFailure(call.key, job_id, state or "failed", kind, error)
-            results.append(ChildFailed([found]))
+            child_failure = ChildFailure(call.key, job_id, state or "failed", kind, error)
+            results.append(ChildFailed([child_failure]))
             unhandled[entry.key] = ended.handled
         else:
             results.append(value_of(replay, call, entry, job_id))

@@ -46,13 +46,13 @@ def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any)
         recorded.append(entry.noted("details"))
     source = to_json(document) if recorded else text
     value = reduce(restored, recorded, read(source))
-    kept, details = _defaults_to_keep(value, source, read, adapter)
+    defaults, details = _defaults_to_keep(value, source, read, adapter)
     if private_of(value):
         again = reduce(restored, recorded, read(source))
         if private := differences(value, private_of(again)):
             details["private"] = private
-    if kept or details:
-        entry = Entry(key, "handled", value=to_json(kept), notes=as_notes(details=details))
+    if defaults or details:
+        entry = Entry(key, "handled", value=to_json(defaults), notes=as_notes(details=details))
         entries[key] = replay.new[key] = entry
     return value
 

@@ -108,18 +108,18 @@ class Step(Call[T_co]):
         self, function: Any, args: tuple[Any, ...], kwargs: Mapping[str, Any], options: _Options
     ) -> None:
         replay = current_replay("awa.step")
-        known = replay.workflow.functions.get(function) if type(function) is FunctionType else None
-        super().__init__(replay, options._name or (known.name if known else name_of(function)))
-        found: StepFunction = known or self._describe(replay, function)
-        self._identity, self.reader, self.is_async = found.identity, found.reader, found.is_async
-        self.takes_transaction = found.takes_transaction
+        cached = replay.workflow.functions.get(function) if type(function) is FunctionType else None
+        super().__init__(replay, options._name or (cached.name if cached else name_of(function)))
+        info: StepFunction = cached or self._describe(replay, function)
+        self._identity, self.reader, self.is_async = info.identity, info.reader, info.is_async
+        self.takes_transaction = info.takes_transaction
         self.function: Callable[..., Any] = function
         self.args, self.kwargs, self._options = args, kwargs, options
         self._digest = call_digest(args, kwargs)
         self._has_objects = not are_scalars(args) or not are_scalars(kwargs.values())
         if self._has_objects:
             self._identity = with_objects(self._identity, (*args, *kwargs.values()))
-        self._is_plain = known is not None and not self._has_objects
+        self._is_plain = cached is not None and not self._has_objects
         self._held = None if self._is_plain else held_values(function, (*args, *kwargs.values()))
         self._arguments: Snapshot | None = None  # before the step, while its changes are needed
         self._objects: Held | None = None  # likewise
@@ -137,14 +137,14 @@ class Step(Call[T_co]):
             remedy = "write awa.step(function, argument), not awa.step(function(argument))"
             replay.refuse(f"step {self.key} is not a function", remedy)
         try:
-            found = step_function(function, replay.workflow)
+            info = step_function(function, replay.workflow)
         except ValueError as problem:
             remedy = "annotate its result with a type that exists at run time and fits JSON"
             replay.refuse(f"the result of step {self.key} can't be stored: {problem}", remedy)
-        if found.takes_transaction and not is_async(unwrapped(function)):
+        if info.takes_transaction and not is_async(unwrapped(function)):
             replay.workflow.functions.pop(function, None)
             replay.refuse(f"step {self.key} takes a transaction", "define it with `async def`")
-        return found
+        return info
 
     async def _result(self, replay: Replay) -> T_co:
         if not self.has_ended and not self.waiters:
@@ -193,9 +193,9 @@ class Step(Call[T_co]):
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
         """Do what the workflow has seen of the step besides its outcome."""
         self._arguments = self._objects = None
-        what = f"a value that step {self.key} has put into its arguments"
+        description = f"a value that step {self.key} has put into its arguments"
         arguments.apply(
-            entry.noted("changes") or [], partial(lost, what), entry.id, replay.repeated
+            entry.noted("changes") or [], partial(lost, description), entry.id, replay.repeated
         )
         if (followers := entry.noted("followers")) and replay.host is not None:
             replay.host.add_followers([read_job(text) for text in followers])
@@ -243,20 +243,20 @@ class Step(Call[T_co]):
             replay.originals.note_compared(replay.job.id, self.key)
         unreached, call = replay.unreached, (entry.function, entry.digest)
         if entry.function is not None and entry.function != self._identity:
-            was, now = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
-            if was != now and self._options._name is None:
-                if (call_now := successor(entry, now, self.function, replay.workflow)) is None:
+            old, new = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
+            if old != new and self._options._name is None:
+                if (new_call := successor(entry, new, self.function, replay.workflow)) is None:
                     hint = (
                         f"{NEW_NAME}; if only the function has changed, write "
                         f"awa.step.options(name={self.name!r})"
                     )
-                    replay.differs(self.key, f"has run {was}, but now calls {now}", hint)
+                    replay.differs(self.key, f"has run {old}, but now calls {new}", hint)
                     return
-                unreached.taken_over[self.key] = call_now
+                unreached.taken_over[self.key] = new_call
             self._refuse_displaced(replay)
             # No other call can claim the entry of a function that has moved or is gone.
             is_gone = self.key in unreached.taken_over or (
-                was != now
+                old != new
                 and function_of(entry)[1] not in replay.names.definitions | replay.names.identifiers
             )
             if not is_gone:
@@ -325,7 +325,7 @@ class Step(Call[T_co]):
         entry, token = self.new_entry(), CURRENT_REPLAY.set(None)
         self.threads: set[Future[None]] = set()
         self.followers: list[NewJob] = self.followers if self._has_run else []
-        self._has_run, own = True, CURRENT_STEP.set(self)
+        self._has_run, step_token = True, CURRENT_STEP.set(self)
         state = state_of(self, replay.workflow) if replay.unreached.displacing else None
         try:
             call = partial(self._call, replay, host, entry)
@@ -345,12 +345,11 @@ class Step(Call[T_co]):
         finally:
             try:
                 CURRENT_REPLAY.reset(token)
-                CURRENT_STEP.reset(own)
+                CURRENT_STEP.reset(step_token)
             except ValueError:  # the garbage collector closes it in another context
                 pass
-        if state is not None and state != state_of(
-            self, replay.workflow
-        ):  # then it identifies no call
+        # State that the step itself changes can't identify a call.
+        if state is not None and state != state_of(self, replay.workflow):
             replay.unreached.displacing.clear()
         if entry.key == self.key:
             self._arguments = self._objects = None
@@ -407,8 +406,8 @@ class Step(Call[T_co]):
         try:
             changes = self._arguments and self._arguments.changes(arguments)
         except Exception as problem:  # a retry would repeat the finished step
-            what = f"step {self.key} has changed its arguments in a way that can't be stored"
-            replay.refuse(f"{what}: {reason_of(problem)}", "change a copy")
+            message = f"step {self.key} has changed its arguments in a way that can't be stored"
+            replay.refuse(f"{message}: {reason_of(problem)}", "change a copy")
         added = replay.followers()  # a test's eager jobs have run in the step, too
         return as_notes(
             details=details,

@@ -154,11 +154,11 @@ class _Continue(Call[NoReturn]):
         super().__init__(replay, "continue_as_new")
         signature, task = replay.workflow.signature, replay.tasks.need(replay.job.kind)
         try:
-            given = signature.bind(args, kwargs)
-            shape = signature.shape(given, (args, kwargs))
-            values, text, shape = signature.encode(given, shape, is_call=True)
+            arguments = signature.bind(args, kwargs)
+            shape = signature.shape(arguments, (args, kwargs))
+            values, text, shape = signature.encode(arguments, shape, is_call=True)
             accepts = argument_annotation(signature).accepts
-            for name, value in given.items():
+            for name, value in arguments.items():
                 is_plain = arrival.is_plain([value]) and arrival.has_text_keys(value)
                 read = values[name]
                 if not is_plain and not accepts(value, restore(read, details_of(value, read))):

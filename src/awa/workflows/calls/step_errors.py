@@ -31,9 +31,9 @@ def write_error(error: TerminalError) -> bytes:
     stored: dict[str, Any] = {"kind": kind.__qualname__, "module": kind.__module__, "error": text}
     stored |= {"attributes": {}, "typed": {}, "lost": []}
     slots = [name for base in kind.__mro__ for name in getattr(base, "__slots__", ())]
-    held = {name: getattr(error, name) for name in slots if hasattr(error, name)} | vars(error)
-    for name, value in (held | ({} if error.args == (text,) else {"args": error.args})).items():
-        if _comes_back(value, from_json):
+    fields = {name: getattr(error, name) for name in slots if hasattr(error, name)} | vars(error)
+    for name, value in (fields | ({} if error.args == (text,) else {"args": error.args})).items():
+        if _round_trips(value, from_json):
             stored["attributes"][name] = value
         elif (typed := typed_if_exact(value)) is not None:
             stored["typed"][name] = typed
@@ -42,7 +42,7 @@ def write_error(error: TerminalError) -> bytes:
     return to_json(stored)
 
 
-def _comes_back(value: object, read: Any) -> bool:
+def _round_trips(value: object, read: Any) -> bool:
     try:
         return is_same(value, read(encode_result(value)))
     except TerminalError:
@@ -75,24 +75,24 @@ def _class_named(name: str, module: str, users: Sequence[str]) -> type[TerminalE
     by_module = {kind.__module__: kind for kind in kinds if kind.__qualname__ == name}
     if module in by_module:
         return by_module[module]
-    known = [getattr(sys.modules.get(user), name, None) for user in (module, *users)]
-    fitting = [kind for kind in by_module.values() if kind in known]
+    imported = [getattr(sys.modules.get(user), name, None) for user in (module, *users)]
+    fitting = [kind for kind in by_module.values() if kind in imported]
     if len(candidates := fitting or list(by_module.values())) == 1:
         return candidates[0]
     if not candidates:
         raise ValueError(f"no TerminalError is named {name}")
-    homes = " and ".join(sorted(kind.__module__ for kind in candidates))
-    raise ValueError(f"{module} no longer has {name}, and {homes} each have a class of that name")
+    modules = " and ".join(sorted(kind.__module__ for kind in candidates))
+    raise ValueError(f"{module} no longer has {name}, and {modules} each have a class of that name")
 
 
-def lost(what: str) -> Unavailable:
+def lost(description: str) -> Unavailable:
     """Return what stands for a value that couldn't be stored. Using it fails the workflow."""
-    return Unavailable(partial(_refuse_lost, what))
+    return Unavailable(partial(_refuse_lost, description))
 
 
-def _refuse_lost(what: str) -> NoReturn:
+def _refuse_lost(description: str) -> NoReturn:
     problem = WorkflowError(
-        f"{what} can't be stored",
+        f"{description} can't be stored",
         hint=f"use JSON values, times, decimals, enums or dataclasses for it; {RETRY_HINT}",
     )
     if (replay := CURRENT_REPLAY.get()) is not None:

@@ -65,12 +65,12 @@ class Call(Wait, Generic[T_co]):
         """Take a new key for each time that this call has failed its workflow."""
         if self.key + OUTCOME not in replay.journal.entries:
             return
-        entries, own, retries = replay.journal.entries, self.key, 0
+        entries, first_key, retries = replay.journal.entries, self.key, 0
         while (end := entries.get(self.key + OUTCOME)) is not None and end.value == UNHANDLED:
             if end.type == "signal":  # its payload
                 return
             retries += 1
-            self.key = f"{own}/{self.name}#{retries}"
+            self.key = f"{first_key}/{self.name}#{retries}"
             replay.unreached.entries.pop(self.key, None)
 
 
@@ -234,10 +234,10 @@ class _Receive(Call[T_co]):
     def _note_unread(self, replay: Replay, signal: Signal, problem: ValueError) -> None:
         self._unread[signal.id] = signal
         if not signal.was_skipped:
-            signals, why = replay.journal.signals, to_json(str(problem))
+            signals, reason = replay.journal.signals, to_json(str(problem))
             signals[signals.index(signal)] = signal._replace(was_skipped=True)
             key = f"{self.key}{OUTCOME}{signal.id}"
-            replay.add(Entry(key, "rejected", value=why, signal_id=signal.id, function=RECEIVE))
+            replay.add(Entry(key, "rejected", value=reason, signal_id=signal.id, function=RECEIVE))
             if replay.host is not None:
                 message = "job %d skips signal %d in step %s, and keeps it for later, because %s"
                 log.warning(message, replay.job.id, signal.id, self.key, problem)
@@ -257,10 +257,10 @@ class _Receive(Call[T_co]):
         return self._end is None and self._signal(replay) is not None
 
     def ends_receives(self, replay: Replay) -> bool:
-        if self._end is not None or self._until_s is None or not replay.may_look:
+        if self._end is not None or self._until_s is None or not replay.can_poll:
             return False
-        has_looked = replay.listening.has_looked(self._name, self._until_s)
-        return not has_looked and self._signal(replay) is None
+        has_polled = replay.listening.has_polled(self._name, self._until_s)
+        return not has_polled and self._signal(replay) is None
 
     def note_parked(self, replay: Replay) -> None:
         replay.listening.add(self._name)

@@ -71,7 +71,10 @@ class Report:
         self.unfit += "problem" in severities
         self.doubtful += "warning" in severities and "problem" not in severities
         self.undecided += any(remark.type == "undecided" for remark in remarks)
-        keyed = {(job["kind"], one.type, _NUMBERS.sub("", one.step)): one for one in remarks[::-1]}
+        keyed = {
+            (job["kind"], remark.type, _NUMBERS.sub("", remark.step)): remark
+            for remark in remarks[::-1]
+        }
         for key, remark in keyed.items():
             about = {"kind": key[0], "severity": SEVERITIES[remark.type], "step": key[2]}
             new = remark._asdict() | about | {"workflows": 0, "ids": []}
@@ -100,17 +103,17 @@ async def check(borrow: Borrow, tasks: Tasks, ids: list[int], report: Report) ->
         batch = ids[start : start + BATCH_JOBS]
         async with borrow() as conn, snapshot(conn):
             jobs = await run.rows(conn, "workflows/open_jobs", {"ids": int8_array(batch)})
-            known = {
+            runnable = {
                 job["id"]: (task, task.handler)
                 for job in jobs
                 if (task := by_kind.get(job["kind"])) and isinstance(task.handler, Workflow)
             }
-            limits = {job_id: workflow.max_bytes for job_id, (_, workflow) in known.items()}
+            limits = {job_id: workflow.max_bytes for job_id, (_, workflow) in runnable.items()}
             journals = await load_journals(conn, limits)
         for job in jobs:
             remarks = [Remark("missing", detail="the client has no workflow of this kind")]
-            if job["id"] in known:
-                replaying = _replay(tasks, *known[job["id"]], job, journals.pop(job["id"]))
+            if job["id"] in runnable:
+                replaying = _replay(tasks, *runnable[job["id"]], job, journals.pop(job["id"]))
                 remarks = await asyncio.create_task(replaying)  # which has its own current job
             report.add(job, remarks)
         yield len(batch)

@@ -17,8 +17,8 @@ from awa.workflows.journal import Entry
 
 Replay: TypeAlias = Any  # which is built on this module
 
-LOOK_FIRST_S: Final = 0.05
-LOOK_MAX_S: Final = 1.0
+POLL_FIRST_S: Final = 0.05
+POLL_MAX_S: Final = 1.0
 LONG_WAIT_S: Final = 5.0
 
 log = Log("awa.worker")
@@ -34,12 +34,12 @@ def new_losers(replay: Replay, *, is_call: bool) -> list[Entry]:
         while branch.group is not None:
             branch = branch.group.parent
             entries += branch.unhandled
-    known = replay.journal.entries
-    if any(entry.waits_for_children and entry.key in known for entry in entries):
+    recorded = replay.journal.entries
+    if any(entry.waits_for_children and entry.key in recorded for entry in entries):
         replay.events.note_losers(
-            max(known[entry.key].id for entry in entries if entry.key in known)
+            max(recorded[entry.key].id for entry in entries if entry.key in recorded)
         )
-    return [entry for entry in entries if entry.waits_for_children and entry.key not in known]
+    return [entry for entry in entries if entry.waits_for_children and entry.key not in recorded]
 
 
 def stop_for_losers(replay: Replay, losers: list[Entry]) -> None:
@@ -66,7 +66,7 @@ async def wait_for_losers(replay: Replay) -> None:
     """Record the entries that cancel children but no later ones, and wait for these children."""
     keys = replay.up_to_losers
     await replay.record_entries(replay.host, [replay.new[key] for key in keys if key in replay.new])
-    pause, warn_at_s = Backoff(LOOK_FIRST_S, LOOK_MAX_S), replay.clock() + LONG_WAIT_S
+    pause, warn_at_s = Backoff(POLL_FIRST_S, POLL_MAX_S), replay.clock() + LONG_WAIT_S
     while (await replay.host.load()).stopping_steps:
         if replay.clock() > warn_at_s:
             warn_at_s = inf

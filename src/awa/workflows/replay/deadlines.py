@@ -64,9 +64,8 @@ class Deadlines:
         self.has_expired = False
         # Each try of a block begins at the wait that has ended the previous one.
         self._starts: dict[asyncio.Timeout, set[str]] = defaultdict(set)
-        self._tries: dict[
-            str, int
-        ] = {}  # of blocks that have expired in a wait, by `forgiving` key
+        # The number of tries of each block that expired in a wait, by its `forgiving` key.
+        self._tries: dict[str, int] = {}
 
     def note(self, replay: Replay, branch: Branch, place: str, *, records: bool) -> None:
         """Find the ends of the blocks around a suspended branch. `records` adds new ones."""
@@ -140,18 +139,22 @@ class Deadlines:
         """Return the recorded order without the expiries that were taken back."""
         if not self._forgiven:
             return events
-        left, kept = self._forgiven.copy(), []
+        to_skip, remaining = self._forgiven.copy(), []
         for event in events:
-            if left[event]:
-                left[event] -= 1
+            if to_skip[event]:
+                to_skip[event] -= 1
             else:
-                kept.append(event)
-        return kept
+                remaining.append(event)
+        return remaining
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Keep the blocks' own timers from ending a wait for whose signal the workflow looks."""
-        timers = [(one.block, one.block.when()) for one in self.open if self._is_open(one)]
+        timers = [
+            (deadline.block, deadline.block.when())
+            for deadline in self.open
+            if self._is_open(deadline)
+        ]
         for block, _ in timers:
             block.reschedule(None)
         try:

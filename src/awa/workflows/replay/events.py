@@ -141,9 +141,9 @@ class Events:
 
     def _note_parked(self, branch: Branch) -> None:
         self._has_branched = self._has_branched or len(self.branches.open) > 1
-        if self._timeouts and (found := self._timeouts.get(_place(branch))):
-            timeout = branch, _place(branch), found[1]
-            heappush(self._recorded, (found[0], next(self._numbers), timeout))
+        if self._timeouts and (expiry := self._timeouts.get(_place(branch))):
+            timeout = branch, _place(branch), expiry[1]
+            heappush(self._recorded, (expiry[0], next(self._numbers), timeout))
         for wait in branch.awaited if type(branch.awaited) is list else ():
             wait.waiters.append(branch)
             if wait not in self.parked:
@@ -299,11 +299,11 @@ class Events:
         else:
             return False
         gives_up = wait is None or wait.ends_receives(replay)
-        if gives_up and replay.may_look and replay.listening.must_look(due_s):
+        if gives_up and replay.can_poll and replay.listening.must_poll(due_s):
             if replay.listening.is_held(replay):
                 return False
             with self.deadlines.paused():
-                await self.branches.guarded(replay.listening.look(replay))
+                await self.branches.guarded(replay.listening.poll(replay))
             return not replay.listening.is_held(replay)
         if wait is None:
             assert deadline is not None
@@ -347,7 +347,11 @@ class Events:
         """Return the paths of the branches whose recorded events wait for an added step."""
         waits = [subject for _, _, subject in self._recorded if isinstance(subject, Wait)]
         branches = [branch for wait in waits for branch in wait.waiters if branch.group]
-        return [one.path for one in branches if one.group and one.path != one.group.parent.path]
+        return [
+            branch.path
+            for branch in branches
+            if branch.group and branch.path != branch.group.parent.path
+        ]
 
     def skip(self, waits: Sequence[Wait]) -> int:
         """Let the branches of a probe go on without the ends of their calls. Returns how many."""

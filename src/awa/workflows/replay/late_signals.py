@@ -18,7 +18,7 @@ from awa.workflows.replay.wait import Wait
 Replay: TypeAlias = Any  # which is built on this module
 
 # While a sender's transaction is open, the workflow looks again after this time. A commit wakes it.
-LOOK_AGAIN_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 
 log = Log("awa.worker")
 
@@ -31,7 +31,7 @@ class Listening:
         # Since the latest record, with the time up to which a signal would have made a difference.
         self.given_up: dict[str, float] = {}
         self.held_until_s = 0.0  # no timer ends a receive before, because a sender hasn't committed
-        self._looked_s: dict[str, float] = {}
+        self._polled_s: dict[str, float] = {}
 
     def add(self, name: str) -> None:
         """Note that a branch waits for a signal."""
@@ -47,25 +47,25 @@ class Listening:
         """Note that a receive has ended without a signal."""
         self.given_up[name] = max(self.given_up.get(name, until_s), until_s)
 
-    def has_looked(self, name: str, since_s: float) -> bool:
+    def has_polled(self, name: str, since_s: float) -> bool:
         """Return whether the replay knows all signals with this name that were sent by a time."""
-        return self._looked_s.get(name, -inf) >= since_s
+        return self._polled_s.get(name, -inf) >= since_s
 
-    def must_look(self, due_s: float) -> bool:
-        """Return whether a timer has to wait for `look`."""
-        return not all(self.has_looked(name, due_s) for name in self.names)
+    def must_poll(self, due_s: float) -> bool:
+        """Return whether a timer has to wait for `poll`."""
+        return not all(self.has_polled(name, due_s) for name in self.names)
 
     def is_held(self, replay: Replay) -> bool:
         """Return whether timers have to wait, because a sender hasn't committed."""
         return bool(max(replay.clock(), replay.due_s) < self.held_until_s)
 
-    async def look(self, replay: Replay) -> None:
+    async def poll(self, replay: Replay) -> None:
         """Add the latest signals to the journal, or hold the timers."""
         now_s, names = max(replay.clock(), replay.due_s), list(self.names)
         if (signals := await replay.host.look(names, known_signals(replay), None)) is None:
-            self.held_until_s = max(replay.clock(), replay.due_s) + LOOK_AGAIN_S
+            self.held_until_s = max(replay.clock(), replay.due_s) + POLL_INTERVAL_S
             return
-        self._looked_s |= dict.fromkeys(names, now_s)
+        self._polled_s |= dict.fromkeys(names, now_s)
         if signals:
             replay.journal.signals = sorted([*replay.journal.signals, *signals])
             for wait in replay.events.parked:
@@ -85,7 +85,7 @@ class Listening:
         replay.awaited_signals = dict.fromkeys(names)
         replay.replay_at_s = 0.0
         if signals is None:
-            self.held_until_s = max(replay.clock(), replay.due_s) + LOOK_AGAIN_S
+            self.held_until_s = max(replay.clock(), replay.due_s) + POLL_INTERVAL_S
 
 
 def signalled(replay: Replay, branches: Iterable[Branch]) -> Wait | None:
@@ -118,7 +118,7 @@ def warn_of_lost_signal(replay: Replay, branch: Branch) -> None:
     """Warn if a branch is cancelled between receiving a signal and asking for the next."""
     cancelled = takewhile(lambda outer: outer.throw is not None, branch.lineage())
     name = next((outer.signal for outer in cancelled if outer.signal), None)
-    if name is not None and replay.may_look and not branch.awaited[0].is_receive:
+    if name is not None and replay.can_poll and not branch.awaited[0].is_receive:
         message = (
             "job %d (%s) cancels step %s, so its signal %r may not be handled; to handle each "
             "signal, put only awa.receive into the race or the timeout"
@@ -128,5 +128,5 @@ def warn_of_lost_signal(replay: Replay, branch: Branch) -> None:
 
 def known_signals(replay: Replay) -> list[int]:
     """Return the signals that a replay has seen, although the database keeps them as unreceived."""
-    taken = [entry.signal_id for entry in replay.new.values() if entry.signal_id is not None]
-    return [*taken, *(signal.id for signal in replay.journal.signals)]
+    consumed = [entry.signal_id for entry in replay.new.values() if entry.signal_id is not None]
+    return [*consumed, *(signal.id for signal in replay.journal.signals)]

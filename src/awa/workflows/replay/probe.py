@@ -47,7 +47,7 @@ async def probe(replay: Replay) -> None:
 def new_calls(replay: Replay) -> list[str]:
     """Return the keys of the calls that are about to start."""
     new = [*replay.new.values(), *(step.new_entry() for step in replay.steps)]
-    return [one.key for one in new if one.type in _CALLS and one.function not in MARKERS]
+    return [entry.key for entry in new if entry.type in _CALLS and entry.function not in MARKERS]
 
 
 def refusal_of_new_calls(replay: Replay) -> WorkflowChanged | None:
@@ -87,19 +87,22 @@ def evident_error(replay: Replay) -> WorkflowChanged | None:
     """Return the error for a recorded call that the function misses, whatever it does next."""
     unreached, branches = replay.unreached, replay.branches.open
     # These branches haven't had their turn.
-    waiting = (*(one.path for one in branches if waits_in_line(one)), *replay.events.held_paths())
+    waiting = (
+        *(branch.path for branch in branches if waits_in_line(branch)),
+        *replay.events.held_paths(),
+    )
     replaced = {key for key in unreached.replaced() if not key.startswith(waiting)}
     keys = unreached.suspects()
     return unreached.error([key for key in keys if key in replaced or not replay.names_call(key)])
 
 
 async def _run_ahead(replay: Replay) -> None:
-    root, left = replay.branches.root, len(replay.journal.entries) + PROBE_MAX_CALLS
+    root, budget = replay.branches.root, len(replay.journal.entries) + PROBE_MAX_CALLS
     events, unstarted = replay.events, replay.steps
-    while left > 0 and not (root.has_ended or replay.outcome) and _may_lack(replay.unreached):
+    while budget > 0 and not (root.has_ended or replay.outcome) and _may_lack(replay.unreached):
         if not await events.deliver_recorded(iter(unstarted)):
             is_due = not unstarted and await events.deliver_due(replay.clock())
-            left -= 1 if is_due else events.skip([*(unstarted or events.parked)]) or left
+            budget -= 1 if is_due else events.skip([*(unstarted or events.parked)]) or budget
             unstarted.clear()
         await replay.branches.run()
 

@@ -74,7 +74,7 @@ class Host(Protocol):
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]: ...
 
     async def look(
-        self, names: list[str], known: list[int], ends_after_s: float | None
+        self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 
     def announce_steps(self) -> Entry | None: ...
@@ -161,7 +161,7 @@ class Replay:
         return self.branches.current
 
     @property
-    def may_look(self) -> bool:
+    def can_poll(self) -> bool:
         """True if it has to look for signals before it gives up on them."""
         return self.host is not None and not self.is_dry_run
 
@@ -314,8 +314,8 @@ class Replay:
         if self._fan_outs and (place := self._fan_out_with(name, number)):
             self.unreached.entries.pop(place[1].key, None)
             return place
-        found = self.find(f"{name}#{number}", "children")
-        return None if found is None else (number, found)
+        entry = self.find(f"{name}#{number}", "children")
+        return None if entry is None else (number, entry)
 
     def _fan_out_with(self, name: str, number: int) -> tuple[int, Entry] | None:
         if fan_outs := self._fan_outs.get(name):
@@ -439,8 +439,8 @@ def _given_to_asyncio(error: BaseException) -> str | None:
     """Return the key of the call that `create_task` has rejected with this error."""
     if isinstance(error, BaseExceptionGroup):
         return next(filter(None, map(_given_to_asyncio, error.exceptions)), None)
-    found = _NOT_A_COROUTINE.match(str(error)) if type(error) is TypeError else None
-    return found[1] if found else None
+    match = _NOT_A_COROUTINE.match(str(error)) if type(error) is TypeError else None
+    return match[1] if match else None
 
 
 def current_replay(call: str) -> Replay:

@@ -116,10 +116,10 @@ class Unreached:
 
     def overtaken(self) -> list[str]:
         """Return the suspects that were recorded before a call that their branch has made."""
-        made = sorted(
+        reached = sorted(
             (entry.id, key) for key, entry in self._all.items() if key not in self.entries
         )
-        latest = {_path_of(key): entry_id for entry_id, key in made}
+        latest = {_path_of(key): entry_id for entry_id, key in reached}
         return [
             key for key in self.suspects() if self.entries[key].id < latest.get(_path_of(key), 0)
         ]

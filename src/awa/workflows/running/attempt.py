@@ -217,9 +217,9 @@ class _Attempt:
             self._note_recorded(entries)
 
     async def look(
-        self, names: list[str], known: list[int], ends_after_s: float | None
+        self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None:
-        return await self._store.look(self._owner, names, known, ends_after_s)
+        return await self._store.look(self._owner, names, known_ids, ends_after_s)
 
     def add_followers(self, jobs: list[NewJob]) -> None:
         attempt = self._attempt

@@ -65,7 +65,7 @@ async def run_replay(replay: Replay) -> Replay:
     finally:
         if CURRENT_REPLAY.get() is replay:  # not if the garbage collector closes it
             CURRENT_REPLAY.reset(token)
-    _keep_what_counts(replay)
+    _select_entries_to_record(replay)
     replay.events.release()
     return replay
 
@@ -102,26 +102,28 @@ def _conclude(replay: Replay, root: Branch) -> None:
 
 def _prepare_retry(replay: Replay, root: Branch, error: TerminalError) -> None:
     """Record which failures fail the workflow, and note whether a retry can help."""
-    known = replay.journal.entries
+    recorded = replay.journal.entries
     unhandled = {
         entry.key: entry
         for entry in root.unhandled
-        if entry.key not in known or known[entry.key].type == "failed_step"
+        if entry.key not in recorded or recorded[entry.key].type == "failed_step"
     }
     for key, entry in unhandled.items():
         if entry.type == "timeout":
             replay.new[key] = Entry(key, "timeout", value=UNHANDLED)
-        elif entry.type == "failed_step" and key + OUTCOME not in known:
+        elif entry.type == "failed_step" and key + OUTCOME not in recorded:
             replay.new[key + OUTCOME] = Entry(key + OUTCOME, "handled", value=UNHANDLED)
         elif entry.cancels_children:
             # Under another key, it cancels the losers of a race without keeping a retry from them.
-            own = f"{key}{len(known)}"
-            replay.new[own] = Entry(own, "handled", value="[]", function=FIRST, notes=entry.notes)
+            new_key = f"{key}{len(recorded)}"
+            replay.new[new_key] = Entry(
+                new_key, "handled", value="[]", function=FIRST, notes=entry.notes
+            )
     if isinstance(error, WaitFailed):
         error.is_final = not unhandled
 
 
-def _keep_what_counts(replay: Replay) -> None:
+def _select_entries_to_record(replay: Replay) -> None:
     """Leave the entries to record in `new`."""
     if replay.is_dry_run:
         replay.new = {key: entry for key, entry in replay.new.items() if entry.is_kept}
@@ -249,8 +251,8 @@ class _Runner:
         replay, events = self._replay, self._replay.events
         now_s = replay.clock()
         self._reload_at_s = self._reload_at_s or now_s + self._reload_s
-        looks_outside = len(events.parked) > len(replay.steps) + len(replay.running)
-        times = [self._reload_at_s if looks_outside else None]
+        must_reload = len(events.parked) > len(replay.steps) + len(replay.running)
+        times = [self._reload_at_s if must_reload else None]
         if events.next_due_s is not None and not events.holds_new(self._unfinished()):
             times.append(max(events.next_due_s, replay.listening.held_until_s))
         until_s = min((time_s for time_s in times if time_s is not None), default=None)
@@ -260,7 +262,7 @@ class _Runner:
             return_when=asyncio.FIRST_COMPLETED,
         )
         self._collect()
-        if looks_outside and replay.clock() >= self._reload_at_s and not replay.outcome:
+        if must_reload and replay.clock() >= self._reload_at_s and not replay.outcome:
             replay.journal.refresh(await host.load())
             self._reload_s, self._reload_at_s = min(self._reload_s * 2, RELOAD_MAX_S), 0.0
             for wait in events.parked:

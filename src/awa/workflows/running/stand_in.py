@@ -49,11 +49,13 @@ async def fits_original(
     async def fitting_with(job_id: int) -> set[str]:
         job = stand_in(stopped.job, id=job_id, args=read_args())
         CURRENT_JOB.set(job)
-        own, journal = replace(originals, fitting=set()), await load()
-        replay = Replay(stopped.workflow, job, stopped.tasks, journal, stopped.clock, originals=own)
+        scratch, journal = replace(originals, fitting=set()), await load()
+        replay = Replay(
+            stopped.workflow, job, stopped.tasks, journal, stopped.clock, originals=scratch
+        )
         keep_arguments(replay, args_json)
         await run_replay(replay)
-        return own.fitting
+        return scratch.fitting
 
     for job_id in originals.ids:
         # A task has its own current job.

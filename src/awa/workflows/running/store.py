@@ -86,7 +86,7 @@ class Store(Protocol):
     async def remove(self, owner: Owner, key: str) -> None: ...
 
     async def look(
-        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+        self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]: ...
@@ -107,7 +107,7 @@ class _Batches(Generic[Q, R]):
         self._waiting: deque[tuple[Q, asyncio.Future[R], float]] = deque()
         self._sender: asyncio.Task[None] | None = None
 
-    def ask(self, request: Q, weight: float = 0) -> asyncio.Future[R]:
+    def submit(self, request: Q, weight: float = 0) -> asyncio.Future[R]:
         """Return the response to a request, which is dropped if the caller is cancelled early.
 
         `weight` is how much of a batch the request takes, up to 1.
@@ -130,12 +130,12 @@ class _Batches(Generic[Q, R]):
     async def _respond(self, batch: list[tuple[Q, asyncio.Future[R]]]) -> None:
         pause = Backoff(PAUSE_FIRST_S, PAUSE_MAX_S)
         for tries in range(1, CALL_MAX_TRIES + 1):
-            if not (batch := [one for one in batch if not one[1].done()]):
+            if not (batch := [pair for pair in batch if not pair[1].done()]):
                 return
             try:
                 results = await self._send([request for request, _ in batch])
             except Exception as problem:
-                if tries < CALL_MAX_TRIES and _may_pass(problem):
+                if tries < CALL_MAX_TRIES and _is_retryable(problem):
                     await asyncio.sleep(pause.advance())
                 elif len(batch) > 1 and isinstance(problem, AwaError) and is_unstorable(problem):
                     await self._respond(batch[: len(batch) // 2])
@@ -150,7 +150,7 @@ class _Batches(Generic[Q, R]):
                     response.set_result(result)
 
 
-def _may_pass(problem: Exception) -> bool:
+def _is_retryable(problem: Exception) -> bool:
     return is_lost_connection(problem) or is_transient(problem)
 
 
@@ -180,14 +180,14 @@ class DatabaseStore:
 
     async def load(self, job_id: int, max_bytes: int) -> Journal:
         """Return the journal of a workflow."""
-        return await self._loads.ask((job_id, max_bytes))
+        return await self._loads.submit((job_id, max_bytes))
 
     async def _load_all(self, requests: list[tuple[int, int]]) -> list[Journal]:
         async with connection(self._pool) as conn:
             journals = await load_journals(conn, dict(requests), self.now)
-        found = [journals[job_id] for job_id, _ in requests]
+        loaded = [journals[job_id] for job_id, _ in requests]
         # A replay changes its journal, so two attempts of the same job can't share one.
-        return found if len(journals) == len(found) else [deepcopy(one) for one in found]
+        return loaded if len(journals) == len(loaded) else [deepcopy(journal) for journal in loaded]
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:
         """Return when these jobs have ended, unless they have been deleted."""
@@ -202,7 +202,7 @@ class DatabaseStore:
             async with connection(self._pool) as conn, conn.transaction():
                 latest = await _record_last(conn, owner, await _with_children(conn, entries))
         else:
-            latest = _latest_signal(owner, await self._records.ask((owner, entries), weight))
+            latest = _latest_signal(owner, await self._records.submit((owner, entries), weight))
         for queue, count in Counter(job.options["queue"] for job in jobs).items() if jobs else ():
             metrics.INSERTED.add(count, queue)
         return latest
@@ -211,13 +211,13 @@ class DatabaseStore:
         recorded = {}
         async with connection(self._pool) as conn:
             for runtime_id in {owner.runtime_id for owner, _ in requests}:
-                own = [request for request in requests if request[0].runtime_id == runtime_id]
-                recorded[runtime_id] = await record_steps(conn, own)
+                batch = [request for request in requests if request[0].runtime_id == runtime_id]
+                recorded[runtime_id] = await record_steps(conn, batch)
         return [recorded[owner.runtime_id] for owner, _ in requests]
 
     async def remove(self, owner: Owner, key: str) -> None:
         """Remove an entry, even if the attempt has ended."""
-        await self._removals.ask((owner.job_id, key))
+        await self._removals.submit((owner.job_id, key))
 
     async def _remove_all(self, requests: list[tuple[int, str]]) -> list[None]:
         ids, keys = zip(*requests, strict=True)
@@ -228,18 +228,18 @@ class DatabaseStore:
         return [None] * len(requests)
 
     async def look(
-        self, owner: Owner, names: list[str], known: list[int], ends_after_s: float | None
+        self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None:
         """Return the other signals with these names; see `awa.look_for_signals`. None means that it
         has to be tried again, because a sender hasn't committed or the connection was lost.
         """
         params = {"job_id": owner.job_id, "lane_seq": owner.lane_seq, "names": names}
-        params |= {"known": int8_array(known), "ends_after_s": ends_after_s}
+        params |= {"known": int8_array(known_ids), "ends_after_s": ends_after_s}
         try:
             async with connection(self._pool) as conn:
                 return [Signal(*row) for row in await run.tuples(conn, "workflows/look", params)]
         except AwaError as problem:
-            if isinstance(problem.__cause__, LockNotAvailable) or _may_pass(problem):
+            if isinstance(problem.__cause__, LockNotAvailable) or _is_retryable(problem):
                 return None
             raise
 

@@ -18,7 +18,7 @@ DECLARE
     -- more than this many uncompleted children.
     worker_max_children constant int := 1000;
     ids bigint[] := p_ids;
-    seen bigint[];
+    read_ids bigint[];
     due bigint[];
     busy int := 0;
 BEGIN
@@ -44,15 +44,15 @@ BEGIN
         SELECT g.workflow_id, g.step_id, sum(g.delta), false FROM gone g
          GROUP BY g.workflow_id, g.step_id HAVING sum(g.delta) <> 0
     )
-    SELECT array_agg(DISTINCT g.workflow_id) INTO seen FROM gone g;
-    IF seen IS NULL THEN RETURN 0; END IF;
+    SELECT array_agg(DISTINCT g.workflow_id) INTO read_ids FROM gone g;
+    IF read_ids IS NULL THEN RETURN 0; END IF;
     -- A new statement, so that it sees the events of all rows that were deleted.
     due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
-                  WHERE d.job_id = ANY (seen)
+                  WHERE d.job_id = ANY (read_ids)
                     AND CASE WHEN d.state = 'scheduled'
                         THEN awa.can_continue(d.job_id, d.metadata -> '_awa_awaits', now_) END);
     IF cardinality(due) > 0 THEN busy := awa.wake_workflows(due); END IF;
-    RETURN cardinality(seen) - busy;
+    RETURN cardinality(read_ids) - busy;
 END $$;
 
 -- Ends the waits of these workflows. Returns how many it couldn't wake.

@@ -33,11 +33,11 @@ BEGIN
               FROM awa.workflow_chores c WHERE c.due_at <= now_
              ORDER BY c.due_at LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
     IF due.wake IS NOT NULL THEN
-        WITH over AS (
+        WITH expired AS (
             DELETE FROM awa.workflow_chores c WHERE c.id = ANY (due.wake)
                AND c.added_at + undo <= now_ RETURNING c.workflow_id
         )
-        INSERT INTO awa.workflow_inbox (workflow_id) SELECT DISTINCT o.workflow_id FROM over o;
+        INSERT INTO awa.workflow_inbox (workflow_id) SELECT DISTINCT e.workflow_id FROM expired e;
         UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.wake);
         done := cardinality(due.wake);
     END IF;

@@ -101,28 +101,30 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.report_failed_children() RETURNS trigger
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    seen record;
+    summary record;
 BEGIN
     SELECT bool_or(e.parent_step IS NOT NULL) AS has_children,
            array_agg(e.job_id) FILTER (WHERE e.state = 'cancelled') AS cancelled,
            array_agg(e.job_id) FILTER (WHERE k.runs_on) AS stopped,
            array_agg(e.errors -> -1) FILTER (WHERE k.runs_on) AS errors
-      INTO seen FROM ended e CROSS JOIN LATERAL (
+      INTO summary FROM ended e CROSS JOIN LATERAL (
            -- An undo brings back an older end.
            SELECT e.state <> 'completed' AND e.finalized_at >= now()
                   AND (e.parent_step IS NOT NULL OR e.metadata ? '_awa_workflow')
                   AND e.errors -> -1 ? 'runtime_id'
                   AND e.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded')) k(runs_on);
-    IF seen.stopped IS NOT NULL THEN PERFORM awa.outlast_handlers(seen.stopped, seen.errors); END IF;
-    IF seen.has_children THEN
+    IF summary.stopped IS NOT NULL THEN
+        PERFORM awa.outlast_handlers(summary.stopped, summary.errors);
+    END IF;
+    IF summary.has_children THEN
         INSERT INTO awa.workflow_inbox (workflow_id, step_id)
         SELECT s.workflow_id, k.parent_step
           FROM (SELECT DISTINCT e.parent_step FROM ended e WHERE e.state <> 'completed') k
          CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
                               WHERE x.id = k.parent_step OFFSET 0) s;
     END IF;
-    IF seen.cancelled IS NULL THEN RETURN NULL; END IF;
-    IF seen.has_children AND current_setting('awa.in_bulk', true) = 'on' THEN
+    IF summary.cancelled IS NULL THEN RETURN NULL; END IF;
+    IF summary.has_children AND current_setting('awa.in_bulk', true) = 'on' THEN
         WITH noted AS (
             INSERT INTO awa.cancelled_children AS c (workflow_id, job_id, finalized_at)
             SELECT s.workflow_id, e.job_id, e.finalized_at
@@ -137,7 +139,7 @@ BEGIN
         INSERT INTO awa.workflow_chores (workflow_id, action, added_at)
         SELECT n.workflow_id, 'wake', max(n.cancelled_at) FROM noted n GROUP BY n.workflow_id;
     END IF;
-    PERFORM awa.abandon_children(seen.cancelled);
+    PERFORM awa.abandon_children(summary.cancelled);
     RETURN NULL;
 END $$;
 

@@ -51,11 +51,11 @@ BEGIN
                NULL, jsonb_build_object('state', f.state, 'kind', f.error ->> 'kind',
                                         'error', left(f.error ->> 'error', 1000))::text, NULL, NULL,
                NULL, NULL, NULL, NULL
-          FROM (SELECT i.step_id, sum(i.delta) AS left_ FROM awa.workflow_inbox i
+          FROM (SELECT i.step_id, sum(i.delta) AS not_completed FROM awa.workflow_inbox i
                  WHERE i.workflow_id = w.id GROUP BY i.step_id HAVING sum(i.delta) > 0) k
           LEFT JOIN LATERAL (
                SELECT x.* FROM awa.failed_children(k.step_id, now_) x
-                WHERE k.left_ <= (SELECT count(*) FROM awa.failed_children(k.step_id, now_))
+                WHERE k.not_completed <= (SELECT count(*) FROM awa.failed_children(k.step_id, now_))
                OFFSET 0) f ON true
         UNION ALL
         SELECT 'stopping', c.step_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL

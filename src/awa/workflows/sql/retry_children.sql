@@ -34,12 +34,12 @@ DECLARE
         SELECT DISTINCT s.workflow_id FROM awa.workflow_steps s WHERE s.id = ANY (p_steps));
     unlocked bigint[];
     gone bigint[];
-    returning_ bigint[];
+    reviving bigint[];
 BEGIN
     PERFORM awa.pause_point('revive.before_locks');
     SELECT k.rest INTO unlocked FROM awa.lock_jobs_set(workflows, p_ended => true) k;
     gone := awa.gone_jobs(unlocked);
-    returning_ := awa.pending_in_operations(workflows, '{retry,retry_from_dlq,undo}');
+    reviving := awa.pending_in_operations(workflows, '{retry,retry_from_dlq,undo}');
     -- A new statement, so that it sees what the workflows recorded before they were locked.
     RETURN QUERY
     WITH steps AS MATERIALIZED (
@@ -50,7 +50,7 @@ BEGIN
                           WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0)
                          THEN 'workflow_continued'
                     WHEN s.workflow_id IN (SELECT unnest(unlocked)) THEN 'locked'
-                    WHEN f.state = 'cancelled' AND s.workflow_id IN (SELECT unnest(returning_))
+                    WHEN f.state = 'cancelled' AND s.workflow_id IN (SELECT unnest(reviving))
                          THEN 'locked'
                     WHEN f.state = 'cancelled' THEN 'workflow_cancelled' END AS why
           FROM unnest(p_steps) u(id)

@@ -10,16 +10,16 @@
 CREATE OR REPLACE FUNCTION awa.pass_signal_gate(p_job_id bigint, p_name text) RETURNS text
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off AS $$
 DECLARE
-    own tid;
+    own_row tid;
     closed_by bigint;
     state text;
 BEGIN
     FOR round IN 1 .. 10 LOOP
         INSERT INTO awa.workflow_signal_gates AS g (workflow_id, sender, name)
         VALUES (p_job_id, pg_current_xact_id()::text::bigint, p_name)
-        ON CONFLICT DO NOTHING RETURNING g.ctid INTO own;
+        ON CONFLICT DO NOTHING RETURNING g.ctid INTO own_row;
         IF FOUND THEN
-            DELETE FROM awa.workflow_signal_gates g WHERE g.ctid = own;
+            DELETE FROM awa.workflow_signal_gates g WHERE g.ctid = own_row;
             RETURN NULL;
         END IF;
         closed_by := (SELECT max(g.lane_seq) FROM awa.workflow_signal_gates g

@@ -56,13 +56,13 @@ BEGIN
     p_workflows := ARRAY(SELECT unnest(p_workflows) EXCEPT SELECT unnest(started));
     DELETE FROM awa.workflow_chores c WHERE c.workflow_id = ANY (p_workflows)
        AND c.action = 'retry';
-    WITH gone AS (
+    WITH deleted AS (
         DELETE FROM awa.revived_children r WHERE r.workflow_id = ANY (p_workflows)
         RETURNING r.job_id, r.before
     )
     SELECT array_agg(l.id) AS ids, array_agg(l.lane_id) AS lanes, array_agg(l.lane_seq) AS seqs,
            array_agg(l.slot) AS slots, array_agg(g.before) AS befores INTO direct
-      FROM gone g FULL JOIN unnest(locked.ids, locked.lanes, locked.seqs, locked.slots)
+      FROM deleted g FULL JOIN unnest(locked.ids, locked.lanes, locked.seqs, locked.slots)
            l(id, lane_id, lane_seq, slot) ON l.id = g.job_id
      WHERE (g.job_id = l.id) IS TRUE;
     IF direct.ids IS NOT NULL THEN

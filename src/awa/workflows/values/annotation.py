@@ -53,45 +53,47 @@ class Annotation:
             yield from (type(value).__name__ for value in node.get("expected", ()))
             yield node["cls"].__name__ if "cls" in node else node["type"].removeprefix("typed-")
 
-    def accepts(self, given: Any, read: Any) -> bool:
+    def accepts(self, original: Any, read: Any) -> bool:
         """Return whether a value has come back equal, or converted as the annotation asks for.
 
         A value that has lost something, or has become another member of a union, hasn't.
         """
-        kind, fields = type(given), fields_of(given)
+        kind, fields = type(original), fields_of(original)
         if kind is not type(read):
-            if kind is int and type(read) is float and given == read:
+            if kind is int and type(read) is float and original == read:
                 return True
-            if type(plain := plain_value(given)) is type(read) and is_same(plain, read):
+            if type(plain := plain_value(original)) is type(read) and is_same(plain, read):
                 return True
             pair = {kind.__name__.lower(), type(read).__name__.lower()}
             is_lost = fields is not None or kind.__name__.startswith("Secret")
             if is_lost or any(pair <= union for union in self._unions):
                 return False
         if fields is not None:
-            is_equal = not self._unions and are_equal(given, read)
+            is_equal = not self._unions and are_equal(original, read)
             return is_equal or self.accepts(
-                fields | _validated_defaults(given, read), fields_of(read)
+                fields | _validated_defaults(original, read), fields_of(read)
             )
-        if isinstance(given, _SEQUENCES) and isinstance(read, _SEQUENCES):
-            return len(given) == len(read) and all(map(self.accepts, given, read))
-        if isinstance(given, Mapping) and isinstance(read, Mapping):
-            return self._accepts_mapping(given, read)
-        if isinstance(given, set | frozenset) and isinstance(read, set | frozenset | list | tuple):
-            return len(given) == len(read) and self._accepts_members(given, read)
+        if isinstance(original, _SEQUENCES) and isinstance(read, _SEQUENCES):
+            return len(original) == len(read) and all(map(self.accepts, original, read))
+        if isinstance(original, Mapping) and isinstance(read, Mapping):
+            return self._accepts_mapping(original, read)
+        if isinstance(original, set | frozenset) and isinstance(
+            read, set | frozenset | list | tuple
+        ):
+            return len(original) == len(read) and self._accepts_members(original, read)
         if kind is type(read):
-            return is_same(given, read) or are_equal(given, read)
-        return are_equal(given, read) or type(read) not in JSON or not self.has_any
+            return is_same(original, read) or are_equal(original, read)
+        return are_equal(original, read) or type(read) not in JSON or not self.has_any
 
-    def _accepts_mapping(self, given: Mapping[Any, Any], read: Mapping[Any, Any]) -> bool:
-        if all(key in given for key in read):  # a TypedDict drops other keys
-            keys = [key for key in given if key in read]
-            values = (self.accepts(given[key], read[key]) for key in keys)
+    def _accepts_mapping(self, original: Mapping[Any, Any], read: Mapping[Any, Any]) -> bool:
+        if all(key in original for key in read):  # a TypedDict drops other keys
+            keys = [key for key in original if key in read]
+            values = (self.accepts(original[key], read[key]) for key in keys)
         else:
-            keys, values = list(given), map(self.accepts, given.values(), read.values())  # type: ignore[assignment]
+            keys, values = list(original), map(self.accepts, original.values(), read.values())  # type: ignore[assignment]
         return len(keys) == len(read) and self._accepts_members(keys, read) and all(values)
 
-    def _accepts_members(self, given: Iterable[Any], read: Iterable[Any]) -> bool:
+    def _accepts_members(self, original: Iterable[Any], read: Iterable[Any]) -> bool:
         equal = {}
         with suppress(TypeError):  # tuples have become lists
             equal = {member: member for member in read}
@@ -100,22 +102,22 @@ class Annotation:
             self.accepts(member, equal[member])
             if member in equal
             else may_convert and fields_of(member) is None
-            for member in given
+            for member in original
         )
 
 
-def _validated_defaults(given: Any, read: Any) -> dict[str, Any]:
+def _validated_defaults(original: Any, read: Any) -> dict[str, Any]:
     """Return the computed defaults of a model that its validators have changed, and not JSON."""
-    if not is_model(given):
+    if not is_model(original):
         return {}
-    model, validated = type(given), {}
+    model, validated = type(original), {}
     for name, field in model.model_fields.items():
-        if name in given.model_fields_set or not is_computed(field):
+        if name in original.model_fields_set or not is_computed(field):
             continue
-        default, arrived = getattr(given, name, None), getattr(read, name, None)
+        default, arrived = getattr(original, name, None), getattr(read, name, None)
         if not are_equal(default, arrived):
             with suppress(Exception):  # from a validator; the caller then reports the change
-                copy = given.model_copy(deep=True)
+                copy = original.model_copy(deep=True)
                 model.__pydantic_validator__.validate_assignment(copy, name, default)
                 if is_same(getattr(copy, name), arrived):
                     validated[name] = arrived

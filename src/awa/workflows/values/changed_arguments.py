@@ -102,13 +102,13 @@ class Snapshot:
     def _stored(self, member: object, path: _Path, paths: dict[int, _Path]) -> list[Any]:
         """Return a member, or null if it can't be stored, and links to the known objects in it."""
         links: list[Any] = []
-        made: dict[int, _Path] = {}
+        new_paths: dict[int, _Path] = {}
         linked: _Path | None = None
         for inner, held, members in _objects(member, ()):
             if linked is not None and inner[: len(linked)] == linked:
                 continue
-            if (target := paths.get(id(held)) or made.get(id(held))) is None:
-                made[id(held)] = (*path, *inner)
+            if (target := paths.get(id(held)) or new_paths.get(id(held))) is None:
+                new_paths[id(held)] = (*path, *inner)
             elif self._is_as_called or target[0] == _NEW:
                 links.append([linked := inner, target])
             elif members is not None:  # a copy would miss later changes
@@ -117,7 +117,7 @@ class Snapshot:
             return [None, *links]
         if (typed := typed_if_exact(member)) is None:
             return [None]
-        paths |= made
+        paths |= new_paths
         return [typed, *links]
 
     def apply(
@@ -127,7 +127,7 @@ class Snapshot:
 
         Raises ValueError.
         """
-        known = {path: held for path, (held, _) in self._objects.items()}
+        by_path = {path: held for path, (held, _) in self._objects.items()}
         for place, (path, removed, added) in enumerate(changes):
             if path is None:
                 put_private(self._value, added)
@@ -136,14 +136,18 @@ class Snapshot:
             if before is None:
                 raise ValueError("its arguments lack an object that it has changed")
             now, is_list = self._members(container) or {}, isinstance(container, list | deque)
-            gone = [untyped(key) for key in removed]
-            members = dict.fromkeys(sorted(gone, reverse=True) if is_list else gone, _ABSENT)
+            removed_keys = [untyped(key) for key in removed]
+            members = dict.fromkeys(
+                sorted(removed_keys, reverse=True) if is_list else removed_keys, _ABSENT
+            )
             for number, (key, *stored) in enumerate(added):
-                members[untyped(key)] = _read(stored, (_NEW, place, number), known, lost)
+                members[untyped(key)] = _read(stored, (_NEW, place, number), by_path, lost)
             for key, member in members.items():
-                was, current = before.get(key, _ABSENT), now.get(key, _ABSENT)
-                last_id, left, _ = repeated.get((id(container), key), (0, was, None))
-                is_left_by_steps = _is_unchanged(was, current) or _is_unchanged(left, current)
+                original, current = before.get(key, _ABSENT), now.get(key, _ABSENT)
+                last_id, last_member, _ = repeated.get((id(container), key), (0, original, None))
+                is_left_by_steps = _is_unchanged(original, current) or _is_unchanged(
+                    last_member, current
+                )
                 if last_id > entry_id or not is_left_by_steps:
                     continue
                 if member is not _ABSENT:
@@ -159,16 +163,18 @@ class Snapshot:
 _PLAIN: Final = Snapshot(None)
 
 
-def _read(stored: list[Any], path: _Path, known: dict[_Path, Any], lost: Callable[[], Any]) -> Any:
+def _read(
+    stored: list[Any], path: _Path, by_path: dict[_Path, Any], lost: Callable[[], Any]
+) -> Any:
     """Return a new member with the known objects in it, and add its own objects to those."""
     typed, *links = stored
     member = lost() if typed is None else untyped(typed)
     if typed is not None:
-        known |= {inner: held for inner, held, _ in _objects(member, path)}
+        by_path |= {inner: held for inner, held, _ in _objects(member, path)}
     for inner, target in links:
-        if tuple(target) not in known:
+        if tuple(target) not in by_path:
             raise ValueError("its arguments lack an object that it has moved")
-        member = _with_object(member, inner, known[tuple(target)])
+        member = _with_object(member, inner, by_path[tuple(target)])
     return member
 
 

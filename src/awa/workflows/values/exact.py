@@ -18,33 +18,35 @@ _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 JSON: Final = _SCALARS | {list, dict}
 
 
-def is_same(given: Any, read: Any) -> bool:
+def is_same(original: Any, read: Any) -> bool:
     """Return whether two values are equal and have the same classes. An int may become a float."""
-    kind: Any = type(given)
+    kind: Any = type(original)
     if kind is not type(read):
-        return kind is int and type(read) is float and given == read
+        return kind is int and type(read) is float and original == read
     if kind in _SCALARS:
-        return bool(given == read)
-    if isinstance(given, list | tuple):
-        return len(given) == len(read) and all(map(is_same, given, read))
-    if isinstance(given, set | frozenset | Mapping):
+        return bool(original == read)
+    if isinstance(original, list | tuple):
+        return len(original) == len(read) and all(map(is_same, original, read))
+    if isinstance(original, set | frozenset | Mapping):
         keys = {key: key for key in read}
-        if len(given) != len(keys) or not all(is_same(k, keys.get(k, keys)) for k in given):
+        if len(original) != len(keys) or not all(is_same(k, keys.get(k, keys)) for k in original):
             return False
-        return not isinstance(given, Mapping) or all(is_same(given[k], read[k]) for k in given)
-    if (fields := fields_of(given)) is not None:
+        return not isinstance(original, Mapping) or all(
+            is_same(original[k], read[k]) for k in original
+        )
+    if (fields := fields_of(original)) is not None:
         return is_same(fields, fields_of(read))
-    if isinstance(given, datetime) and zone_of(given) != zone_of(read):
+    if isinstance(original, datetime) and zone_of(original) != zone_of(read):
         return False
-    return not any("__eq__" in vars(base) for base in kind.__mro__[:-1]) or bool(given == read)
+    return not any("__eq__" in vars(base) for base in kind.__mro__[:-1]) or bool(original == read)
 
 
 def classes_of(value: Any) -> str:
     """Return the name of a value's class, and those of the classes in it that JSON lacks."""
     if isinstance(value, datetime) and (zone := zone_of(value)):
         return f"{type(value).__name__} {zone}"
-    own = type(value).__name__
-    return " ".join([own, *sorted(set(_inner_names(value)) - {own})])[:NAMES_MAX_CHARS]
+    name = type(value).__name__
+    return " ".join([name, *sorted(set(_inner_names(value)) - {name})])[:NAMES_MAX_CHARS]
 
 
 def has_classes(value: Any) -> bool:

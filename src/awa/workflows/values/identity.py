@@ -59,7 +59,7 @@ def name_of(function: Any) -> str:
 def step_function(function: Callable[..., Any], workflow: Workflow) -> StepFunction:
     """Describe a function. Raises ValueError."""
     own_module = workflow.signature.function.__module__
-    found = StepFunction(
+    info = StepFunction(
         name_of(function),
         _identity(function, own_module),
         *describe(function, workflow),
@@ -68,8 +68,8 @@ def step_function(function: Callable[..., Any], workflow: Workflow) -> StepFunct
     if type(function) is FunctionType and _LOCALS not in function.__qualname__:
         if len(workflow.functions) >= CACHED_MAX_FUNCTIONS:
             workflow.functions.clear()
-        workflow.functions[function] = found
-    return found
+        workflow.functions[function] = info
+    return info
 
 
 def _identity(function: Any, own_module: str | None) -> str:
@@ -100,7 +100,7 @@ def _identity(function: Any, own_module: str | None) -> str:
 
 def with_objects(identity: str, arguments: Iterable[object]) -> str:
     """Add the state of those arguments to an identity that their digest leaves out."""
-    state = [_state(None, one) for one in arguments if hasattr(one, "__dict__") and is_opaque(one)]
+    state = [_state(None, arg) for arg in arguments if hasattr(arg, "__dict__") and is_opaque(arg)]
     return f"{identity}{STATE}{digest_of(state).hex()}" if any(state) else identity
 
 
@@ -109,7 +109,7 @@ def held_values(function: Any, arguments: Iterable[object]) -> str | None:
     that a closure, the object of a method, or an argument without JSON form holds.
     """
     inner = unwrapped(function)
-    held = [given for given in arguments if type(given) not in (dict, list) and is_opaque(given)]
+    held = [arg for arg in arguments if type(arg) not in (dict, list) and is_opaque(arg)]
     if type(inner) is not FunctionType:
         held.append(getattr(inner, "__self__", inner))
     elif _LOCALS in inner.__qualname__:
@@ -151,10 +151,10 @@ def successor(entry: Entry, identity: str, function: Any, workflow: Workflow) ->
     if before is None or now is None or recorded.partition("(")[2] != identity.partition("(")[2]:
         return None
     # An edit keeps the lambda's place, and no lambda that the workflow had has changed places.
-    (was_at, old), (place, new) = before, now
-    is_edit = (was_at, len(old)) == (place, len(new)) and all(
-        was == digest or (was not in new and digest not in old)
-        for was, digest in zip(old, new, strict=True)
+    (old_position, old), (position, new) = before, now
+    is_edit = (old_position, len(old)) == (position, len(new)) and all(
+        old_digest == digest or (old_digest not in new and digest not in old)
+        for old_digest, digest in zip(old, new, strict=True)
     )
     return "an edited lambda" if is_edit else None
 
@@ -172,11 +172,13 @@ def lambdas_around(function: Any, workflow: Workflow) -> tuple[int, list[str]] |
 
 @lru_cache(CACHED_MAX_FUNCTIONS)
 def _lambdas_in(code: CodeType) -> list[CodeType]:
-    found = []
+    lambdas = []
     for inner in code.co_consts:
         if type(inner) is CodeType:
-            found += [inner] * (inner.co_name == "<lambda>") + _lambdas_in(inner)
-    return sorted(found, key=lambda inner: inner.co_firstlineno)
+            if inner.co_name == "<lambda>":
+                lambdas.append(inner)
+            lambdas += _lambdas_in(inner)
+    return sorted(lambdas, key=lambda inner: inner.co_firstlineno)
 
 
 def _has_moved(recorded: str, function: Any, own_module: str) -> bool:

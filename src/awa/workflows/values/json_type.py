@@ -40,9 +40,11 @@ class JsonType:
         try:
             return self._validate(text)
         except pydantic.ValidationError as problem:
-            found = field_problems(problem.errors(include_url=False), show_values=False)
-            said = "; ".join(f"{one.field}: {one.message}".removeprefix(": ") for one in found[:3])
-            raise ValueError(f"it isn't a valid {self._name}: {said}") from None
+            errors = field_problems(problem.errors(include_url=False), show_values=False)
+            summary = "; ".join(
+                f"{error.field}: {error.message}".removeprefix(": ") for error in errors[:3]
+            )
+            raise ValueError(f"it isn't a valid {self._name}: {summary}") from None
         except Exception as problem:  # pydantic passes on the other errors of validators
             place = at_place(place_of_crash(problem, text, self._validate))
             message = f"reading it as {self._name} raises {type(problem).__name__}{place}"

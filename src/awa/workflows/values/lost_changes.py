@@ -58,8 +58,8 @@ def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
     if step.name in replay.workflow.warned:
         return None
     held, home = held_by(step.function), package_of(replay.workflow.signature.function)
-    given = arguments.objects() if arguments else {}
-    if held or any(_has_attributes(value, home) for value in given.values()):
+    passed = arguments.objects() if arguments else {}
+    if held or any(_has_attributes(value, home) for value in passed.values()):
         return Held(replay, step, held, arguments)
     return None
 
@@ -85,14 +85,14 @@ class Held(Snapshot):
         self._home = package_of(replay.workflow.signature.function)
         if replay.shared is None:
             replay.shared = reachable_from(replay.workflow.signature.function) or {}
-        self._given = arguments.objects() if arguments else {}
+        self._passed = arguments.objects() if arguments else {}
         self._left = WATCHED_MAX_MEMBERS
         super().__init__((held, step.args, step.kwargs))
 
     def _walk(self, value: Any, path: tuple[Any, ...], around: tuple[int, ...]) -> Iterator[Any]:
         if id(value) in self._replay.shared or len(path) > WATCHED_MAX_LEVELS:
             return iter([(path, value, None)])
-        if id(value) not in self._given:
+        if id(value) not in self._passed:
             self._left -= len(value) if issubclass(type(value), _COLLECTIONS) else 1
         return super()._walk(value, path, around) if self._left >= 0 else iter(())
 
@@ -110,12 +110,12 @@ class Held(Snapshot):
 
     def _counts(self, container: Any, key: Any) -> bool:
         """Leave out what the snapshot of the arguments records."""
-        if id(container) in self._given:
+        if id(container) in self._passed:
             is_data = issubclass(type(container), _COLLECTIONS) or is_model(container)
             return not is_data and key not in (fields_of(container) or ())
         return not any(
-            is_model(given) and getattr(given, _PRIVATE) is container
-            for given in (self._given.values() if type(container) is dict else ())
+            is_model(argument) and getattr(argument, _PRIVATE) is container
+            for argument in (self._passed.values() if type(container) is dict else ())
         )
 
     def warn_of_changes(self) -> None:
@@ -132,10 +132,10 @@ class Held(Snapshot):
             lineage = [self._objects[path[:length]][0] for length in range(len(path) + 1)]
             if self._name not in workflow.warned and shared.keys().isdisjoint(map(id, lineage)):
                 workflow.warned.add(self._name)
-                what = "variable" if type(lineage[-1]) is CellType else type(lineage[-1]).__name__
+                noun = "variable" if type(lineage[-1]) is CellType else type(lineage[-1]).__name__
                 message = (
                     "job %d (%s): step %s has changed a %s, which a replay won't repeat; if the "
                     "workflow reads that change, return it as the step's result"
                 )
-                log.warning(message, job.id, job.kind, self._key, what)
+                log.warning(message, job.id, job.kind, self._key, noun)
                 return

@@ -34,13 +34,13 @@ def private_of(value: object, *, of_dataclasses: bool = True) -> Private:
 
 def differences(value: object, others: Private, *, of_dataclasses: bool = True) -> list[Any]:
     """Return the attributes of a value that differ from these, for `put_private`."""
-    own = private_of(value, of_dataclasses=of_dataclasses).items()
-    return [[place, typed] for place, typed in own if typed not in (None, others.get(place))]
+    current = private_of(value, of_dataclasses=of_dataclasses).items()
+    return [[place, typed] for place, typed in current if typed not in (None, others.get(place))]
 
 
 def put_private(value: object, recorded: list[Any] | None) -> None:
     """Give the objects in a value their recorded attributes. Raises ValueError."""
-    by_path = {path: own for path, own, _ in _attributes(value, (), ())} if recorded else {}
+    by_path = {path: attrs for path, attrs, _ in _attributes(value, (), ())} if recorded else {}
     for (*path, name), typed in recorded or ():
         attributes = by_path.get(tuple(path))
         if attributes is not None and (

@@ -28,11 +28,15 @@ def as_recorded(
     (args, kwargs), positions, defaults = call, [], {}
     with suppress(ValueError, TypeError):  # some built-in functions have no signature
         parameters = inspect.signature(function).parameters.values()
-        positions = [one.name for one in parameters if one.kind <= one.POSITIONAL_OR_KEYWORD]
-        defaults = {one.name: one.default for one in parameters if one.default is not one.empty}
+        positions = [
+            param.name for param in parameters if param.kind <= param.POSITIONAL_OR_KEYWORD
+        ]
+        defaults = {
+            param.name: param.default for param in parameters if param.default is not param.empty
+        }
     positions += map(str, range(len(positions), len(args)))  # of *args
-    given = {**dict(zip(positions, args, strict=False)), **kwargs}
-    for (named,), omits in _spellings([given], defaults):
+    by_name = {**dict(zip(positions, args, strict=False)), **kwargs}
+    for (named,), omits in _spellings([by_name], defaults):
         for count in range(len(positions) + 1):
             if count and positions[count - 1] not in named:
                 break
@@ -47,10 +51,13 @@ def are_recorded(calls: Sequence[Named | bytes], defaults: Named, digest: int) -
     """Return whether a spelling of consecutive calls of a task has this digest. Each call is given
     by its arguments, or only by their digest.
     """
-    known = [call for call in calls if not isinstance(call, bytes)]
-    for spelled, omits in _spellings(known, defaults) if known else ():
+    with_arguments = [call for call in calls if not isinstance(call, bytes)]
+    for spelled, omits in _spellings(with_arguments, defaults) if with_arguments else ():
         digests = (digest_of(named, omits) for named in spelled)
-        if combined([one if isinstance(one, bytes) else next(digests) for one in calls]) == digest:
+        if (
+            combined([call if isinstance(call, bytes) else next(digests) for call in calls])
+            == digest
+        ):
             return True
     return False
 

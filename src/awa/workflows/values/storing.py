@@ -48,7 +48,7 @@ _KEY: Final = itemgetter(0)
 _OUTCOMES: Final = (RetryAfter, Snooze, Cancel, WaitForCallback)
 # What functions like `uuid4` and `datetime.now` return. They have no annotations.
 _TAG: Final = "_awa_type"
-_TAGGED: Final = {one.__name__: one for one in (UUID, datetime, date, timedelta, Decimal)}
+_TAGGED: Final = {kind.__name__: kind for kind in (UUID, datetime, date, timedelta, Decimal)}
 
 
 # Whether to leave out a field with a default factory, such as "Order.coupons"; see `same_call`.
@@ -112,7 +112,7 @@ def _canonical(value: Any, omits: Omits = None) -> object:
 
 
 def _fields(value: object, fields: Mapping[str, Any], omits: Omits) -> object:
-    given = {}
+    included = {}
     for name, field in fields.items():
         item, factory = getattr(value, name, None), field.default_factory
         # Other factories may return another value each time.
@@ -120,8 +120,8 @@ def _fields(value: object, fields: Mapping[str, Any], omits: Omits) -> object:
         if omits and may_be_default and omits(f"{type(value).__name__}.{name}"):
             continue
         if type(item) is not type(field.default) or item != field.default:
-            given[name] = item
-    return _canonical(given, omits)
+            included[name] = item
+    return _canonical(included, omits)
 
 
 class Stored(NamedTuple):
@@ -146,7 +146,7 @@ class Reader:
     def __init__(self, hint: Any) -> None:
         members = []
         if get_origin(hint) in (Union, UnionType) or hint in _OUTCOMES:
-            members = [one for one in get_args(hint) or [hint] if one not in _OUTCOMES]
+            members = [member for member in get_args(hint) or [hint] if member not in _OUTCOMES]
             hint = Union[tuple(members)] if members else Any  # noqa: UP007 -- built at run time
         self._is_typed = hint is not Any
         self._members = members if self._is_typed else [*_TAGGED.values(), tuple]
@@ -184,9 +184,11 @@ class Reader:
             value, read := self.read(text)
         ):
             return Stored(text, None, None, read)
-        own = classes_of(value)
+        own_classes = classes_of(value)
         # A time with a zone needs its classes, which the previous release understands too.
-        candidates = [own] if isinstance(value, datetime) and zone_of(value) else [None, own]
+        candidates = (
+            [own_classes] if isinstance(value, datetime) and zone_of(value) else [None, own_classes]
+        )
         for classes in candidates:
             with suppress(ValueError):
                 if is_same(value, (stored := self.stored_as(value, text, classes, omitted)).value):
@@ -196,7 +198,10 @@ class Reader:
             (type(value), type(plain_value(value))),
         )
         closest, accepts = readings[0], self.annotation.accepts
-        for classes in (None, *(classes_of(one) for one in readings if type(one) in kinds)):
+        for classes in (
+            None,
+            *(classes_of(reading) for reading in readings if type(reading) in kinds),
+        ):
             with suppress(ValueError):
                 stored = self.stored_as(
                     value, text, classes, omitted, builds=self.annotation.has_any
@@ -205,7 +210,7 @@ class Reader:
                     if self.annotation.has_tables:
                         report_tables(value, closest)
                     return stored
-        place = place_of(lambda given, read: not accepts(given, read), value, closest)
+        place = place_of(lambda original, read: not accepts(original, read), value, closest)
         raise self._changed(type(value).__name__, place)
 
     def stored_as(
@@ -230,8 +235,8 @@ class Reader:
         return Stored(text, classes, details or None, read)
 
     def _changed(self, name: str, place: str) -> ClassChanged:
-        how = f"as {self._name}" if self._is_typed else "without a return annotation"
-        return ClassChanged(f"{how}, its {name} would change in JSON", place)
+        context = f"as {self._name}" if self._is_typed else "without a return annotation"
+        return ClassChanged(f"{context}, its {name} would change in JSON", place)
 
     def read_payload(self, text: str | bytes, classes: str | None, *, is_new: bool) -> Any:
         """Return a signal's payload. The sender may use other classes, but none of this type's
@@ -253,7 +258,7 @@ class Reader:
 
     def _read_sent(self, text: str | bytes, classes: str, omitted: Keys | None) -> Any:
         """Return a payload with those of the sender's classes that this type has too."""
-        own, problems = set(classes.split()) & self.annotation.names, []
+        common, problems = set(classes.split()) & self.annotation.names, []
         for keys in readable_keys(omitted, text, self.adapter.validate_json) if omitted else [None]:
             try:
                 readings = [in_zone(reading, classes) for reading in self._readings(text, keys)]
@@ -264,9 +269,9 @@ class Reader:
                 key=lambda reading: type(reading).__name__ != classes.split(maxsplit=1)[0]
             )
             for value in readings:
-                if own <= set(classes_of(value).split()):
+                if common <= set(classes_of(value).split()):
                     return value
-            problems.append(self._changed(min(own), ""))
+            problems.append(self._changed(min(common), ""))
         raise problems[0]
 
     def _refuse_ambiguous(self, text: str | bytes, value: object) -> None:
@@ -352,18 +357,20 @@ def describe(function: Callable[..., Any], workflow: Workflow) -> tuple[Reader, 
     if not hints:
         return reader_of(Any), False
     key = (code, hints.get("return"), type(function))
-    if (found := workflow.steps.get(key)) is None:
+    if (cached := workflow.steps.get(key)) is None:
         first = next(iter(inspect.signature(function).parameters.values()), None)
-        written = None if first is None else first.annotation
-        if isinstance(written, str):  # it may be imported for type checkers only
-            takes = written == "awa.Transaction" or _is_transaction(inner.__globals__.get(written))
+        annotation = None if first is None else first.annotation
+        if isinstance(annotation, str):  # it may be imported for type checkers only
+            takes = annotation == "awa.Transaction" or _is_transaction(
+                inner.__globals__.get(annotation)
+            )
         else:
-            takes = _is_transaction(written)
+            takes = _is_transaction(annotation)
         if len(workflow.steps) >= CACHED_MAX_FUNCTIONS:
             workflow.steps.clear()
         reader = result_reader(inner, workflow.signature.names)
-        found = workflow.steps[key] = reader, takes
-    described: tuple[Reader, bool] = found
+        cached = workflow.steps[key] = reader, takes
+    described: tuple[Reader, bool] = cached
     return described
 
 

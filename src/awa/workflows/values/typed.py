@@ -65,11 +65,11 @@ def build(name: str, content: object, omitted: Keys | None = None) -> Any:
     return _type_named(name).read(to_json(content), omitted)
 
 
-def rebuild(given: object, content: object) -> tuple[Any, Details]:
+def rebuild(original: object, content: object) -> tuple[Any, Details]:
     """Return a JSON value as the class of the given value, and the details that `build` needs."""
-    plain = plain_value(given)
-    name = class_name(plain if are_equal(given, plain) else given)
-    omitted = _type_named(name).omitted_keys(given, to_json(content))
+    plain = plain_value(original)
+    name = class_name(plain if are_equal(original, plain) else original)
+    omitted = _type_named(name).omitted_keys(original, to_json(content))
     details = {"class": name, "omitted": omitted} if omitted else {"class": name}
     return build(name, content, omitted), details
 

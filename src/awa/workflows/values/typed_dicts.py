@@ -9,12 +9,12 @@ from typing import Annotated, Any, NotRequired, Required, Union, get_args, get_o
 import typing_extensions
 
 
-def with_usable_typed_dicts(hint: Any, made: dict[type, Any]) -> Any:
+def with_usable_typed_dicts(hint: Any, copies: dict[type, Any]) -> Any:
     """Return an annotation with an equal class for each TypedDict. Raises NameError."""
     if typing.is_typeddict(hint):
-        return made.get(hint) or _equal_class(hint, made)
+        return copies.get(hint) or _equal_class(hint, copies)
     origin, arguments = get_origin(hint), get_args(hint)
-    usable = tuple(with_usable_typed_dicts(argument, made) for argument in arguments)
+    usable = tuple(with_usable_typed_dicts(argument, copies) for argument in arguments)
     if usable == arguments:
         return hint
     if origin in (Required, NotRequired):
@@ -24,11 +24,11 @@ def with_usable_typed_dicts(hint: Any, made: dict[type, Any]) -> Any:
     return Union[usable] if origin in (Union, UnionType) else GenericAlias(origin, usable)  # noqa: UP007
 
 
-def _equal_class(given: Any, made: dict[type, Any]) -> Any:
-    hints = typing.get_type_hints(given, include_extras=True)
-    optional = given.__optional_keys__
+def _equal_class(original: Any, copies: dict[type, Any]) -> Any:
+    hints = typing.get_type_hints(original, include_extras=True)
+    optional = original.__optional_keys__
     keys = {name: NotRequired[Any] if name in optional else Any for name in hints}
     # The types come afterwards, because they may refer to the class itself.
-    made[given] = equal = typing_extensions.TypedDict(given.__name__, keys)  # type: ignore[operator]
-    equal.__annotations__ |= {name: with_usable_typed_dicts(hints[name], made) for name in hints}
+    copies[original] = equal = typing_extensions.TypedDict(original.__name__, keys)  # type: ignore[operator]
+    equal.__annotations__ |= {name: with_usable_typed_dicts(hints[name], copies) for name in hints}
     return equal

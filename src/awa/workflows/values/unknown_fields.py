@@ -6,16 +6,16 @@ from typing import Any
 from awa.core.arguments.decorators import decorators_of
 
 
-def unknown_keys(given: Any, value: Any) -> Iterator[str]:
+def unknown_keys(document: Any, value: Any) -> Iterator[str]:
     """Yield the keys in JSON that have no place in the value that was read from it."""
-    if isinstance(given, list) and isinstance(value, list | tuple):
-        for pair in zip(given, value, strict=False):
+    if isinstance(document, list) and isinstance(value, list | tuple):
+        for pair in zip(document, value, strict=False):
             yield from unknown_keys(*pair)
-    elif isinstance(given, dict) and isinstance(value, dict) and len(given) == len(value):
-        for (key, item), converted in zip(given.items(), value.values(), strict=True):
+    elif isinstance(document, dict) and isinstance(value, dict) and len(document) == len(value):
+        for (key, item), converted in zip(document.items(), value.values(), strict=True):
             yield from unknown_keys(item, value.get(key, converted))
-    elif isinstance(given, dict) and (fields := fields_by_key(value)) is not None:
-        for key, item in given.items():
+    elif isinstance(document, dict) and (fields := fields_by_key(value)) is not None:
+        for key, item in document.items():
             yield from unknown_keys(item, fields[key]) if key in fields else [key]
 
 
@@ -30,12 +30,12 @@ def fields_by_key(value: Any) -> Mapping[str, Any] | None:
     if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
         names = getattr(kind, "__dataclass_fields__", None)
         return None if names is None else {name: getattr(value, name, None) for name in names}
-    found = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
+    by_key = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
     for name, field in fields.items():
         alias = field.validation_alias or name
         for choice in (name, *getattr(alias, "choices", [alias])):
             is_path = not isinstance(choice, str)
-            found[choice.path[0] if is_path else choice] = (
+            by_key[choice.path[0] if is_path else choice] = (
                 None if is_path else getattr(value, name, None)
             )
-    return found
+    return by_key

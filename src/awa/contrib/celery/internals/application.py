@@ -121,8 +121,8 @@ class Application(Tracer):
 
     def notes(self) -> list[str]:
         """Return a sentence for each part of the application that differs on Awa."""
-        found = differences(self.app, is_hosted=self.is_hosted, pool=self.worker.pool.kind)
-        return [*obstacles(self.app), *found, *self.beat.notes]
+        differing = differences(self.app, is_hosted=self.is_hosted, pool=self.worker.pool.kind)
+        return [*obstacles(self.app), *differing, *self.beat.notes]
 
     def about(self, concurrency: int) -> dict[str, Any]:
         """Return the facts about this worker that `inspect` needs."""
@@ -146,7 +146,7 @@ class Application(Tracer):
         with effects.running(self.running(call.job_id, call.queue)) as attempt:
             close_old_connections()
             try:
-                self.beat.publish(call.own[TICK])
+                self.beat.publish(call.meta[TICK])
             except SchedulingError as problem:
                 return Report("failed", attempt.effects, error_of(problem.__context__ or problem))
             finally:
@@ -155,14 +155,14 @@ class Application(Tracer):
         if not (recorded.jobs or attempt.publishes_elsewhere):
             error = {"error": "the task's apply_async has published nothing", "kind": "Skipped"}
             return Report("cancelled", recorded, error)
-        job = next((one for one in recorded.jobs if one.options["kind"] == call.kind), None)
+        job = next((new for new in recorded.jobs if new.options["kind"] == call.kind), None)
         if job is None:
             return Report("completed", recorded)
         recorded.jobs.remove(job)
-        options, own = job.options, job.options["metadata"][KEY]
+        options, meta = job.options, job.options["metadata"][KEY]
         recorded.retry = RetryChange(job.args_json.decode(), options["queue"], options["priority"])
-        recorded.task_id = own["id"]
-        return Report("snoozed", recorded, delay_s=delay_of(job), own=own)
+        recorded.task_id = meta["id"]
+        return Report("snoozed", recorded, delay_s=delay_of(job), meta=meta)
 
 
 def _attributes(task: Any) -> dict[str, str]:

@@ -143,9 +143,9 @@ class Backend(BaseBackend):
     def _read(self, keys: Collection[str]) -> dict[str, Meta]:
         """Return what is stored, or is about to be stored by the running task."""
         recorded = self._database.recording()
-        own = {} if recorded is None else recorded.results
-        metas = {key: self.decode(own[key].value) for key in keys if key in own}
-        if rest := [key for key in keys if key not in own]:
+        unwritten = {} if recorded is None else recorded.results
+        metas = {key: self.decode(unwritten[key].value) for key in keys if key in unwritten}
+        if rest := [key for key in keys if key not in unwritten]:
             for key, state, value, error in self._database.rows("awa.celery_read", task_ids=rest):
                 metas[key] = self._ended(key, state, error) if value is None else self.decode(value)
         return metas
@@ -199,15 +199,15 @@ class Backend(BaseBackend):
         **_: Any,
     ) -> Iterator[tuple[str, Meta]]:
         """Yield the states of tasks as they end."""
-        waiting, seen = {str(one): one for one in task_ids}, dict[str, Meta]()
+        waiting, reported = {str(task_id): task_id for task_id in task_ids}, dict[str, Meta]()
         began_s, called_s = time.monotonic(), 0.0
         while waiting:
             read_s = time.monotonic()
             metas = self._read_with_retries(list(waiting))
             least_s = max((time.monotonic() - read_s) * PAUSE_READS, PAUSE_MIN_S)
             for key, meta in metas.items():
-                if on_message is not None and seen.get(key) != meta:
-                    seen[key] = dict(meta)
+                if on_message is not None and reported.get(key) != meta:
+                    reported[key] = dict(meta)
                     on_message(self.meta_from_decoded(dict(meta)))
                 if meta["status"] in states.READY_STATES:
                     yield waiting.pop(key), self.meta_from_decoded(meta)
@@ -249,7 +249,7 @@ class Backend(BaseBackend):
         # A generator may wait for earlier tasks, so its tasks can't be collected.
         if not isinstance(results, _regen):
             header = self.app.GroupResult(*header_result_args)
-            if any(isinstance(one, GroupResult) for one in header.results):
+            if any(isinstance(result, GroupResult) for result in header.results):
                 self.save_group(header.id, header)  # the body gets nested lists
             elif self._publishes_to_chords():
                 self._chords.begin_header(header.id)
@@ -305,7 +305,7 @@ class Backend(BaseBackend):
         try:
             values = [self._value_of(*part) for part in parts]
             if (nested := self.restore_group(group_id, cache=False)) is not None and any(
-                isinstance(one, GroupResult) for one in nested.results
+                isinstance(result, GroupResult) for result in nested.results
             ):
                 with allow_join_result():
                     values = nested.join_native(timeout=self.app.conf.result_chord_join_timeout)

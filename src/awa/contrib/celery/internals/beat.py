@@ -141,4 +141,4 @@ def _as_ranges(field: str) -> str:
             ranges[-1][1:] = [value]
         else:
             ranges.append([value])
-    return ",".join("-".join(one) for one in ranges)
+    return ",".join("-".join(bounds) for bounds in ranges)

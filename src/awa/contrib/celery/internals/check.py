@@ -26,7 +26,7 @@ def examine(name: str) -> dict[str, Any]:
     """Return the report about the application that `celery -A` finds under this name."""
     app = _load(name)
     everywhere = list(differences(app, is_hosted=False))
-    hosted = [one for one in differences(app, is_hosted=True) if one not in everywhere]
+    hosted = [note for note in differences(app, is_hosted=True) if note not in everywhere]
     hosted += _of_schedules(app)
     return {
         "app": str(app.main),

@@ -23,8 +23,8 @@ from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.messages import (
     TICK,
     body_of,
+    celery_metadata,
     delivery_of,
-    own_metadata,
     stamp_keys,
 )
 from awa.core.context import refuse_in_workflow
@@ -69,9 +69,9 @@ class ListedTask(NamedTuple):
     at_s: float  # when it was claimed, or is due
 
     @property
-    def own(self) -> dict[str, Any]:
+    def meta(self) -> dict[str, Any]:
         """Celery's part of the metadata."""
-        return own_metadata(json.loads(self.metadata_json), self.job_id, self.created_s)
+        return celery_metadata(json.loads(self.metadata_json), self.job_id, self.created_s)
 
 
 @contextmanager
@@ -95,7 +95,7 @@ def unless_producer(consequence: str) -> Iterator[None]:
         log.warning("Celery: %s, because this database role isn't a viewer", consequence)
 
 
-def answer(app: Any, database: Database, command: Mapping[str, Any]) -> list[dict[str, Any]]:
+def run_command(app: Any, database: Database, command: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Carry out a command. Returns the reply of each worker, if the caller waits for replies."""
     method, arguments = command["method"], command["arguments"] or {}
     inspection = _Inspection(app, database, arguments)
@@ -113,11 +113,13 @@ def answer(app: Any, database: Database, command: Mapping[str, Any]) -> list[dic
         reply = lambda _: {"error": problem}  # noqa: E731
     if "ticket" not in command:
         return []
-    asked = command["destination"]
+    targets = command["destination"]
     nodes: dict[str, list[_Worker]] = {}
     with nullcontext() if method in _Inspection.METHODS else unless_producer("no worker replies"):
         nodes = inspection.nodes
-    return [{name: reply(same)} for name, same in nodes.items() if not asked or name in asked]
+    return [
+        {name: reply(workers)} for name, workers in nodes.items() if not targets or name in targets
+    ]
 
 
 def measure(database: Database, queue: str) -> tuple[int, int]:
@@ -151,13 +153,11 @@ def _revoke(app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
                 task_ids = _claimed_with(database, set(keys))
         keys += task_ids
     else:
-        given = arguments["task_id"]
-        keys = task_ids = list(
-            map(str, given if isinstance(given, list | tuple | set) else [given])
-        )
+        ids = arguments["task_id"]
+        keys = task_ids = list(map(str, ids if isinstance(ids, list | tuple | set) else [ids]))
     if terminate:
         number = str(int(platforms.signals.signum(arguments.get("signal") or "TERM"))).encode()
-        rows = [(f"{_SIGNAL} {one}", None, _SIGNAL, number, _SIGNAL_KEEP_S) for one in task_ids]
+        rows = [(f"{_SIGNAL} {key}", None, _SIGNAL, number, _SIGNAL_KEEP_S) for key in task_ids]
         database.call(lambda conn: effects.store_results(conn, rows, is_final=False))
     claimed = database.rows("awa.celery_revoke", keys=keys, terminate=terminate, report=report)
     if app.conf.result_backend:
@@ -169,8 +169,10 @@ def _revoke(app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
 
 def _claimed_with(database: Database, stamps: set[str]) -> list[str]:
     """Return the ids of the claimed tasks that have one of these stamps."""
-    owns = (task.own for task in list_tasks(database, "celery/claimed_tasks"))
-    return [own["id"] for own in owns if stamps.intersection(stamp_keys(own.get("stamps") or {}))]
+    metas = (task.meta for task in list_tasks(database, "celery/claimed_tasks"))
+    return [
+        meta["id"] for meta in metas if stamps.intersection(stamp_keys(meta.get("stamps") or {}))
+    ]
 
 
 class _Inspection:
@@ -197,15 +199,19 @@ class _Inspection:
         return {"ok": "pong"}
 
     def active_queues(self, workers: list[_Worker]) -> list[dict[str, Any]]:
-        return list({queue["name"]: queue for one in workers for queue in _queues(one)}.values())
+        return list(
+            {queue["name"]: queue for worker in workers for queue in _queues(worker)}.values()
+        )
 
     def registered(self, workers: list[_Worker]) -> object:
-        wanted = self._arguments.get("taskinfoitems") or TASK_ATTRIBUTES[:3]
-        tasks = {name: task for one in workers for name, task in one.about.get("tasks", {}).items()}
+        attributes = self._arguments.get("taskinfoitems") or TASK_ATTRIBUTES[:3]
+        tasks = {
+            name: task for worker in workers for name, task in worker.about.get("tasks", {}).items()
+        }
         lines = []
         for name, task in sorted(tasks.items()):
             if self._arguments.get("builtins") or not name.startswith("celery."):
-                fields = " ".join(f"{key}={task[key]}" for key in wanted if key in task)
+                fields = " ".join(f"{key}={task[key]}" for key in attributes if key in task)
                 lines.append(f"{name} [{fields}]" if fields else name)
         return lines
 
@@ -213,7 +219,7 @@ class _Inspection:
         slots = sum(map(_concurrency, workers))
         pool = {"implementation": workers[0].about.get("pool"), "max-concurrency": slots}
         return {
-            "total": dict(sum((Counter(one.totals) for one in workers), Counter())),
+            "total": dict(sum((Counter(worker.totals) for worker in workers), Counter())),
             "pid": workers[0].pid,
             "uptime": workers[0].uptime_s,
             "prefetch_count": slots,
@@ -222,25 +228,34 @@ class _Inspection:
         }
 
     def active(self, workers: list[_Worker]) -> list[dict[str, Any]]:
-        return [self._info(task, one, True) for one in workers for task in self._split(one)[0]]
+        return [
+            self._info(task, worker, True) for worker in workers for task in self._split(worker)[0]
+        ]
 
     def reserved(self, workers: list[_Worker]) -> list[dict[str, Any]]:
-        return [self._info(task, one, False) for one in workers for task in self._split(one)[1]]
+        return [
+            self._info(task, worker, False) for worker in workers for task in self._split(worker)[1]
+        ]
 
     def scheduled(self, workers: list[_Worker]) -> list[dict[str, Any]]:
         return [
-            {"eta": _eta(task), "priority": 6, "request": self._info(task, one, False)}
-            for one in workers
+            {"eta": _eta(task), "priority": 6, "request": self._info(task, worker, False)}
+            for worker in workers
             for task in self._scheduled
-            if self._first_workers[task.queue] is one
+            if self._first_workers[task.queue] is worker
         ]
 
     def query_task(self, workers: list[_Worker]) -> object:
         ids = self._arguments["ids"]
-        wanted = set(map(str, [ids] if isinstance(ids, str) else ids))
-        found = {"active": self.active(workers), "reserved": self.reserved(workers)}
-        found["scheduled"] = [one["request"] for one in self.scheduled(workers)]
-        return {t["id"]: [state, t] for state, ts in found.items() for t in ts if t["id"] in wanted}
+        task_ids = set(map(str, [ids] if isinstance(ids, str) else ids))
+        by_state = {"active": self.active(workers), "reserved": self.reserved(workers)}
+        by_state["scheduled"] = [entry["request"] for entry in self.scheduled(workers)]
+        return {
+            task["id"]: [state, task]
+            for state, tasks in by_state.items()
+            for task in tasks
+            if task["id"] in task_ids
+        }
 
     def revoked(self, _: list[_Worker]) -> object:
         return [key for (key,) in _listed(self._database, "celery/revoked_ids")]
@@ -252,14 +267,14 @@ class _Inspection:
     @cached_property
     def _first_workers(self) -> dict[str, _Worker]:
         """For each queue, the worker that lists its scheduled tasks, which no worker holds."""
-        workers = [one for same in self.nodes.values() for one in same]
-        return {queue["name"]: one for one in reversed(workers) for queue in _queues(one)}
+        workers = [worker for node in self.nodes.values() for worker in node]
+        return {queue["name"]: worker for worker in reversed(workers) for queue in _queues(worker)}
 
     @cached_property
     def _scheduled(self) -> list[ListedTask]:
         queues = list(self._first_workers)
-        found = list_tasks(self._database, "celery/scheduled_tasks", queues=queues)
-        return sorted(found, key=lambda task: task.at_s)
+        tasks = list_tasks(self._database, "celery/scheduled_tasks", queues=queues)
+        return sorted(tasks, key=lambda task: task.at_s)
 
     def _split(self, worker: _Worker) -> tuple[list[ListedTask], list[ListedTask]]:
         """Return the running and the waiting tasks of a worker, which starts them in order."""
@@ -273,33 +288,33 @@ class _Inspection:
         return running, waiting
 
     def _info(self, task: ListedTask, worker: _Worker, is_running: bool) -> dict[str, Any]:
-        own = task.own
-        args, kwargs = self._arguments_of(task, own)
+        meta = task.meta
+        args, kwargs = self._arguments_of(task, meta)
         acks_late = worker.about.get("tasks", {}).get(task.kind, {}).get("acks_late") == "True"
         return {
-            "id": own["id"],
-            "name": own.get("shadow") or task.kind,
+            "id": meta["id"],
+            "name": meta.get("shadow") or task.kind,
             "args": args,
             "kwargs": kwargs,
             "type": task.kind,
             "hostname": worker.name,
             "time_start": task.at_s if is_running else None,
             "acknowledged": is_running and not acks_late,
-            "delivery_info": delivery_of(own, task.queue, task.attempt),
+            "delivery_info": delivery_of(meta, task.queue, task.attempt),
             "worker_pid": None,
         }
 
-    def _arguments_of(self, task: ListedTask, own: Mapping[str, Any]) -> tuple[Any, Any]:
+    def _arguments_of(self, task: ListedTask, meta: Mapping[str, Any]) -> tuple[Any, Any]:
         """Return the arguments, or None for those that this application can't decode."""
         accept = serialization.prepare_accept_content(self._app.conf.accept_content)
         try:
             args, kwargs, _ = body_of(
-                task.args_json, own, lambda *content: serialization.loads(*content, accept=accept)
+                task.args_json, meta, lambda *content: serialization.loads(*content, accept=accept)
             )
         except (KombuError, ValidationError):
             return None, None
         if self._arguments.get("safe"):
-            reprs = reprs_of(self._app, args, kwargs, own.get("_call", {}))
+            reprs = reprs_of(self._app, args, kwargs, meta.get("_call", {}))
             return reprs["argsrepr"], reprs["kwargsrepr"]
         return args, kwargs
 
@@ -314,7 +329,7 @@ def _listed(database: Database, statement: str, **params: Any) -> Sequence[tuple
 def list_tasks(database: Database, statement: str, **params: Any) -> list[ListedTask]:
     """Return the tasks of a statement, without the ticks of schedules."""
     tasks = map(ListedTask._make, _listed(database, statement, **params))
-    return [task for task in tasks if TICK not in task.own]
+    return [task for task in tasks if TICK not in task.meta]
 
 
 def _queues(worker: _Worker) -> list[dict[str, Any]]:

@@ -126,8 +126,8 @@ def is_batched(task: Any) -> bool:
     return any(base.__module__ == "celery_batches" for base in task.__class__.__mro__)
 
 
-def _invalid(what: str, name: str, check: Callable[[str], object]) -> Iterator[str]:
+def _invalid(noun: str, name: str, check: Callable[[str], object]) -> Iterator[str]:
     try:
         check(name)
     except ValidationError as problem:
-        yield f"the name of the {what} {name!r} is refused: {problem.message}"
+        yield f"the name of the {noun} {name!r} is refused: {problem.message}"

@@ -100,10 +100,10 @@ def noting_cause(task: Any) -> Callable[..., Any]:
     @wraps(retry)
     def noting(*args: Any, **options: Any) -> Any:
         if (attempt := effects.RUNNING.get()) is not None:
-            given = options.get("exc") or sys.exc_info()[1]
-            attempt.cause = given if isinstance(given, BaseException) else attempt.cause
+            error = options.get("exc") or sys.exc_info()[1]
+            attempt.cause = error if isinstance(error, BaseException) else attempt.cause
             call = dict(zip(_RETRY_PARAMETERS, args, strict=False)) | options
-            attempt.wait = _chosen_wait(task, call, call.get("exc") or given)
+            attempt.wait = _chosen_wait(task, call, call.get("exc") or error)
         return retry(*args, **options)
 
     return noting

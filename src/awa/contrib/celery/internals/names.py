@@ -13,11 +13,11 @@ _MAPPING_TASKS: Final = {"celery.map": False, "celery.starmap": True, "celery.ch
 
 
 def named_arguments(
-    app: Any, loads: Callable[[Any, str, str], Any], kind: str, args_json: str, own: Any
+    app: Any, loads: Callable[[Any, str, str], Any], kind: str, args_json: str, meta: Any
 ) -> Any:
     """Return the arguments of each call that a job makes, or None if they can't be named."""
     try:
-        args, kwargs, _ = body_of(args_json, own, loads)
+        args, kwargs, _ = body_of(args_json, meta, loads)
         if kind not in _MAPPING_TASKS:
             return _named(app.tasks[kind], args, kwargs)
         task = app.tasks[kwargs["task"]["task"]]

@@ -10,7 +10,7 @@ from celery.backends.base import DisabledBackend
 
 from awa.contrib.celery.database import close_old_connections, database_of
 from awa.contrib.celery.internals.backend import Backend
-from awa.contrib.celery.messages import TICK, own_metadata
+from awa.contrib.celery.messages import TICK, celery_metadata
 
 TAKE_MAX_JOBS: Final = 200
 # If a worker can't reach the backend, another one takes its jobs after this time.
@@ -41,21 +41,21 @@ def store_cancellations(app: Any) -> bool:
     close_old_connections()  # the backend may be Django's database
     for job_id, _, kind, job_state, metadata, created_s, reason in rows:
         if job_state is not None:  # otherwise the job was deleted
-            own = own_metadata(json.loads(metadata or "{}"), job_id, created_s)
-            _store(app.tasks[kind], own, job_state, reason)
+            meta = celery_metadata(json.loads(metadata or "{}"), job_id, created_s)
+            _store(app.tasks[kind], meta, job_state, reason)
     database.rows("celery/end_cancellations", job_ids=[row[0] for row in rows], due_at=rows[0][1])
     return len(rows) == TAKE_MAX_JOBS
 
 
-def _store(task: Any, own: dict[str, Any], job_state: str, reason: str | None) -> None:
-    is_ignored = task.ignore_result or own.get("ignore_result")
-    if TICK in own or (is_ignored and not task.store_errors_even_if_ignored):
+def _store(task: Any, meta: dict[str, Any], job_state: str, reason: str | None) -> None:
+    is_ignored = task.ignore_result or meta.get("ignore_result")
+    if TICK in meta or (is_ignored and not task.store_errors_even_if_ignored):
         return
-    state = task.backend.get_task_meta(own["id"], cache=False)["status"]
+    state = task.backend.get_task_meta(meta["id"], cache=False)["status"]
     if job_state == "cancelled":
         if state not in states.READY_STATES:
             # Without the request, because its chord waits for a retry of the job.
-            task.backend.mark_as_revoked(own["id"], reason or "cancelled")
+            task.backend.mark_as_revoked(meta["id"], reason or "cancelled")
     elif state == states.REVOKED:
         # Unlike `forget`, this doesn't remove a success that has just arrived.
-        task.backend.store_result(own["id"], None, states.PENDING)
+        task.backend.store_result(meta["id"], None, states.PENDING)

@@ -95,13 +95,13 @@ class RedisClient(_Commands):
 
     def hgetall(self, name: Name) -> dict[bytes, bytes]:
         """Return the claimed and scheduled tasks for `unacked`, with their routes."""
-        held = {}
+        entries = {}
         for task in self._held() if _text(name) == _HELD else ():
             message = _message(task)
             route = message["properties"]["delivery_info"]
             entry = [message, route["exchange"], route["routing_key"]]
-            held[str(task.job_id).encode()] = json.dumps(entry).encode()
-        return held
+            entries[str(task.job_id).encode()] = json.dumps(entry).encode()
+        return entries
 
     def hvals(self, name: Name) -> list[bytes]:
         """Return the values of `hgetall`."""
@@ -158,22 +158,22 @@ class Pipeline(_Commands):
 
 def _message(task: ListedTask) -> dict[str, Any]:
     """Return a task as kombu stores it in Redis. Only JSON is decoded for that."""
-    own = task.own
-    if content := own.get("_call", {}).get("content"):
+    meta = task.meta
+    if content := meta.get("_call", {}).get("content"):
         body = json.loads(task.args_json).get(BODY)
     else:
         call: object = None
         with suppress(ValidationError):  # after a wrong edit, which the task's worker reports
-            call = body_of(task.args_json, own, lambda text, *_: kombu_json.loads(text))
+            call = body_of(task.args_json, meta, lambda text, *_: kombu_json.loads(text))
         body, content = base64.b64encode(kombu_json.dumps(call).encode()).decode(), (JSON, "utf-8")
-    delivery = delivery_of(own, task.queue, task.attempt)
+    delivery = delivery_of(meta, task.queue, task.attempt)
     return {
         "body": body,
         "content-type": content[0],
         "content-encoding": content[1],
-        "headers": headers_of(task.kind, own),
+        "headers": headers_of(task.kind, meta),
         "properties": {
-            "correlation_id": own["id"],
+            "correlation_id": meta["id"],
             "delivery_info": {name: delivery[name] for name in ("exchange", "routing_key")},
             "priority": delivery["priority"] or 0,
             "body_encoding": "base64",

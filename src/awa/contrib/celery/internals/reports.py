@@ -19,7 +19,7 @@ _OURS: Final = ("awa.contrib.celery.", "celery.app.trace")
 
 
 class Call(NamedTuple):
-    """An attempt of a task's job. `own` is Celery's part of its metadata."""
+    """An attempt of a task's job. `meta` is Celery's part of its metadata."""
 
     job_id: int
     kind: str
@@ -27,19 +27,19 @@ class Call(NamedTuple):
     priority: int
     attempt: int
     args_json: str
-    own: dict[str, Any]
+    meta: dict[str, Any]
     position: int | None = None  # of the claim; None if the job has already ended
     is_probe: bool = False  # of a circuit breaker
 
 
 class Report(NamedTuple):
-    """The outcome of an attempt. `own` replaces Celery's part of the job's metadata."""
+    """The outcome of an attempt. `meta` replaces Celery's part of the job's metadata."""
 
     outcome: str
     effects: Effects
     error: dict[str, Any] | None = None
     delay_s: float | None = None
-    own: dict[str, Any] | None = None
+    meta: dict[str, Any] | None = None
     value: bytes | None = None
 
 
@@ -95,9 +95,10 @@ def retried(
     """
     assert attempt.retry is not None
     args_json, options = attempt.retry
-    own = options["metadata"][KEY]
+    meta = options["metadata"][KEY]
     priorities = (
-        one.get("_call", {}).get("properties", {}).get("priority") for one in (own, call.own)
+        version.get("_call", {}).get("properties", {}).get("priority")
+        for version in (meta, call.meta)
     )
     change = RetryChange(
         None if args_json.decode() == call.args_json else args_json.decode(),
@@ -106,7 +107,7 @@ def retried(
     )
     attempt.effects.retry = change if any(change) else None
     attempt.end_hooks(has_retried_quietly=is_quiet)
-    return Report("retried", attempt.effects, error, delay_of(attempt.retry), own)
+    return Report("retried", attempt.effects, error, delay_of(attempt.retry), meta)
 
 
 def delay_of(job: NewJob) -> float:

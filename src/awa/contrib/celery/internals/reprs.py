@@ -22,8 +22,8 @@ def shown_of(app: Any, headers: Mapping[str, Any], body: Any) -> dict[str, Any]:
     args, kwargs = body[:2]
     shown: dict[str, Any] = {"is_list": True} if isinstance(args, list) else {}
     for name, built in reprs_of(app, args, kwargs, shown).items():
-        if isinstance(given := headers.get(name), str) and given != built:
-            shown[f"secret_{name}"] = given[:_REPR_MAX_CHARS]
+        if isinstance(header := headers.get(name), str) and header != built:
+            shown[f"secret_{name}"] = header[:_REPR_MAX_CHARS]
     return shown
 
 
@@ -38,11 +38,11 @@ def reprs_of(app: Any, args: Any, kwargs: Any, shown: Mapping[str, Any]) -> dict
     return {name: shown.get(f"secret_{name}", text) for name, text in built.items()}
 
 
-def _repr_of(args: Sequence[Any], most: int, levels: Any) -> str:
+def _repr_of(args: Sequence[Any], max_chars: int, levels: Any) -> str:
     """Return Celery's text for positional arguments. For ids, `repr` gives it much faster."""
-    if all(type(one) is int for one in args) and len(text := repr(args)) < (most or 0):
+    if all(type(arg) is int for arg in args) and len(text := repr(args)) < (max_chars or 0):
         return text
-    return str(saferepr(args, most, levels))
+    return str(saferepr(args, max_chars, levels))
 
 
 @lru_cache(maxsize=16)

@@ -28,9 +28,10 @@ CONSUMER_STEP: Final = components.Consumer
 
 def pool_name(pool: Any) -> str | None:
     """Return which of POOLS a class or its name selects, or None."""
-    given = concurrency.get_implementation(pool)
+    pool_class = concurrency.get_implementation(pool)
     return next(
-        (one for one in POOLS if issubclass(given, concurrency.get_implementation(one))), None
+        (name for name in POOLS if issubclass(pool_class, concurrency.get_implementation(name))),
+        None,
     )
 
 

@@ -87,8 +87,8 @@ class Tracer:
 
     def _running(self, call: Call) -> Running:
         attempt = self.running(call.job_id, call.queue)
-        attempt.task_id, attempt.retries = call.own["id"], call.own.get("retries", 0)
-        attempt.group_id, attempt.is_probe = call.own.get("group"), call.is_probe
+        attempt.task_id, attempt.retries = call.meta["id"], call.meta.get("retries", 0)
+        attempt.group_id, attempt.is_probe = call.meta.get("group"), call.is_probe
         attempt.position, attempt.effects.is_repeated = call.position, call.attempt > 1
         return attempt
 
@@ -111,30 +111,34 @@ class Tracer:
             try:
                 if call.kind not in self._tracers and is_batched(task):
                     raise NotImplementedError(NO_BATCHES)
-                args, kwargs, canvas = body_of(call.args_json, call.own, self._loads)
+                args, kwargs, canvas = body_of(call.args_json, call.meta, self._loads)
             except Exception as problem:
-                task.backend.mark_as_failure(call.own["id"], problem)
+                task.backend.mark_as_failure(call.meta["id"], problem)
                 return Report("failed", attempt.effects, error_of(problem))
             request = self._headers(call, args, kwargs) | canvas | self._delivery(call)
             request["args"], request["kwargs"] = args, kwargs
             attempt.is_recording = False
             self._note_hooks(attempt, task, canvas["errbacks"])
-            own = self._accepted(call) if task.Request != hooks.USUAL_REQUEST else None
+            custom_request = self._accepted(call) if task.Request != hooks.USUAL_REQUEST else None
             tracer = self._tracers.get(call.kind) or self._build(task)
             # Celery's other pools have no time limits.
-            limits = self._limits(task, request, own) if self.is_in_process else nullcontext()
+            limits = (
+                self._limits(task, request, custom_request) if self.is_in_process else nullcontext()
+            )
             if not attempt.has_hooks:  # then the function is all that they have to interrupt
                 attempt.limits, limits = limits, nullcontext()
             try:
                 with limits:
-                    value, info, runtime, shown = tracer(request["id"], args, kwargs, request)
+                    value, info, runtime, value_repr = tracer(request["id"], args, kwargs, request)
             except Exception as problem:
                 return self._escaped(call, attempt, problem)
             if info is not None and info.state == states.REJECTED:
                 return self._rejected(call, attempt, value, info.retval)
-            if own is not None:
-                ended = (1, value, runtime) if info else (0, shown, runtime)
-                call_hook(Request.on_success, own, ended)  # Celery ignores an override of it
+            if custom_request is not None:
+                ended = (1, value, runtime) if info else (0, value_repr, runtime)
+                call_hook(
+                    Request.on_success, custom_request, ended
+                )  # Celery ignores an override of it
         is_kept = not (task.ignore_result or request["ignore_result"])
         return report_of(call, attempt, info, value if is_kept else None)
 
@@ -144,14 +148,14 @@ class Tracer:
         call_hook(request.on_accepted, os.getpid(), monotonic())
         return request
 
-    def _limits(self, task: Any, request: dict[str, Any], own: Any) -> Any:
+    def _limits(self, task: Any, request: dict[str, Any], custom_request: Any) -> Any:
         _, soft_s = request["timelimit"] or (None, None)
         soft_s = soft_s or task.soft_time_limit or self.worker.soft_time_limit
         hard_s = self._hard_limit(task, request["timelimit"])
 
         def on_soft() -> None:
-            if own is not None:
-                call_hook(own.on_timeout, True, soft_s)
+            if custom_request is not None:
+                call_hook(custom_request.on_timeout, True, soft_s)
 
         return interruptible(soft_s, hard_s, on_soft)
 
@@ -185,7 +189,7 @@ class Tracer:
         """Report that a task is revoked, terminated or expired."""
         is_terminated, is_expired = reason == "terminated", reason == "expired"
         attempt = self._running(call)
-        signum = requested_signal(attempt.database, call.own["id"]) if is_terminated else None
+        signum = requested_signal(attempt.database, call.meta["id"]) if is_terminated else None
 
         def report() -> None:
             request = self._request(call, [])
@@ -196,8 +200,8 @@ class Tracer:
         attempt.end_hooks()
         error = {"error": reason, "kind": "Expired" if is_expired else "Revoked"}
         # Without its limit, so that an operator can retry the job.
-        own = {k: v for k, v in call.own.items() if not k.startswith("expires")}
-        return Report("cancelled", attempt.effects, error, own=own if is_expired else None)
+        meta = {k: v for k, v in call.meta.items() if not k.startswith("expires")}
+        return Report("cancelled", attempt.effects, error, meta=meta if is_expired else None)
 
     def timed_out(self, call: Call, limit_s: float) -> Report:
         """Report that a task's process was killed at its time limit."""
@@ -266,19 +270,19 @@ class Tracer:
         is_gone = attempt is None
         attempt = attempt or self._running(call)
 
-        def tell_request() -> None:
+        def notify_request() -> None:
             request = self._request(call, requeued)
             self._note_hooks(attempt, request.task, request.errbacks)
             if is_gone and attempt.has_hooks and call.position is not None:
                 hooks.recall(attempt)
             report(request)
 
-        hooks.report_outside(attempt, tell_request)
+        hooks.report_outside(attempt, notify_request)
         return failed(call, attempt, error, again=any(requeued))
 
     def _request(self, call: Call, requeued: list[bool]) -> Any:
         task, delivery = self.app.tasks[call.kind], self._delivery(call)
-        body = body_of(call.args_json, call.own, self._loads)
+        body = body_of(call.args_json, call.meta, self._loads)
         message = SimpleNamespace(headers=self._headers(call, *body[:2]), body=body, **delivery)
         request = symbol_by_name(task.Request)(
             message,
@@ -292,15 +296,15 @@ class Tracer:
         return request
 
     def _headers(self, call: Call, args: Any, kwargs: Any) -> dict[str, Any]:
-        headers = headers_of(call.kind, call.own)
+        headers = headers_of(call.kind, call.meta)
         headers.pop("expires_s", None)
         for name in headers.keys() - DEFAULT_HEADERS.keys() | {"stamps"}:
             headers[name] = _decoded(headers[name])
-        return headers | reprs_of(self.app, args, kwargs, call.own.get("_call", {}))
+        return headers | reprs_of(self.app, args, kwargs, call.meta.get("_call", {}))
 
     def _delivery(self, call: Call) -> dict[str, Any]:
-        properties = {"correlation_id": call.own["id"], "reply_to": ""}
-        for name, value in call.own.get("_call", {}).get("properties", {}).items():
+        properties = {"correlation_id": call.meta["id"], "reply_to": ""}
+        for name, value in call.meta.get("_call", {}).get("properties", {}).items():
             properties[name] = _decoded(value)
         return {
             "properties": properties,
@@ -308,7 +312,7 @@ class Tracer:
             "reply_to": "",
             "hostname": self.hostname,
             "is_eager": False,
-            "delivery_info": delivery_of(call.own, call.queue, call.attempt),
+            "delivery_info": delivery_of(call.meta, call.queue, call.attempt),
         }
 
     def _loads(self, data: Any, content_type: str, content_encoding: str) -> Any:

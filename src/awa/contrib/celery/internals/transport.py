@@ -84,12 +84,12 @@ def _take_over(sender: Any = None, **_: Any) -> None:
 
 def joins_transactions(options: Mapping[str, Any] | None) -> bool:
     """Return whether `broker_transport_options` let a publish join Django's transaction."""
-    given = (options or {}).get("transactions", True)
-    if not isinstance(given, bool):
+    setting = (options or {}).get("transactions", True)
+    if not isinstance(setting, bool):
         raise ValidationError(
-            f"broker_transport_options['transactions'] is {given!r}", hint="use True or False"
+            f"broker_transport_options['transactions'] is {setting!r}", hint="use True or False"
         )
-    return given
+    return setting
 
 
 class Channel(base.StdChannel):
@@ -118,14 +118,14 @@ class Channel(base.StdChannel):
     ) -> Message:
         if codec := headers.get("compression"):
             body = compression.decompress(body, codec)
-        kept = {k: v for k, v in properties.items() if v is not None and k not in _NOT_KEPT}
+        stored = {k: v for k, v in properties.items() if v is not None and k not in _NOT_KEPT}
         self._publish, declare = _publishing.get((_UNKNOWN, None))
         _publishing.set((_UNKNOWN, None))
         if isinstance(declare, list):
             declare.clear()  # declaring a queue would take a fifth of the time
         if priority is not None and self._publish.has_priority:
-            kept["priority"] = priority
-        return Message(headers, kept, body, content_type, content_encoding)
+            stored["priority"] = priority
+        return Message(headers, stored, body, content_type, content_encoding)
 
     def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
         with as_kombu_errors():
@@ -133,7 +133,7 @@ class Channel(base.StdChannel):
                 self._publish_task(message, exchange, routing_key)
             elif _is_control(exchange):
                 if not exchange.startswith("reply."):  # of a worker that reads from another broker
-                    self._answer(message)
+                    self._run_command(message)
             elif "hostname" not in message.headers:  # events have that header, and are dropped
                 raise ValidationError(
                     "awa:// only carries Celery's tasks of protocol 2",
@@ -167,13 +167,15 @@ class Channel(base.StdChannel):
             )
             database_of(self._url).publish(job, message.headers.get("group"), joins=joins)
 
-    def _answer(self, message: Message) -> None:
+    def _run_command(self, message: Message) -> None:
         """Carry out a remote control command, and reply for each worker in the same format."""
         command = serialization.loads(*message[2:], accept=[message.content_type])
         serializer = serialization.registry.type_to_name[message.content_type]
         replies: list[Any] = []
         _replies.set(replies)
-        for reply in control.answer(_applications(self._url)[0], database_of(self._url), command):
+        for reply in control.run_command(
+            _applications(self._url)[0], database_of(self._url), command
+        ):
             content_type, encoding, body = serialization.dumps(reply, serializer)
             content = {"content_type": content_type, "content_encoding": encoding}
             headers = {"ticket": command["ticket"]}
@@ -276,8 +278,8 @@ def _applications(url: str) -> list[Any]:
 
 
 def _publishes_to(app: Any, url: str) -> bool:
-    own = app.conf.broker_write_url
-    return is_ours(own) and plain_url(own) == plain_url(url)
+    write_url = app.conf.broker_write_url
+    return is_ours(write_url) and plain_url(write_url) == plain_url(url)
 
 
 def _find_task(url: str, name: str) -> tuple[Any, Any]:
@@ -294,8 +296,8 @@ def _find_task(url: str, name: str) -> tuple[Any, Any]:
 def parameters_of(function: Any) -> Parameters:
     """Return the parameters of a task's function."""
     declared = list(inspect.signature(function).parameters.values())
-    names = [one.name for one in declared if one.kind <= one.POSITIONAL_OR_KEYWORD]
-    rest = next((one.name for one in declared if one.kind is one.VAR_POSITIONAL), "args")
+    names = [param.name for param in declared if param.kind <= param.POSITIONAL_OR_KEYWORD]
+    rest = next((param.name for param in declared if param.kind is param.VAR_POSITIONAL), "args")
     return Parameters(names, rest)
 
 
@@ -310,8 +312,8 @@ def _max_retries(task: Any, headers: Mapping[str, Any]) -> float:
 
 def _greatest_priority(app: Any, queue: Any) -> int | None:
     """Return the greatest priority of a queue, if the application was written for RabbitMQ."""
-    own = queue and (queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority"))
-    greatest: int | None = own or app.amqp.queues.max_priority
+    limit = queue and (queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority"))
+    greatest: int | None = limit or app.amqp.queues.max_priority
     return greatest
 
 
@@ -319,11 +321,13 @@ def _queues(app: Any, exchange: str, routing_key: str, named: Sequence[Any]) -> 
     """Return the queues that an AMQP broker would route a message to."""
     if not exchange:
         return [routing_key]
-    queues = {one.name: one for one in named if hasattr(one, "bindings")} | dict(app.amqp.queues)
+    queues = {
+        declared.name: declared for declared in named if hasattr(declared, "bindings")
+    } | dict(app.amqp.queues)
     names = [
         queue.name
         for queue in queues.values()
-        if any(_matches(one, exchange, routing_key) for one in (queue, *queue.bindings))
+        if any(_matches(binding, exchange, routing_key) for binding in (queue, *queue.bindings))
     ]
     if not names:
         raise ValidationError(
@@ -352,14 +356,16 @@ def _matches(binding: Any, exchange: str, routing_key: str) -> bool:
 
 def _as_json(headers: Mapping[str, Any]) -> Any:
     """Return headers as plain JSON values, with kombu's markers for dates, UUIDs and the like."""
-    kept = {**headers, "id": str(headers["id"]), "argsrepr": None, "kwargsrepr": None}
-    return orjson.loads(kombu_json.dumps(kept))
+    stored = {**headers, "id": str(headers["id"]), "argsrepr": None, "kwargsrepr": None}
+    return orjson.loads(kombu_json.dumps(stored))
 
 
 def _encodable(properties: Mapping[str, Any]) -> dict[str, Any]:
     """Return the properties that JSON can carry. Applications pass options of their own there."""
-    kept = {}
+    encodable = {}
     for name, value in properties.items():
         with suppress(TypeError):  # objects that only an AMQP broker needs
-            kept[name] = value if type(value) in _PLAIN else orjson.loads(kombu_json.dumps(value))
-    return kept
+            encodable[name] = (
+                value if type(value) in _PLAIN else orjson.loads(kombu_json.dumps(value))
+            )
+    return encodable

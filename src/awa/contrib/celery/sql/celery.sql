@@ -176,7 +176,7 @@ BEGIN
     INSERT INTO awa.celery_chords AS c (group_id)
     SELECT DISTINCT id COLLATE "C" FROM unnest(p_group_ids) id ORDER BY 1
     ON CONFLICT (group_id) DO UPDATE SET changed_at = excluded.changed_at;
-    WITH given AS MATERIALIZED (
+    WITH incoming AS MATERIALIZED (
         SELECT u.*, (SELECT true FROM awa.celery_parts p
                       WHERE p.group_id = u.group_id AND p.task_id = u.task_id) AS is_known
           FROM unnest(p_group_ids, p_task_ids, p_job_ids, p_places, p_states, p_values)
@@ -184,14 +184,14 @@ BEGIN
          WHERE NOT (SELECT c.is_joined FROM awa.celery_chords c WHERE c.group_id = u.group_id)
     ), stored AS (
         INSERT INTO awa.celery_parts AS p (group_id, task_id, job_id, place, state, value)
-        SELECT g.group_id, g.task_id, g.job_id, g.place, g.state, g.value FROM given g
+        SELECT g.group_id, g.task_id, g.job_id, g.place, g.state, g.value FROM incoming g
         ON CONFLICT (group_id, task_id) DO UPDATE
            SET job_id = excluded.job_id, place = excluded.place, state = excluded.state,
                value = excluded.value
          WHERE p.state <> 'SUCCESS'
     )
     UPDATE awa.celery_chords c SET ended = c.ended + n.parts
-      FROM (SELECT g.group_id, count(*) AS parts FROM given g WHERE g.is_known IS NULL
+      FROM (SELECT g.group_id, count(*) AS parts FROM incoming g WHERE g.is_known IS NULL
              GROUP BY 1) n
      WHERE c.group_id = n.group_id AND c.group_id = ANY (p_group_ids);
     RETURN QUERY
@@ -270,7 +270,7 @@ DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
     due constant bigint[] := ARRAY(SELECT j.job_id FROM awa.celery_jobs j WHERE j.check_at < now_
                                     ORDER BY j.check_at LIMIT p_limit);
-    most int;
+    max_rows int;
 BEGIN
     DELETE FROM awa.celery_jobs j WHERE j.job_id = ANY (ARRAY(SELECT unnest(awa.gone_jobs(due))));
     UPDATE awa.celery_jobs j SET check_at = now_ + interval '2 days' WHERE j.job_id = ANY (due);
@@ -298,8 +298,9 @@ BEGIN
                 LIMIT p_limit FOR UPDATE SKIP LOCKED)) RETURNING 1
     )
     SELECT greatest(cardinality(due), (SELECT count(*) FROM results), (SELECT count(*) FROM chords),
-                    (SELECT count(*) FROM revoked), (SELECT count(*) FROM cancellations)) INTO most;
-    RETURN most;
+                    (SELECT count(*) FROM revoked), (SELECT count(*) FROM cancellations))
+    INTO max_rows;
+    RETURN max_rows;
 END $$;
 
 -- Removes the states and results of erased jobs. A chord that still needs one of them fails.

@@ -26,14 +26,14 @@ class Command(ScriptCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         """Add the options."""
         for option in _worker_options():
-            taken: dict[str, Any] = {
+            spec: dict[str, Any] = {
                 "action": "append" if option.multiple else "store",
                 "metavar": option.metavar and option.metavar.partition("[:")[0],
             }
             if option.is_flag:
-                taken = {"action": "store_true"}
+                spec = {"action": "store_true"}
             text = option.help.replace("%", "%%")
-            parser.add_argument(option.opts[0], dest=option.name, help=text, **taken)
+            parser.add_argument(option.opts[0], dest=option.name, help=text, **spec)
         add_database_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -45,7 +45,7 @@ class Command(ScriptCommand):
                 command += option.opts[:1] if options[option.name] else []
                 continue
             values = options[option.name] if option.multiple else [options[option.name]]
-            command += [f"{option.opts[0]}={one}" for one in values or () if one is not None]
+            command += [f"{option.opts[0]}={value}" for value in values or () if value is not None]
         refuse_worker_in_tests()  # before a TestCase loses its connection
         connections.close_all()
         run_awa(command, options)
@@ -53,4 +53,4 @@ class Command(ScriptCommand):
 
 def _worker_options() -> list[Any]:
     group: Any = typer.main.get_command(worker.app)
-    return [one for one in group.commands["run"].params if one.param_type_name == "option"]
+    return [param for param in group.commands["run"].params if param.param_type_name == "option"]
