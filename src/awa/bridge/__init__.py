@@ -159,7 +159,7 @@ def at_once(work: Coroutine[Any, Any, T]) -> T:
         result: T = stop.value
         return result
     work.close()
-    raise RuntimeError("a blocking insert tried to wait; this is a defect of awa")
+    raise RuntimeError("a blocking insert tried to wait; this is a bug in Awa")
 
 
 def _target(connection: Any, *, blocking: bool) -> Connection | Route:
@@ -174,7 +174,7 @@ async def _insert_set(
     if not await facade.adapter.in_transaction():
         raise invalid_field(
             "connection",
-            "has no open transaction, so only a part of the jobs might be inserted",
+            "has no open transaction, so a failure could leave only some of the jobs inserted",
             hint="open a transaction around the call",
         )
     return await _insert_many(target, jobs, checked, tasks)

@@ -87,7 +87,7 @@ async def reset(client: AsyncClient) -> None:
         async with member.connection() as conn:
             if not _TEST_NAME.search(name := conn.info.dbname):
                 raise Conflict(
-                    f"reset would delete all jobs of {name!r}, whose name lacks the word test",
+                    f"reset would delete all jobs of {name!r}, whose name lacks the word 'test'",
                     hint=f"use a database such as test_{name}",
                 )
     for member in members:

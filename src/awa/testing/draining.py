@@ -47,9 +47,10 @@ class DrainedTooMany(AssertionError):
     """
 
     def __init__(self, ran: list[Ran]) -> None:
+        summary = "1 job was run" if len(ran) == 1 else f"{len(ran)} jobs were run"
         super().__init__(
-            f"{len(ran)} jobs were run and more are due: a handler may insert or snooze jobs "
-            "endlessly. If so many jobs are expected, raise max_jobs."
+            f"{summary} and more are due: a handler may be inserting or snoozing jobs "
+            "endlessly. If you expect this many jobs, raise max_jobs."
         )
         self.ran = ran
 

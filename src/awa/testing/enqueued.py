@@ -190,7 +190,7 @@ def _shown(jobs: list[Job[Any]]) -> str:
     ]
     if len(jobs) > SHOWN_MAX_JOBS:
         lines.append(f"  and {len(jobs) - SHOWN_MAX_JOBS} more")
-    return "\n".join(["There are:", *(_cut(line) for line in lines)])
+    return "\n".join(["Existing jobs:", *(_cut(line) for line in lines)])
 
 
 def _cut(line: str) -> str:

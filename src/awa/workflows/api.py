@@ -50,7 +50,7 @@ class NewSignal(BaseModel):
     name: StrictStr
     payload: Any = Field(default=None, description="any JSON")
     idempotency_key: StrictStr | None = Field(
-        default=None, description="of the signals with this name and key, only the first counts"
+        default=None, description="later signals with the same name and key are ignored"
     )
 
 
@@ -59,7 +59,7 @@ class SentSignal(fields_of(signals.SentSignal)):  # type: ignore[misc]
 
     model_config = shown({"id": 88, "job_id": 41007, "name": "approved", "warnings": []})
 
-    warnings: list[str] = Field(description="not empty if the job doesn't wait for this signal")
+    warnings: list[str] = Field(description="not empty if the job isn't waiting for this signal")
 
 
 @router.get("/{id}", summary="Show", response_model=Workflow, responses=problems(404))

@@ -31,7 +31,7 @@ def show(
     limit: Annotated[
         int, typer.Option(help="Maximum number of steps.", min=1, max=PAGE_MAX_ROWS)
     ] = read.PAGE_STEPS,
-    cursor: Annotated[str | None, typer.Option(help="Continue with earlier steps.")] = None,
+    cursor: Annotated[str | None, typer.Option(help="Cursor for the earlier steps.")] = None,
 ) -> None:
     """Show the latest steps of a workflow, and what it waits for. Secrets are hidden."""
 
@@ -68,7 +68,7 @@ def _show(out: Output, workflow: read.WorkflowDetail) -> None:
         sentence = f"The signal {sent['name']} from {sent['sent_by']} hasn't been received."
         if sent["was_skipped"]:
             command = f"awa workflow remove-signal {workflow['id']} {sent['id']}"
-            sentence += f" The code can't read it. To remove it: {command}"
+            sentence += f" The workflow's code can't read it. To remove it: {command}"
         elif workflow["state"] in ("completed", "failed", "cancelled"):
             sentence += " The workflow has ended without asking for it."
         out.warn([sentence])
@@ -121,9 +121,9 @@ def signal(
     payload: Annotated[
         str | None, typer.Option(metavar="JSON", help="Any JSON value, or @file.")
     ] = None,
-    by: Annotated[str | None, typer.Option("--by", help="Who sends it.")] = None,
+    by: Annotated[str | None, typer.Option("--by", help="Name of the sender.")] = None,
     idempotency_key: Annotated[
-        str | None, typer.Option(help="Send it only once, however often this key is given.")
+        str | None, typer.Option(help="Ignore later signals with the same name and key.")
     ] = None,
 ) -> None:
     """Send a signal to a workflow, which keeps it until it is received."""
@@ -144,7 +144,7 @@ def remove_signal(
     job_id: JobId,
     signal_id: Annotated[int, typer.Argument(metavar="SIGNAL", help="The signal's id.")],
     *,
-    by: Annotated[str | None, typer.Option("--by", help="Who removes it.")] = None,
+    by: Annotated[str | None, typer.Option("--by", help="Who is removing the signal.")] = None,
 ) -> None:
     """Remove a signal that a workflow hasn't received, such as one that it can't read."""
 

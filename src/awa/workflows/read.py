@@ -60,7 +60,7 @@ class Children(TypedDict):
     cancelled: int
     deleted: int
     is_exact: Annotated[bool, "false if the shares of failed and cancelled are estimated"]
-    is_handled: Annotated[bool, "whether the workflow went on after their failures"]
+    is_handled: Annotated[bool, "whether the workflow continued after their failures"]
     first_id: int
     first_state: Annotated[str | None, "null, like `kind`, once that job has been deleted"]
     kind: str | None
@@ -80,7 +80,7 @@ class Step(TypedDict):
     error: str | None
     sent_by: str | None
     children: Children | None
-    note: Annotated[str | None, "what has become of a race, a patch, a failure or an on_cancel"]
+    note: Annotated[str | None, "the outcome of a race, a patch, a failure or an on_cancel"]
 
 
 class Wait(TypedDict):

@@ -41,7 +41,7 @@ async def send_as_operator(
     if wait is None or name not in wait["signals"]:
         now = f" It is {wait['description'][0].lower()}{wait['description'][1:]}." if wait else ""
         warnings.append(
-            f"Job {job_id} doesn't wait for this signal now, but keeps it for later.{now}"
+            f"Job {job_id} isn't waiting for this signal now, but keeps it for later.{now}"
         )
     return {"id": signal_id, "job_id": job_id, "name": name, "warnings": warnings}
 

@@ -5,6 +5,7 @@ from typing import Annotated
 import typer
 
 from awa.core.errors import AwaError, install_hint
+from awa.core.units.formatting import quantity
 from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.output import Output
 
@@ -20,12 +21,12 @@ def _group() -> None:
 def check(
     context: typer.Context,
     application: Annotated[
-        str, typer.Argument(metavar="APP", help="The application, as for `celery -A`.")
+        str, typer.Argument(metavar="APP", help="The application that you pass to `celery -A`.")
     ],
 ) -> None:
     """List what will differ for a Celery application on Awa. Exits with 1 if a part would fail.
 
-    It imports the application and its tasks with their present settings. It connects to no broker,
+    It imports the application and its tasks with their current settings. It connects to no broker,
     backend or database, and changes nothing.
     """
     try:
@@ -35,7 +36,8 @@ def check(
         raise AwaError(f"the package {missing.name} is missing", hint=hint) from missing
     report = examine(application)
     out = Output(as_json=options_of(context).as_json)
-    out.result(report, f"{report['app']}: Celery {report['celery']}, {report['tasks']} tasks.")
+    tasks = quantity(report["tasks"], "task")
+    out.result(report, f"{report['app']}: Celery {report['celery']}, {tasks}.")
     for key, title, style in (
         ("obstacles", "Would fail", "bold red"),
         ("differences", "Would differ for this application", "yellow"),

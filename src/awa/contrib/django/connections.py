@@ -20,6 +20,7 @@ from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import Task
+from awa.core.units.formatting import quantity
 
 # Each running async job has a thread for the ORM. By default, all would share one, and wait for
 # each other's queries. The threads are reused, so that CONN_MAX_AGE keeps their connections.
@@ -91,9 +92,9 @@ def warn_about_small_pools(slots: int) -> None:
         size = options.get("max_size") or options.get("min_size", POOL_DEFAULT_SIZE)
         if size < slots:
             log.warning(
-                "Django's pool has %d connections for %d slots, so jobs can fail with PoolTimeout; "
+                "Django's pool has %s for %d slots, so jobs can fail with PoolTimeout; "
                 "raise max_size in DATABASES[%r]['OPTIONS']['pool'], or lower --max-workers",
-                size,
+                quantity(size, "connection"),
                 slots,
                 alias,
             )

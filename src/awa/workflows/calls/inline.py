@@ -378,7 +378,7 @@ class Step(Call[T_co]):
             # Whatever the workflow does next may be meant to undo what the thread is still doing.
             if (calls := still_running(self)) and self.waits:
                 log.warning(
-                    "job %d (%s) waits for the thread of its cancelled step %s; to go on while it "
+                    "job %d (%s) waits for the thread of its cancelled step %s; to continue while it "
                     "runs, pass wait=False to awa.first or awa.step.options",
                     replay.job.id,
                     replay.job.kind,

@@ -79,7 +79,7 @@ async def wait_for_losers(replay: Replay) -> None:
 def warn_of_long_wait(job: Job[Any]) -> None:
     """Log that a workflow still waits for the children that it has given up."""
     message = (
-        "job %d (%s) waits for the handlers of children that it has cancelled; to go on while they "
-        "run, use awa.first with wait=False"
+        "job %d (%s) waits for the handlers of children that it has cancelled; to continue while "
+        "they run, use awa.first with wait=False"
     )
     log.warning(message, job.id, job.kind)

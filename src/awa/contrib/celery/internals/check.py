@@ -55,7 +55,7 @@ def _load(name: str) -> Any:
     except Exception as problem:
         raise ValidationError(
             f"loading the Celery application {name!r} failed: {type(problem).__name__}: {problem}",
-            hint="name it as for `celery -A`; --debug shows the traceback",
+            hint="use the name that you pass to `celery -A`; --debug shows the traceback",
         ) from problem
     return app
 

@@ -322,7 +322,9 @@ class _Inspection:
 def _listed(database: Database, statement: str, **params: Any) -> Sequence[tuple[Any, ...]]:
     rows = database.rows(statement, limit=LISTED_MAX_TASKS + 1, **params)
     if len(rows) > LISTED_MAX_TASKS:
-        log.warning("Celery gets only %d of the tasks; use `awa job list`", LISTED_MAX_TASKS)
+        log.warning(
+            "Celery lists only %d of the tasks; for the rest, use `awa job list`", LISTED_MAX_TASKS
+        )
     return rows[:LISTED_MAX_TASKS]
 
 
