@@ -20,7 +20,7 @@ def client(django_db):
     return make_client()
 
 
-def test_eager_runs_plain_and_async_tasks_in_the_transaction_of_the_test(client, jobs):
+def test_eager_runs_sync_and_async_tasks_in_the_transaction_of_the_test(client, jobs):
     with transaction.atomic(), eager(client) as ran:
         assert jobs.in_transaction.enqueue().return_value is True
         result = async_to_sync(jobs.in_transaction.aenqueue)(then_async=True)
@@ -47,7 +47,7 @@ def test_helpers_see_the_transaction_of_the_test_or_say_that_they_cannot(client,
     assert [ran.returned for ran in drain_sync(client)] == [3]
 
 
-def test_plain_task_reaches_the_connection_of_the_test_through_async_to_sync(client):
+def test_sync_task_reaches_the_connection_of_the_test_through_async_to_sync(client):
     @client.task
     def is_atomic() -> bool:
         return async_to_sync(sync_to_async(lambda: connection.in_atomic_block))()

@@ -9,7 +9,7 @@ import awa
 from awa import testing
 
 
-def test_blocking_caller_runs_plain_handlers_in_its_own_thread():
+def test_blocking_caller_runs_sync_handlers_in_its_own_thread():
     client, threads = awa.Client(), []
 
     @client.task

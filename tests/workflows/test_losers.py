@@ -223,7 +223,7 @@ async def test_cancellation_gets_past_a_handler_that_hangs(client, conn, end):
 
 
 @pytest.mark.long
-async def test_running_loser_is_told_and_ends_as_cancelled(client):
+async def test_running_loser_is_notified_and_ends_as_cancelled(client):
     losers = []
 
     @client.task

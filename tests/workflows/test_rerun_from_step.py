@@ -230,7 +230,7 @@ async def test_copy_of_a_copy_can_be_cut_earlier(shop):
 
 
 @pytest.mark.parametrize("limit", ["race", "block"])
-async def test_timer_around_the_step_begins_anew(shop, limit):
+async def test_timer_around_the_step_restarts(shop, limit):
     async def body():
         await awa.first(awa.sleep(600), shop.pay.run())
         if limit == "race":

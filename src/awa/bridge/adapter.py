@@ -22,7 +22,7 @@ class Result(NamedTuple):
 
 
 class DriverAdapter(ABC):
-    """A connection of some library. `run` of a blocking one never waits for the event loop."""
+    """Wraps a library's connection. In a synchronous adapter, `run` never suspends."""
 
     blocking = True
 
@@ -47,7 +47,7 @@ def fetched(cursor: Any) -> Result:
 
 @contextmanager
 def as_psycopg(*kinds: type[BaseException]) -> Iterator[None]:
-    """Raise psycopg's errors instead of those of another driver."""
+    """Convert another driver's errors to psycopg errors."""
     try:
         yield
     except psycopg.Error:

@@ -16,7 +16,7 @@ DRIVERS: Final = ("psycopg", "psycopg_async", "asyncpg", "psycopg2")
 
 
 class Alchemy(DriverAdapter):
-    """A Connection, or that of a Session."""
+    """Wraps a Connection or a Session."""
 
     async def run(self, statement: Statement, params: Params, *, binary: bool) -> Result:
         return _run(self._connection, statement, params)
@@ -26,7 +26,7 @@ class Alchemy(DriverAdapter):
 
 
 class AsyncAlchemy(DriverAdapter):
-    """An AsyncConnection, or that of an AsyncSession."""
+    """Wraps an AsyncConnection or an AsyncSession."""
 
     blocking = False
 
@@ -58,7 +58,7 @@ def find(candidate: Any) -> DriverAdapter | None:
 
 
 def _connection_of(source: Any) -> Any:
-    """Return a connection or that of a session, if it uses PostgreSQL and a supported driver."""
+    """Return the underlying Connection. Raises ValidationError if its driver isn't supported."""
     connection = source if hasattr(source, "exec_driver_sql") else source.connection()
     dialect = connection.dialect
     if dialect.name != "postgresql" or dialect.driver not in DRIVERS:

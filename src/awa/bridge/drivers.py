@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Psycopg(DriverAdapter):
     """An async psycopg connection.
 
-    Uses a cursor of its own, whatever the program's factories are.
+    Creates its own cursor, ignoring the application's cursor and row factories.
     """
 
     blocking = False

@@ -1,4 +1,4 @@
-"""Find the library of a connection, without importing any."""
+"""Detect which library a connection belongs to, without importing any library."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Support for Django tasks, Starlette and FastAPI."""
+"""Integrations with Celery, Django, Starlette, FastAPI, OpenTelemetry and Sentry."""

@@ -81,7 +81,8 @@ class _Session:
         self.thread, self.is_in_default_thread = threading.current_thread(), _is_default_thread()
         self._connection = connection
         self._users: set[_User] = set()
-        # Such as a lifespan, or a thread without the job's context. Nobody reports their end.
+        # Set if a lifespan or a thread without a job's context has used the connection. Awa can't
+        # detect when such a user ends.
         self._has_unknown_user = False
         self._checked_for = _User.latest
         self._add_caller()
@@ -182,7 +183,7 @@ def _session_of(connection: Any) -> _Session | None:
 
 
 def _is_default_thread() -> bool:
-    """Return whether this is the thread of async code that has no thread of its own for the ORM."""
+    """Return whether this is asgiref's shared thread for ORM calls from async code."""
     variable = getattr(SyncToAsync, "deadlock_context", None)
     return isinstance(variable, ContextVar) and bool(variable.get(False))
 

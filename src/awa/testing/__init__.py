@@ -6,7 +6,7 @@
     with eager(client): …                                 run jobs when they are enqueued
     await reset(client)                                   empty a database that tests share
 
-The versions for blocking tests end with `_sync`. For test databases, use `pytest_plugins =
+The versions for synchronous tests end with `_sync`. For test databases, use `pytest_plugins =
 ["awa.testing.fixtures"]`.
 """
 

@@ -1,6 +1,4 @@
-"""Blocking versions of `drain`, `run_job` and `assert_enqueued`, for tests that are plain
-functions.
-"""
+"""Synchronous versions of the test helpers, such as `drain` and `run_job`."""
 
 from __future__ import annotations
 
@@ -31,7 +29,7 @@ def _blocking(
     *,
     needs_commit: bool = False,
 ) -> Callable[Concatenate[Client | AsyncClient, P], T]:
-    """Return the function for a blocking client, or Django's."""
+    """Return a synchronous version of a helper, for an `awa.Client` or a Django client."""
 
     @wraps(function)
     def call(client: Client | AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:

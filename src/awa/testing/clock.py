@@ -1,6 +1,6 @@
 """Let `drain` follow a clock that a test has moved, as freezegun and time-machine do.
 
-`delay` is added to Python's clock, while the database decides with its own what is due.
+A job's `delay` is based on Python's clock, but the database's clock decides which jobs are due.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from awa.core.engine.working.claim import ClaimedJob
 from awa.core.options import EXPIRES_KEY
 from awa.core.tasks.prepare import WORKFLOW_KEY
 
-# Smaller differences are those of two machines.
+# Smaller differences count as ordinary clock skew between two machines.
 SKEW_MAX: Final = timedelta(seconds=1)
-# The timers of a workflow are times of the database, like those of its signals. So each workflow,
-# by its id and creation, keeps the difference between the clocks at its first replay.
+# Workflow timers and signals use the database's clock. So each workflow keeps the clock offset from
+# its first replay. The key is its id and creation time.
 _first_shifts: Final[dict[tuple[int, float], timedelta]] = {}
 
 
@@ -38,7 +38,7 @@ class Clock:
 
     @property
     def now(self) -> datetime | None:
-        """The given time, or the moved one. None stands for the database's."""
+        """The time passed to `drain`, or the shifted time. None means the database's time."""
         return self.fixed_now or (datetime.now(UTC) if self._shift else None)
 
     def now_for_timers(self, row: ClaimedJob) -> datetime | None:

@@ -146,7 +146,7 @@ async def use_database(client: AsyncClient, url: str) -> AsyncIterator[AsyncClie
 
 @contextmanager
 def elsewhere(client: AsyncClient, url: str) -> Iterator[None]:
-    """Exchange the connections of a client. A worker that it runs isn't stopped by `close`."""
+    """Temporarily connect a client to another database. `close` then leaves its worker running."""
     node, client._node = client._node, None
     try:
         with client._connected_to(url):

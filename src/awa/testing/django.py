@@ -27,7 +27,7 @@ def is_django(tasks: Tasks) -> bool:
 
 
 def threads_for(tasks: Tasks) -> Threads:
-    """Return the threads in which a test runs the plain handlers of these tasks."""
+    """Return the threads in which a test runs the synchronous handlers of these tasks."""
     return _OrmThread() if is_django(tasks) else Threads()
 
 

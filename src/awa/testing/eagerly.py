@@ -78,7 +78,7 @@ def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[lis
 
 
 class _InCaller(Threads):
-    """Passes plain handlers to the blocked caller, whose thread has the test's transaction."""
+    """Runs synchronous handlers in the caller's thread, which has the test's transaction."""
 
     def __init__(self) -> None:
         self.calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
@@ -182,7 +182,7 @@ class _Eager:
             self._loop_is_taken.release()
 
     async def _run_all(self, jobs: list[NewJob], threads: Threads) -> list[Job[Any]]:
-        """Run the jobs, then their follow-ups. Returns the given ones."""
+        """Run the jobs, then their follow-ups. Returns the jobs without the follow-ups."""
         waiting, ended = deque(jobs), list[Job[Any]]()
         async with Lifespans(self._tasks):
             while waiting:

@@ -80,7 +80,7 @@ class Ran:
     error: dict[str, Any] | None = None
     follow_ups: tuple[Following, ...] = ()
     children: tuple[Following, ...] = ()
-    on_cancel: tuple[Following, ...] = ()  # that it has recorded there, and hasn't withdrawn
+    on_cancel: tuple[Following, ...] = ()  # excludes withdrawn jobs
 
 
 class Recording(Tasks):

@@ -153,7 +153,7 @@ class MemoryStore:
 
 
 async def _resolved(outcome: object, args: Sequence[Any], kwargs: Mapping[str, Any]) -> object:
-    """Return a given result or that of a given function. Raise a given exception."""
+    """Resolve a test's stand-in: call a function, raise an exception, or return a value."""
     if isinstance(outcome, type) and issubclass(outcome, BaseException):
         raise outcome
     if callable(outcome):

@@ -18,7 +18,7 @@ CHILDREN_MAX_JOBS: Final = 1_000_000
 
 NewCalls: TypeAlias = Literal["run", "stop"]
 
-# Keys of the metadata. The first is that of a workflow that has begun: null, or the `steps`, the
+# Metadata keys. Once a workflow has started, AWAITS_KEY is null, or holds the `steps`, the
 # `signals` and the time (`until`) that it waits for.
 AWAITS_KEY: Final = "_awa_awaits"
 PARENT_KEY: Final = "_awa_parent"  # of a child: the id of its workflow

@@ -1,4 +1,4 @@
-"""The leader's work for workflows."""
+"""Maintenance tasks for workflows."""
 
 from datetime import datetime
 from functools import partial
@@ -15,7 +15,7 @@ ORPHANS_MAX_IDS: Final = 1_000
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of workflows."""
+    """Return the maintenance tasks for workflows."""
     # A workflow often has several unread rows, so a full batch has fewer workflows than rows.
     return [
         Duty("workflows", 0.2, ADVANCE_MAX_ROWS // 10, advance_unread),
@@ -31,7 +31,7 @@ async def do_chores(conn: Connection, now: datetime | None = None, *, settings: 
 
 
 def _orphan_finder() -> RunOnce:
-    """Return a duty that examines the next journals each time, and then begins again."""
+    """Return a maintenance task that cycles through the journals, one batch per run."""
     after = 0
 
     async def run_once(conn: Connection, now: datetime | None = None) -> int:

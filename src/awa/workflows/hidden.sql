@@ -10,7 +10,7 @@ SELECT regexp_replace(s.key, '^.*#\d+/|#\d+(!\d*)?$', '', 'g') AS name,
 
 
 -- name: step_values
--- Returns the results and payloads of those of these steps that have one of the names.
+-- Returns the results and payloads of the steps in both journals that have one of the names.
 -- index: those of workflows/steps
 -- bound: the entries of two journals; returns max_rows values of max_bytes
 -- params: id, parent_id, names, max_rows, max_bytes

@@ -20,7 +20,7 @@ from awa.core.tasks.prepare import NewJob
 
 # Appended to the key of an entry, for the entry that concludes it.
 OUTCOME: Final = "!"
-# What the calls record as their function that are no function of the application.
+# The values of `Entry.function` for Awa's built-in calls.
 FIRST: Final = "awa.first"
 ON_CANCEL: Final = "awa.on_cancel"
 PATCHED: Final = "awa.patched"
@@ -76,7 +76,7 @@ class Entry:
 
     @property
     def is_progress(self) -> bool:
-        """True if recording it gives the workflow its attempts back."""
+        """True if recording it resets the workflow's attempt count."""
         return self.type not in ("handled", "rejected")
 
     def child_ids(self) -> list[int]:
@@ -88,7 +88,7 @@ class Entry:
 
 
 def as_notes(**notes: object) -> str | None:
-    """Return those of these notes that aren't empty, in ASCII, which each database can store."""
+    """Return the non-empty notes as JSON. It is ASCII, so any database encoding can store it."""
     nonempty = {name: note for name, note in notes.items() if note}
     return json.dumps(nonempty, separators=(",", ":")) if nonempty else None
 
@@ -161,7 +161,7 @@ class Journal:
                 self.stopping_steps.discard(self.entries[key.rpartition(OUTCOME)[0]].id)
 
     def refresh(self, loaded: Journal) -> None:
-        """Take over what has happened outside the workflow. Its own entries must be recorded."""
+        """Merge in external changes. The workflow's own entries must already be recorded."""
         self.open_steps, self.failures = loaded.open_steps, loaded.failures
         self.results, self.classes, self.signals = loaded.results, loaded.classes, loaded.signals
         self.details, self.size = loaded.details, max(self.size, loaded.size)
@@ -173,7 +173,7 @@ class Journal:
 async def load_journals(
     conn: Connection, max_bytes: Mapping[int, int], now: datetime | None = None
 ) -> dict[int, Journal]:
-    """Return the journals of workflows, which are given by their id and their limit of bytes."""
+    """Load the journals of workflows. `max_bytes` maps each workflow's id to its size limit."""
     journals = {workflow_id: Journal() for workflow_id in max_bytes}
     params = {
         "ids": int8_array(list(max_bytes)),

@@ -55,7 +55,7 @@ SELECT count(*) FROM noted
 
 
 -- name: cancelled
--- Returns those of these workflows that are cancelled.
+-- Returns the given workflows that are cancelled.
 -- index: finished_jobs primary key
 -- params: ids
 SELECT ARRAY(SELECT f.job_id FROM awa.finished_jobs f
@@ -63,7 +63,7 @@ SELECT ARRAY(SELECT f.job_id FROM awa.finished_jobs f
 
 
 -- name: losers
--- Returns those of these children that their workflow has given up.
+-- Returns the given children that their workflow has given up.
 -- index: workflow_chores (workflow_id, step_id)
 -- params: arrays of equal length: ids, workflows
 SELECT ARRAY(SELECT u.id FROM unnest(%(ids)b::bigint[], %(workflows)b::bigint[]) u(id, workflow_id)
@@ -119,7 +119,7 @@ SELECT g.name FROM signal g
 
 
 -- name: ended_at
--- Returns when those of these jobs have ended that still exist.
+-- Returns the end times of the given jobs, unless they have been deleted.
 -- index: those of awa.find_job
 -- params: ids
 SELECT j.id, date_part('epoch', j.finalized_at)

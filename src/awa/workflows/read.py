@@ -185,7 +185,7 @@ def parent_of(job: Mapping[str, Any]) -> int | None:
 
 
 def _masked(mask: Mask, name: str, value: Any) -> Any:
-    """Hide secrets in a value. The name of its step or signal counts as that of a field."""
+    """Hide secrets in a value. The name of its step or signal is treated like a field name."""
     return MASKED if value is not None and mask.hides(name) else mask.value(value)[0]
 
 
@@ -295,7 +295,7 @@ def _by_branch(steps: list[Step]) -> list[Step]:
 
 
 async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:
-    """Return what those of these jobs wait for that are waiting workflows."""
+    """Return what each waiting workflow among these jobs is waiting for."""
     rows = await run.rows(conn, "workflows/waits", {"ids": int8_array(list(job_ids))})
     return {row["job_id"]: _wait(row) for row in rows}
 

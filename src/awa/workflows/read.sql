@@ -143,7 +143,7 @@ SELECT ARRAY(SELECT j.id FROM awa.jobs j
 
 
 -- name: open_jobs
--- Returns those of these jobs that haven't ended, with their arguments as text.
+-- Returns the given jobs that haven't ended, with their arguments as text.
 -- params: ids
 SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.args::text AS args,
        j.tags, j.metadata, j.errors, j.run_at, j.created_at, j.attempted_at, j.finalized_at,

@@ -82,7 +82,7 @@ async def send_signal(
 
 
 async def cancelled(conn: Connection, workflow_ids: Collection[int]) -> set[int]:
-    """Return those of these workflows that are cancelled."""
+    """Return the given workflows that are cancelled."""
     params = {"ids": int8_array(list(workflow_ids))}
     return set(await run.value(conn, "workflows/cancelled", params))
 
@@ -94,13 +94,13 @@ async def losers(conn: Connection, parents: Mapping[int, int]) -> set[int]:
 
 
 async def note_handlers_ended(conn: Connection, runtime_id: UUID, job_ids: list[int]) -> None:
-    """Report the end of handlers that have run on after a cancellation or a deadline."""
+    """Report the end of handlers that kept running after a cancellation or a deadline."""
     params = {"ids": int8_array(job_ids), "runtime": runtime_id}
     await run.value(conn, "workflows/handlers_ended", params)
 
 
 async def advance(conn: Connection, workflow_ids: Collection[int]) -> None:
-    """Wake those of these workflows that can continue, in a transaction of its own."""
+    """Wake the given workflows if they can continue, in a separate transaction."""
     await run.frequent_tuples(conn, "workflows/advance", {"ids": int8_array(list(workflow_ids))})
 
 

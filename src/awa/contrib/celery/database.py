@@ -33,14 +33,15 @@ T = TypeVar("T")
 SCHEME: Final = "awa"
 # The header of a chord is published in sets of this many jobs.
 HEADER_MAX_JOBS: Final = 200
-# The size of a chord until its header is published. A chord without any size began elsewhere.
+# The placeholder size while a chord's header is being published. A chord with no size at all was
+# started on another backend.
 UNKNOWN_SIZE: Final = 2**30
 _JOINED_NOTE: Final = (
     "The task was published in Django's transaction. To publish outside of it, use on_commit, or "
     "set broker_transport_options = {'transactions': False}."
 )
 
-# The connection of `publish_through`, and for each database whether it leads there.
+# The connection passed to `publish_through`, and a cache of which databases it connects to.
 _explicit: Final[ContextVar[tuple[Connection, dict[Database, bool]] | None]] = ContextVar(
     "awa_celery_given", default=None
 )
@@ -201,7 +202,7 @@ class Database:
             self.call(partial(write, alone=True))
 
     def is_same(self, other: Database) -> bool:
-        """Return whether two URLs lead to one database."""
+        """Return whether both objects connect to the same database."""
         if other not in self._is_same:
             self._is_same[other] = self.connector.database == other.connector.database or (
                 self._has_identity(other.rows("celery/identity"))
@@ -209,14 +210,14 @@ class Database:
         return self._is_same[other]
 
     def is_database_of(self, django: Any) -> bool:
-        """Return whether a Django connection leads here, without connecting to other databases."""
+        """Return whether a Django connection uses this database, without connecting to others."""
         if not isinstance(url := self.connector.database, str):
             return bool(django.alias == _django().DEFAULT_DB_ALIAS)
         name = conninfo_to_dict(checked(url)).get("dbname")
         return name == django.settings_dict["NAME"] and self._contains(django)
 
     def _explicit_connection(self) -> Connection | None:
-        """Return the connection of `publish_through`, unless it leads to another database."""
+        """Return the connection of `publish_through`, unless it uses another database."""
         if (explicit := _explicit.get()) is None:
             return None
         conn, leads_to = explicit
@@ -225,7 +226,7 @@ class Database:
         return conn if leads_to[self] else None
 
     def _contains(self, django: Any) -> bool:
-        """Return whether a Django connection leads to this database."""
+        """Return whether a Django connection uses this database."""
         if django.vendor != "postgresql":
             return False
         if callable(self.connector.database) and django.alias == _django().DEFAULT_DB_ALIAS:
@@ -250,7 +251,10 @@ def in_atomic() -> list[Any]:
 
 
 def _write_in(django: Any, write: Callable[[Connection], Coroutine[Any, Any, None]]) -> bool:
-    """Write in Django's transaction. Returns False if it is read-only or too isolated for that."""
+    """Write in Django's transaction, and return whether that was possible.
+
+    The transaction must be writable, and no stricter than READ COMMITTED.
+    """
     conn = _bridged(django)
     try:
         if may_join := bool(at_once(run.tuples(conn, "celery/may_join"))):

@@ -2,7 +2,7 @@
 
 The transport and the backend record these effects instead of writing them. The worker writes them
 in the transaction that ends the attempt, so they happen once or not at all. If the application has
-hooks, the task's process writes them before these, in a transaction of their own.
+hooks, the task's process writes the effects in a separate transaction before the hooks run.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ class Running:
         return self.retry is job
 
     def end_hooks(self, *, has_retried_quietly: bool = False) -> None:
-        """Let the end of the attempt replace what `write_effects` has reported."""
+        """Arrange for the attempt's final outcome to replace the report from `write_effects`."""
         if (self.has_hooks or has_retried_quietly) and self.task_id and self.position is not None:
             self.effects.unreported = self.task_id, has_retried_quietly
 
@@ -244,7 +244,7 @@ def _job_as_text(job: NewJob) -> str:
 
 
 async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> list[Effects]:
-    """Leave out tasks that have published their next ones before a hook, and have run again."""
+    """Return the effects, except for tasks whose earlier attempt has published their successors."""
     asking = {
         job_id: effects.continues
         for job_id, effects in by_job.items()

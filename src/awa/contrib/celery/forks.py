@@ -1,4 +1,4 @@
-"""Fork the processes of a worker, so that they have what the application has set up in it.
+"""Fork a worker's pool processes, so that they inherit the application's state.
 
 A worker has threads and connections, so it doesn't fork for each process. It forks a template once,
 before it takes jobs, and the template forks the keepers of Awa's process pool.
@@ -149,7 +149,7 @@ def _write_number(descriptor: int, number: int) -> None:
 
 
 def _run_and_exit(work: Callable[[], object]) -> NoReturn:
-    """Run the whole life of a fork, which must never return into the worker's code."""
+    """Run a forked process's main function and exit, so it never returns to the worker's code."""
     code = 1
     try:
         work()

@@ -67,7 +67,7 @@ class Handlers:
         client.tasks.add(dict, self._report_end, kind=REPORT_END, queue=queue)
 
     def add_tasks(self) -> None:
-        """Register the application's tasks. A second call takes new and changed ones."""
+        """Register the application's tasks. Call it again to pick up new or changed tasks."""
         self._celery.forget_tracers()
         self._limits.clear()
         for kind in self._celery.app.tasks.keys() - self._kinds:
@@ -159,7 +159,7 @@ class Handlers:
             return await _ending_of(attempt, celery.timed_out, call, limit_s)
         except GeneratorExit:
             raise
-        except BaseException as problem:  # whatever has escaped, it isn't a reason to run again
+        except BaseException as problem:  # an escaped exception must not cause a rerun
             is_stopped = attempt.why is not None or _is_cancelling()
             if is_stopped and not (
                 attempt.why is StopReason.SHUTDOWN and has_begun and not limits.acks_late
@@ -216,7 +216,7 @@ class Handlers:
         return AttemptResult("completed", writes=effects)
 
     async def _report_end(self, job: Job[Any]) -> AttemptResult | None:
-        """Do for a job that has ended outside of a worker what Celery does for its task."""
+        """Run Celery's failure or revocation handling for a job that ended outside a worker."""
         try:
             ended = await self._client.get_job(job.args["job_id"])
         except NotFound:

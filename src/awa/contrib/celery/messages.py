@@ -1,7 +1,7 @@
 """Convert Celery's messages to jobs and back.
 
-A job's arguments are those of the call, by the names of the task's parameters. Its metadata has the
-rest of the message under `celery`, without the headers that have their default.
+A job stores the call's arguments under the names of the task's parameters. The rest of the message
+goes into its metadata under `celery`, except for headers that have their default value.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ from awa.core.job import link_to_parent
 from awa.core.tasks.prepare import NewJob
 
 KEY: Final = "celery"
-# These two contain arguments without their names, so their own names make the console mask them.
+# These fields contain unnamed arguments, which could be secret. The prefix makes the console mask
+# them.
 CANVAS: Final = "secret_canvas"
 BODY: Final = "secret_body"
 # Marks the job of a schedule until its task is published, with the name of its entry.
@@ -57,13 +58,13 @@ DEFAULT_HEADERS: Final[dict[str, Any]] = {
 NO_CANVAS: Final = dict.fromkeys(("callbacks", "errbacks", "chain", "chord"))
 # Workers build the two representations, which would keep values that were masked or edited.
 _LEFT_OUT: Final = frozenset({"task", "argsrepr", "kwargsrepr", "compression"})
-# What PostgreSQL can't search in JSON: NUL, and the first half of a surrogate pair or the second.
+# PostgreSQL can't search JSON that contains a NUL or an unpaired surrogate.
 _NOT_SEARCHABLE: Final = re.compile("\\\\u0000|[\ud800-\udfff]")
 _encode: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 class Parameters(NamedTuple):
-    """The names of a task's positional parameters, and that of its `*args`."""
+    """The names of a task's positional parameters and of its `*args`."""
 
     names: Sequence[str] = ()
     rest: str = "args"
@@ -107,7 +108,7 @@ def to_job(
     args_json = _readable_args(message, parameters, form) or _opaque_args(message, form)
     if len(args_json) > ARGS_MAX_BYTES:
         raise invalid_field("args", f"at most {ARGS_MAX_BYTES} bytes of JSON, got {len(args_json)}")
-    # One attempt more than Celery's retries need is left for the report of a lost worker.
+    # Reserve one extra attempt for reporting a lost worker.
     attempts = max((max_retries or 0) + 2, MAX_ATTEMPTS_DEFAULT)
     options = {
         "kind": check_kind(headers["task"]),

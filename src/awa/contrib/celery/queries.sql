@@ -24,7 +24,7 @@ SELECT pg_catalog.current_database()::text,
 
 
 -- name: revoked
--- Returns those of the task ids and stamps that are revoked, and null if any breaker has probes.
+-- Returns the given task ids and stamps that are revoked, and null if any breaker has probes.
 -- index: celery_revoked primary key
 -- bound: the given keys, and the values that rules are in force for
 -- params: keys
@@ -83,7 +83,7 @@ ON CONFLICT (job_id) DO UPDATE
 
 
 -- name: continue
--- Returns those of the jobs that haven't published their next tasks yet, and records that they do.
+-- Returns the given jobs that haven't published their next tasks yet, and records that they do.
 -- index: celery_jobs primary key
 -- params: job_ids, task_ids
 INSERT INTO awa.celery_jobs AS j (job_id, task_id, has_continued)
@@ -234,7 +234,7 @@ SELECT 'missing', s.group_id, NULL FROM stalled s, open o
 
 
 -- name: save_worker
--- Stores what a worker answers to `inspect`, and deletes the rows of ended ones.
+-- Stores a worker's data for `inspect`, and deletes the rows of workers that have stopped.
 -- bound: the rows of celery_workers
 -- params: runtime_id, name, about
 WITH ended AS (
@@ -294,7 +294,7 @@ SELECT NULL::uuid, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.atte
 
 
 -- name: due_tasks
--- Returns the due tasks at some places of a queue. The newest is at 0, and the oldest at -1.
+-- Returns the due tasks in a range of positions. The newest is at 0, and the oldest at -1.
 -- index: those of awa.find_job
 -- bound: the due jobs of the queue
 -- params: queue, start, end, limit

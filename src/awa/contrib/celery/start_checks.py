@@ -29,7 +29,7 @@ Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 
 
 class Marks:
-    """Reads which tasks are revoked, and which are probes of a breaker, for all claimed ones."""
+    """Tracks which claimed tasks are revoked, and which are circuit breaker probes."""
 
     def __init__(self, connection: Borrow) -> None:
         self._connection = connection
@@ -39,7 +39,7 @@ class Marks:
         self._probes: set[int] = set()
 
     async def renew(self, attempt: Attempt) -> None:
-        """Read the marks, unless that has happened since the claim of this attempt, and lately."""
+        """Reload the marks if they are stale, or older than this attempt's claim."""
         since_s = max(attempt.claimed_s, monotonic() - REVOCATIONS_MAX_AGE_S)
         if self._read_s <= since_s:
             async with self._reading:
@@ -75,8 +75,9 @@ class Marks:
 
 
 class Starts:
-    """Records tasks before they start, to distinguish them from those that a dead worker had only
-    claimed. Tasks that start together share a statement.
+    """Records each task before it starts. Tasks that start together share a statement.
+
+    If the worker dies, the record distinguishes started tasks from tasks that it had only claimed.
     """
 
     def __init__(self, connection: Borrow) -> None:

@@ -62,7 +62,7 @@ class CeleryClient(AsyncClient):
         is_default = self.settings.shutdown_timeout_s == Settings().shutdown_timeout_s
         if is_default and not os.environ.get("AWA_SHUTDOWN_TIMEOUT_S"):
             self.settings = replace(self.settings, shutdown_timeout_s=SHUTDOWN_MAX_S)
-        if callable(self._connector.database):  # that of Django
+        if callable(self._connector.database):  # Django's database
             self._migrate_command = 'manage.py migrate, with "awa.contrib.django" in INSTALLED_APPS'
         if uses_django():
             self._clean_up_for_django()
@@ -232,7 +232,7 @@ class CeleryClient(AsyncClient):
         while True:
             try:
                 has_more = await asyncio.to_thread(store_cancellations, self._celery.app)
-            except Exception as problem:  # each backend has its own, and they may contain its URL
+            except Exception as problem:  # errors vary by backend, and may contain its URL
                 name = type(problem).__name__
                 log.warning("storing cancelled tasks in Celery's result backend failed: %s", name)
                 await asyncio.sleep(CANCELLATIONS_RETRY_S)
@@ -240,7 +240,7 @@ class CeleryClient(AsyncClient):
                 await asyncio.sleep(0 if has_more else CANCELLATIONS_INTERVAL_S)
 
     async def _report(self, runtime_id: UUID, about: str) -> None:
-        """Keep the answers to `inspect` up to date, also after the worker was declared dead."""
+        """Keep the data for `inspect` up to date, even after the worker was declared dead."""
         saved = "{}"
         while True:
             await asyncio.sleep(TOTALS_INTERVAL_S)

@@ -32,7 +32,7 @@ class AwaConfig(AppConfig):
 
 
 def check_driver(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Tell a project that has psycopg2 that Django prefers psycopg 3, which Awa has installed."""
+    """Warn projects with psycopg2 that Django prefers psycopg 3, which Awa installs."""
     drivers = {conn.Database.__name__ for conn in connections.all() if conn.vendor == "postgresql"}
     if "psycopg" not in drivers or not find_spec("psycopg2"):
         return []

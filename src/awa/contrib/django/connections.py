@@ -33,7 +33,7 @@ log = Log("awa.worker")
 
 
 def closing_middleware(job: Job[Any], call_next: Callable[[Job[Any]], object]) -> object:
-    """Close old connections around a plain handler or step, and all other plain middleware."""
+    """Close old connections around a synchronous handler or step, including its middleware."""
     _close_old()
     try:
         return call_next(job)
@@ -76,7 +76,7 @@ def _close_old() -> None:
     if not any(getattr(conn, "force_debug_cursor", False) for conn in used):  # assertNumQueries
         reset_queries()
     for connection in used:
-        if not connection.in_atomic_block:  # such as that of a TestCase that runs a job
+        if not connection.in_atomic_block:  # a TestCase runs jobs inside its transaction
             connection.close_if_unusable_or_obsolete()
 
 

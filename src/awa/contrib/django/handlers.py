@@ -41,7 +41,7 @@ class DjangoTasks(Tasks):
     knows_all = False
 
     def __init__(self, backends: Sequence[AwaBackend] = ()) -> None:
-        """`backends` are those of one database. The first has the defaults of function tasks."""
+        """Take the backends of one database. The first supplies the defaults for function tasks."""
         super().__init__()
         self._backends = backends
         if backends:

@@ -1,4 +1,4 @@
-"""What the backend and the clients share. It works without the tasks framework."""
+"""State shared by the backend and the clients. It works without the tasks framework."""
 
 from collections import defaultdict
 from importlib.util import find_spec

@@ -1,4 +1,4 @@
-"""The admin's notes about sequential keys that stand still, with links to their repairs."""
+"""The admin's notes about halted or blocked sequential keys, with links to their repairs."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""The former place of `DjangoTasks`.
+"""The former import path of `DjangoTasks`.
 
 Celery imports the module `tasks` of every installed app, also where Django's tasks are missing.
 """

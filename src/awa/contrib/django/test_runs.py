@@ -30,7 +30,7 @@ def is_test_run() -> bool:
 
 
 def addresses_under_test() -> Addresses:
-    """Return where each alias of DATABASES leads during a test, and nothing outside of tests."""
+    """Return the connection settings of each alias during a test, or an empty dict otherwise."""
     if not is_test_run():
         return {}
     return {

@@ -24,7 +24,7 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
     """Return the result of a completed child, or stop the workflow."""
     if (text := replay.journal.results.get(job_id)) is None:
         return None
-    # An older release has passed on whatever the annotation made of a result.
+    # Entries from older releases use the annotation alone to decode a result.
     classes = replay.journal.classes.get(job_id) if entry.function else None
     if not text:
         problem = f"the result of step {call.key} was erased"

@@ -35,7 +35,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 # The children of a larger fan-out get traces of their own, with a link.
 TRACED_MAX_CHILDREN: Final = 100
-# A larger fan-out in a race has ended when the last of this many children has.
+# In a race, only this many of a fan-out's last children determine when it ended.
 TIMED_MAX_CHILDREN: Final = 1_000
 # After this many calls, a fan-out lets the event loop run.
 CHUNK_CALLS: Final = 1_000
@@ -112,8 +112,10 @@ class Child(Generic[T_co]):
 
 
 class _Children(Wait):
-    """The jobs of an entry. Their failure is another event than their success, because an operator
-    can retry them until the workflow has handled it.
+    """Waits for the child jobs of an entry.
+
+    Failure and success are separate events, because an operator can retry failed children until the
+    workflow has handled the failure.
     """
 
     __slots__ = ("ended_s", "entry", "failures", "handled", "ids")
@@ -124,7 +126,7 @@ class _Children(Wait):
         self.ids: list[int] = []
         self.ended_s: float | None = None
         self.failures: Mapping[int, dict[str, Any]] | None = {}  # None: all were given up
-        self.handled: Entry | None = None  # to add if the workflow goes on after a failure
+        self.handled: Entry | None = None  # to add if the workflow continues after a failure
 
     def due_s(self, replay: Replay) -> float | None:
         journal = replay.journal
@@ -233,7 +235,7 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
                 f"{CHILDREN_MAX_JOBS}",
                 "give each child several items, or fan out to child workflows",
             )
-        result_reader_of(replay, first)  # before the job runs in vain
+        result_reader_of(replay, first)  # fail early if the result can't be stored
         try:
             prepared = [call.job for call in series if call.job is not None]
             jobs = as_children(replay, prepared, link=_link(replay))

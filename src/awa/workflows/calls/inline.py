@@ -74,7 +74,7 @@ class _Options(Protocol):
 
 
 class Step(Call[T_co]):
-    """A call of `awa.step`. A failed attempt of its own has its key, `!` and a number."""
+    """A call of `awa.step`. With `max_attempts`, retried failures are stored as `<key>!<n>`."""
 
     __slots__ = (
         "_arguments",
@@ -191,7 +191,7 @@ class Step(Call[T_co]):
         return restored(value, details)
 
     def _repeat_effects(self, replay: Replay, entry: Entry, arguments: Snapshot) -> None:
-        """Do what the workflow has seen of the step besides its outcome."""
+        """Reapply the step's recorded argument changes and follow-ups."""
         self._arguments = self._objects = None
         description = f"a value that step {self.key} has put into its arguments"
         arguments.apply(
@@ -238,7 +238,7 @@ class Step(Call[T_co]):
             self.has_ended = self.key in replay.journal.entries
 
     def _compare(self, replay: Replay, entry: Entry) -> None:
-        """Stop unless the entry is that of this call."""
+        """Stop the replay unless the entry matches this call."""
         if replay.originals is not None:
             replay.originals.note_compared(replay.job.id, self.key)
         unreached, call = replay.unreached, (entry.function, entry.digest)
@@ -378,8 +378,8 @@ class Step(Call[T_co]):
             # Whatever the workflow does next may be meant to undo what the thread is still doing.
             if (calls := still_running(self)) and self.waits:
                 log.warning(
-                    "job %d (%s) waits for the thread of its cancelled step %s; to continue while it "
-                    "runs, pass wait=False to awa.first or awa.step.options",
+                    "job %d (%s) waits for the thread of its cancelled step %s; to continue while "
+                    "it runs, pass wait=False to awa.first or awa.step.options",
                     replay.job.id,
                     replay.job.kind,
                     self.key,
@@ -418,7 +418,7 @@ class Step(Call[T_co]):
         )
 
     def _note_failure(self, replay: Replay, entry: Entry, problem: Exception) -> bool:
-        """Turn the entry into that of a failure. Returns False if the workflow's attempt ends."""
+        """Store a failure in the entry. Returns False if the workflow's attempt must end."""
         limit = self._options._max_attempts
         if isinstance(problem, WorkflowError) or decision_in(problem) is not None:
             return False
@@ -432,7 +432,7 @@ class Step(Call[T_co]):
                 pause_s = min(2.0 ** (self._failures - 1), BACKOFF_MAX_S)
                 entry.key = f"{self.key}{OUTCOME}{self._failures}"
                 entry.wake_at_s = self._retry_at_s = replay.clock() + pause_s
-                # The error's text may repeat a secret. The workflow's page shows it without.
+                # Don't log the error's text, which may contain a secret that the console masks.
                 message, job = "job %d (%s) tries step %s again in %g s after %s", replay.job
                 log.warning(message, job.id, job.kind, self.key, pause_s, problem.error_kind)
         entry.type, entry.value, entry.classes = "failed_step", write_error(problem), None

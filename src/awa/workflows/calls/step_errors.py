@@ -24,8 +24,10 @@ ERROR_MAX_CHARS: Final = 4_000
 
 
 def write_error(error: TerminalError) -> bytes:
-    """Return an error as JSON. `attributes` are plain values, `typed` the others, and `lost` the
-    names of those that can't be stored.
+    """Serialize an error as JSON.
+
+    `attributes` holds its plain values, `typed` holds values that need a class, and `lost` lists
+    the attributes that can't be stored.
     """
     kind, text = type(error), bounded(text_of(error), ERROR_MAX_CHARS)
     stored: dict[str, Any] = {"kind": kind.__qualname__, "module": kind.__module__, "error": text}
@@ -86,7 +88,7 @@ def _class_named(name: str, module: str, users: Sequence[str]) -> type[TerminalE
 
 
 def lost(description: str) -> Unavailable:
-    """Return what stands for a value that couldn't be stored. Using it fails the workflow."""
+    """Return a placeholder for a value that couldn't be stored. Using it fails the workflow."""
     return Unavailable(partial(_refuse_lost, description))
 
 

@@ -132,10 +132,10 @@ class Steps:
 step: Final = Steps()
 """`await awa.step(function, …)` runs a function inside a workflow, and records its result.
 
-A plain function runs in a thread. If the first parameter is an `awa.Transaction`, its writes commit
-with the record, exactly once. Other steps run at least once. An exception retries the workflow's
-attempt and can't be caught, unless it is a `TerminalError`. `awa.step.options(name=…, timeout=…,
-max_attempts=…, wait=…)` returns it with options.
+A synchronous function runs in a thread. If the first parameter is an `awa.Transaction`, its writes
+commit with the record, exactly once. Other steps run at least once. An exception retries the
+workflow's attempt and can't be caught, unless it is a `TerminalError`. To configure a step, use
+`awa.step.options(name=…, timeout=…, max_attempts=…, wait=…)`.
 """
 
 
@@ -154,7 +154,7 @@ async def signal_once(name: str, send: Callable[[], Awaitable[int]]) -> int:
         except (Conflict, NotFound) as problem:
             return {"code": problem.code, "error": problem.message}
 
-    signal.__module__ = "awa.workflows.steps"  # as the journals of all releases have it
+    signal.__module__ = "awa.workflows.steps"  # existing journals contain this module name
     sent = await Steps(f"signal:{name}")(signal)
     if isinstance(sent, dict):
         raise (Conflict if sent["code"] == Conflict.code else NotFound)(sent["error"])

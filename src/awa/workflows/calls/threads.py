@@ -1,4 +1,4 @@
-"""What an inline step has under way besides its own coroutine. A thread can't be cancelled."""
+"""Track the threads that an inline step starts, because threads can't be cancelled."""
 
 from __future__ import annotations
 

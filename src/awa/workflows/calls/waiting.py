@@ -32,7 +32,7 @@ log = Log("awa.worker")
 
 
 class Call(Wait, Generic[T_co]):
-    """A call in a workflow. Like that of a task, it has its key before it is awaited."""
+    """A call in a workflow. Like a `Child`, it gets its key before it is awaited."""
 
     __slots__ = ("__weakref__", "name")
 
@@ -75,7 +75,7 @@ class Call(Wait, Generic[T_co]):
 
 
 class _Sleep(Call[None]):
-    """The digest of its entry is its duration in milliseconds."""
+    """A call of `awa.sleep`. Its entry stores the duration in milliseconds as the digest."""
 
     __slots__ = ("_seconds", "_until_s")
 
@@ -146,7 +146,7 @@ def seconds_of(replay: Replay, key: str, duration: object) -> float:
 
 
 class _Receive(Call[T_co]):
-    """It takes its signal only when it ends, so one that loses a race takes none."""
+    """A call of `awa.receive`. It consumes a signal only when it ends, not if it loses a race."""
 
     __slots__ = (
         "_end",
@@ -195,7 +195,7 @@ class _Receive(Call[T_co]):
             replay.note_failure([self._end])
             raise SignalTimedOut(f"step {self.key} got no signal {self._name!r} in time")
         try:
-            # An older release has passed on whatever the type made of a payload.
+            # Entries from older releases use the type alone to decode a payload.
             classes = self._end.classes if self._end.function else None
             read = partial(self._reader.read_payload, classes=classes, is_new=False)
             payload: T_co = with_defaults(
@@ -217,8 +217,9 @@ class _Receive(Call[T_co]):
             replay.check_room(self.key)
 
     def _signal(self, replay: Replay) -> Signal | None:
-        """Return the oldest valid signal. One that has come after the timeout counts too, because
-        its sender was told that it is accepted.
+        """Return the oldest valid signal.
+
+        A signal that arrived after the timeout counts too, because Awa has already accepted it.
         """
         for signal in replay.journal.signals:
             if signal.name != self._name or signal.id in self._unread:

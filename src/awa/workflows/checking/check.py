@@ -182,7 +182,7 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
 
 
 def _missed(replay: Replay, *, has_new_calls: bool) -> Iterator[Remark]:
-    """Describe the recorded calls that the replay hasn't come to. It ends at the new calls."""
+    """Describe the recorded calls that the replay hasn't reached. It ends at the new calls."""
     overtaken, missed = set(replay.unreached.overtaken()), replay.unreached.missed()
     yield from (
         Remark("not_reached", key) for key in missed if key in overtaken or not has_new_calls

@@ -11,7 +11,7 @@ from awa.workflows.checking import check
 async def open_ids(databases: Databases, tasks: Tasks, member: str | None) -> dict[str, list[int]]:
     """Return the ids of the open workflows of each database, or only of a `member` of the fleet.
 
-    Raises the first error, because a database that is left out could hold those that don't fit.
+    Raises the first error, because skipping a database could hide incompatible workflows.
     """
     if member in databases:
         databases = only(databases, [str(member)])

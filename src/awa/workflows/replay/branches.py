@@ -45,7 +45,7 @@ class Branch:
     awaited: Any = None  # a group, a future or waits
     open_waits: int = 0
     throw: BaseException | None = None  # at its next turn
-    signal: str | None = None  # the name of the one that it has received, until it asks for another
+    signal: str | None = None  # the name of the last received signal, until the next `receive`
     has_begun: bool = False
     has_ended: bool = False
     result: Any = None
@@ -290,7 +290,7 @@ class Branches:
             raise error
 
     def _note_timeouts(self, running: Branch | None = None) -> bool:
-        """Take back the cancellations by timeouts. Returns whether there is no other."""
+        """Undo the cancellations that timeouts caused. Returns whether they were the only ones."""
         before = len(self._noted)
         for branch in self.open:
             for timeout in timeouts_in(branch.body) if branch is not running else ():

@@ -1,4 +1,4 @@
-"""Hold a replay before it goes on without children that have lost a race or timed out.
+"""Hold a replay before it continues without children that have lost a race or timed out.
 
 It only continues when their handlers have ended, so no refund comes before its charge. It usually
 stops, which frees its slot. While a step of another branch runs, it waits in place.
@@ -15,7 +15,7 @@ from awa.core.logs import Log
 from awa.core.support.waiting import Backoff
 from awa.workflows.journal import Entry
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
 POLL_FIRST_S: Final = 0.05
 POLL_MAX_S: Final = 1.0

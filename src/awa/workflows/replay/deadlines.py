@@ -1,7 +1,8 @@
 """Make an `asyncio.timeout` block end at the same time in all replays.
 
-Each replay enters the block anew. Its end is recorded under the place at which the workflow first
-waited in it, and a replay that passes this place finds the block among the suspended frames.
+Each replay enters the block again. The deadline is recorded under the place where the workflow
+first waited in the block. A replay that passes this place finds the block among the suspended
+frames.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from awa.core.outcome import TerminalError, decision_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
 from awa.workflows.replay.branches import Branch
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
-# It follows the place of an `asyncio.timeout` block, and precedes the block's depth.
+# In a key, separates the place of an `asyncio.timeout` block from its depth.
 TIMEOUT: Final = "~timeout"
 # Stands for a timeout, until the workflow goes on or its attempt fails.
 EXPIRED: Final = "expired"
@@ -104,7 +105,7 @@ class Deadlines:
         return self.open[0] if self.open else None
 
     def forgiving(self, event: str, block: asyncio.Timeout, branch: Branch) -> Entry:
-        """Return the entry that takes an expiry back, and gives the block its whole time again."""
+        """Return the entry that voids an expiry and restarts the block's timer."""
         place = self._known[block][0].place if block in self._known else None
         key = f"{event}{OUTCOME}{self._forgiven[event] + 1}"
         self.has_expired = True
@@ -122,7 +123,7 @@ class Deadlines:
     def limit_tries(self, replay: Replay, root: Branch) -> None:
         """Give a block only as many tries as the workflow has attempts, until it has failed.
 
-        Progress gives a workflow its attempts back, so a loop that polls would never fail.
+        Progress resets a workflow's attempt count, so a loop that polls would never fail.
         """
         error = root.error
         if not self._tries or replay.host is None or not isinstance(error, Exception):
@@ -136,7 +137,7 @@ class Deadlines:
             root.unhandled = [entry for entry in root.unhandled if entry.key not in spent]
 
     def without_forgiven(self, events: list[str]) -> list[str]:
-        """Return the recorded order without the expiries that were taken back."""
+        """Return the recorded order without the expiries that were voided."""
         if not self._forgiven:
             return events
         to_skip, remaining = self._forgiven.copy(), []
@@ -149,7 +150,7 @@ class Deadlines:
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Keep the blocks' own timers from ending a wait for whose signal the workflow looks."""
+        """Suspend the blocks' timers while the workflow polls for signals."""
         timers = [
             (deadline.block, deadline.block.when())
             for deadline in self.open
@@ -164,7 +165,7 @@ class Deadlines:
                 block.reschedule(when_s)
 
     def schedule(self, replay: Replay) -> None:
-        """Leave each block only the rest of its time, because steps are about to run in it."""
+        """Set each block's timer to its remaining time, because steps are about to run in it."""
         now_s = asyncio.get_running_loop().time()
         for deadline in filter(self._is_open, self._unscheduled):
             deadline.block.reschedule(now_s + deadline.end_s - replay.after(0))

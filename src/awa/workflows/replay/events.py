@@ -22,7 +22,7 @@ from awa.workflows.replay.deadlines import TIMEOUT, Deadlines
 from awa.workflows.replay.late_signals import signalled, signalled_rival, warn_of_lost_signal
 from awa.workflows.replay.wait import ENDED_S, RECORDED_S, Wait
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
 # In a round, it precedes the key of a call that returned without giving up its turn.
 _AT_ONCE: Final = "="
@@ -366,8 +366,9 @@ class Events:
         self.branches.release()
 
     def take_round(self) -> Entry | None:
-        """Return an entry for the events that aren't recorded. The first round may be empty: it
-        tells the journal from one that was written without rounds.
+        """Return an entry for the events that aren't recorded yet.
+
+        The first round may be empty. It distinguishes the journal from older ones without rounds.
         """
         if not self._round and (self._rounds or not self._has_branched):
             return None

@@ -1,7 +1,8 @@
 """Keep a workflow from giving up on a signal that has been accepted.
 
-A journal is older than the replay, and lacks the signals of open transactions. So a workflow looks
-again before a timer ends a `receive`, and once more if it then ends, which refuses later senders.
+A journal is loaded before the replay, and lacks signals from open transactions. So a workflow polls
+for signals before a timer ends a `receive`. If the workflow then ends, it polls once more, and
+later senders are refused.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from awa.core.logs import Log
 from awa.workflows.replay.branches import Branch
 from awa.workflows.replay.wait import Wait
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
-# While a sender's transaction is open, the workflow looks again after this time. A commit wakes it.
+# While a sender's transaction is open, the workflow polls again after this time. A commit wakes it.
 POLL_INTERVAL_S: Final = 1.0
 
 log = Log("awa.worker")
@@ -89,8 +90,9 @@ class Listening:
 
 
 def signalled(replay: Replay, branches: Iterable[Branch]) -> Wait | None:
-    """Return the receive with the oldest signal in the branches that a timer may cancel. It comes
-    before the timer even if the signal is late, because its sender was told that it is accepted.
+    """Return the receive with the oldest signal among the branches that a timer may cancel.
+
+    It wins over the timer even if the signal is late, because Awa has already accepted the signal.
     """
     if not any(signal.name in replay.listening.names for signal in replay.journal.signals):
         return None

@@ -1,7 +1,7 @@
 """Find out whether recorded calls still lie ahead of new ones, or on a path that the code has left.
 
-In this dry run, the replay goes on without starting anything, and is then thrown away. It only
-passes calls whose result the code discards, so the code never sees a result that nobody returned.
+The probe is a dry run: the replay continues without starting anything, and is then discarded. It
+only skips calls whose result the code ignores, so the code never sees a made-up result.
 """
 
 import re

@@ -162,7 +162,7 @@ class Replay:
 
     @property
     def can_poll(self) -> bool:
-        """True if it has to look for signals before it gives up on them."""
+        """True if the replay polls for signals before it gives up on them."""
         return self.host is not None and not self.is_dry_run
 
     async def record(self, host: Host) -> None:
@@ -273,7 +273,7 @@ class Replay:
         return result
 
     def enter(self, step: str = "") -> None:
-        """Begin a call. The branch goes on, so it has handled its failures."""
+        """Begin a call. The branch continues, so it has handled its failures."""
         if asyncio.current_task() is not self.branches.task:
             problem = WorkflowError(
                 f"step {step} was awaited in another asyncio task than its workflow",
@@ -388,7 +388,7 @@ class Replay:
             self.wake_at_s = at_s
 
     def note_stop(self, error: BaseException | None) -> None:
-        """End the replay at the next occasion. Without an error, it restarts."""
+        """End the replay as soon as possible. Without an error, it restarts."""
         if self.outcome is None or (self.outcome == "stopped" and self.error is None):
             self.outcome, self.error, self.branches.is_stopped = "stopped", error, True
 

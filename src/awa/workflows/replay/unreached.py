@@ -1,4 +1,4 @@
-"""Recorded calls that a replay hasn't come to."""
+"""Recorded calls that a replay hasn't reached."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ class Unreached:
     def __init__(self, entries: Iterable[Entry], removed: Sequence[str]) -> None:
         self.entries: dict[str, Entry] = {}
         self.displaced: dict[object, str] = {}  # calls whose entry another has taken
-        # The keys of calls that differ from their entry in a way that may be harmless, by the call
-        # of that entry. If that one is made too, the calls have changed places.
+        # Maps a recorded call to the key of a call that differs from it in a possibly harmless way.
+        # If the function also makes the recorded call, the two have been reordered.
         self.displacing: dict[object, str] = {}
         self.is_shuffled = False
         self.taken_over: dict[str, str] = {}  # by key, the other call that has got its entry
@@ -85,7 +85,7 @@ class Unreached:
         return next((self._all[old] for old, new in self.repeats.items() if new == key), None)
 
     def missed(self) -> list[str]:
-        """Return the keys of the calls and the patches that the function hasn't come to."""
+        """Return the keys of the calls and the patches that the function hasn't reached."""
         return [key for key, entry in self.entries.items() if _is_patched(entry)] + self.remaining()
 
     def remaining(self) -> list[str]:

@@ -1,4 +1,4 @@
-"""What the calls that a branch can wait for have in common."""
+"""The base class of the calls that a branch can wait for."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from typing import Any, ClassVar, Final, TypeAlias
 
 from awa.workflows.replay.branches import Branch
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
-# When calls are due that have ended at an unknown time. Those with a recorded end come first.
+# Due times for calls that ended at an unknown time. Calls with a recorded end come first.
 RECORDED_S: Final = -1.0
 ENDED_S: Final = 0.0
 
@@ -36,11 +36,11 @@ class Wait:
         return 0 if entry is None else entry.id
 
     def rank(self, replay: Replay, ranks: Mapping[str, int]) -> int | None:
-        """Return the place of its end in the recorded order."""
+        """Return the position of its end in the recorded order."""
         return ranks.get(self.key)
 
     def end(self, replay: Replay) -> str | None:
-        """Conclude it, and return the name of the event. None means that it goes on."""
+        """End the call and return the event's name, or None if the call hasn't finished."""
         return self.key
 
     def ends_receives(self, replay: Replay) -> bool:

@@ -99,12 +99,15 @@ class _Attempt:
                     self._recorded.clear()
             elif replay.outcome == "waiting" and self._recorded == before:
                 return self._wait(replay)
-            # The next replay must find what a new attempt would.
+            # The next replay must start from the same state as a new attempt.
             self._job.args.update(deepcopy(args) or self._read_args())
             attempt.set_followers(followers, attempt.if_failed)
 
     async def _replay(self, journal: Journal, previous: str | None) -> Replay:
-        """Replay after one with this outcome, and record the new entries. Raises its error."""
+        """Run a replay, record its new entries, and raise its error if it has one.
+
+        `previous` is the outcome of the preceding replay in this attempt.
+        """
         self._originals = self._originals or originals_of(self._job, journal)
         replay = Replay(
             self._workflow,
@@ -263,7 +266,7 @@ class _Attempt:
         self._note_recorded([entry])
 
     async def call_in_thread(self, function: Callable[[], Any]) -> Any:
-        """Call a plain step as the framework of the tasks calls a plain handler."""
+        """Call a synchronous step in a thread, with the same wrappers as a synchronous handler."""
 
         def call() -> Any:
             return self._attempt.tasks.call_plain(lambda _: function(), self._job)

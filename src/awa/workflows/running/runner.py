@@ -124,11 +124,11 @@ def _prepare_retry(replay: Replay, root: Branch, error: TerminalError) -> None:
 
 
 def _select_entries_to_record(replay: Replay) -> None:
-    """Leave the entries to record in `new`."""
+    """Reduce `replay.new` to the entries that must be recorded."""
     if replay.is_dry_run:
         replay.new = {key: entry for key, entry in replay.new.items() if entry.is_kept}
     elif replay.outcome == "stopped" and replay.error is not None:
-        # Nothing more starts. What code that doesn't fit has decided isn't kept either.
+        # Start nothing more. If the code doesn't match the journal, also discard its decisions.
         fits = not isinstance(replay.error, WorkflowChanged)
         replay.new = {
             key: entry
@@ -161,7 +161,7 @@ class _Runner:
                     break
         if replay.up_to_losers and replay.outcome is None:
             await replay.branches.guarded(wait_for_losers(replay))
-        # What has begun is recorded, so that it doesn't run again.
+        # Wait for the running steps, so that they are recorded and don't run again.
         while replay.running:
             await replay.branches.guarded(self._outlast_steps())
             self._collect()

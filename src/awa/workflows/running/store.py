@@ -1,7 +1,7 @@
 """Read and write the journals of a worker's workflows, in batches.
 
-While one call runs, the next batch collects. So a single workflow never waits for others, and
-batches grow under load.
+Requests accumulate while the previous batch is in flight. So a lone workflow never waits for a
+batch to fill, and batches grow under load.
 """
 
 from __future__ import annotations

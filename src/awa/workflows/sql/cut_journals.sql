@@ -84,7 +84,7 @@ END;
 -- index: workflow_steps (workflow_id, key)
 -- bound: the entries and events of the workflow
 -- A call without an event had no other branch beside it, or has lost a race. If a race ends after
--- the cut, such a wait may be part of it. It then begins anew, which is harmless if it isn't.
+-- the cut, such a wait may be part of it. It then restarts, which is harmless if it isn't.
 -- The failure of the workflow interrupts waits as a race does.
 CREATE OR REPLACE FUNCTION awa.cut_branches(
     p_cut awa.workflow_steps, OUT is_unclear boolean, OUT kept bigint[], OUT last_round bigint,

@@ -1,4 +1,4 @@
-"""Record how a step changes its arguments, and change them alike in the replays that skip it."""
+"""Record how a step changes its arguments, and repeat the changes in later replays."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from awa.workflows.values.private_attributes import Private, differences, privat
 from awa.workflows.values.storing import digest_of
 from awa.workflows.values.typed import typed_if_exact, untyped
 
-# By the id of a container and a key: the id of the entry whose change was repeated last, the member
-# that it has left there, and the container, which keeps its id that way.
+# Maps a container's id and a key to the id of the entry that last changed it, the member that it
+# stored, and the container itself. The reference prevents Python from reusing the container's id.
 Repeated: TypeAlias = dict[tuple[int, Any], tuple[int, object, object]]
 _Path: TypeAlias = tuple[Any, ...]
 
@@ -27,7 +27,8 @@ _NEW: Final = "+"  # begins the path of an object that the step has made
 class Snapshot:
     """The members of all lists, dicts, sets, dataclasses and models in a value, by their path.
 
-    Unless it `is_as_called`, another branch has changed the value, and a replay has other paths.
+    `is_as_called` is false if another branch has changed the value. A replay then has different
+    paths.
     """
 
     has_private: ClassVar[bool] = True

@@ -29,7 +29,7 @@ from awa.workflows.values.storing import (
 )
 from awa.workflows.values.unavailable import Unavailable
 
-# It precedes what tells two closures or objects apart, but may also differ between replays.
+# Precedes the digest that distinguishes closures or objects. It may differ between replays.
 STATE: Final = "@"
 _LOCALS: Final = "<locals>."
 _CONSTANTS: Final = (str, int, bytes, Enum)
@@ -105,8 +105,10 @@ def with_objects(identity: str, arguments: Iterable[object]) -> str:
 
 
 def held_values(function: Any, arguments: Iterable[object]) -> str | None:
-    """Return a digest of what else tells the calls in a loop apart: the numbers, ids and records
-    that a closure, the object of a method, or an argument without JSON form holds.
+    """Return a digest of the hidden state that distinguishes the calls in a loop.
+
+    It covers the numbers, ids and records in a closure, in a method's object, or in an argument
+    that has no JSON form.
     """
     inner = unwrapped(function)
     held = [arg for arg in arguments if type(arg) not in (dict, list) and is_opaque(arg)]
@@ -143,7 +145,7 @@ def _values_in(value: Any, levels: int) -> Iterator[object]:
 
 
 def successor(entry: Entry, identity: str, function: Any, workflow: Workflow) -> str | None:
-    """Describe a function that has moved or was edited since its entry. None for another one."""
+    """Describe how a function has moved or changed since its entry, or return None if unrelated."""
     recorded = (entry.function or "").partition(STATE)[0]
     if _has_moved(recorded, function, workflow.signature.function.__module__):
         return f"{identity}, which was {recorded}"
@@ -203,7 +205,7 @@ def _bound_arguments(function: Any) -> list[object]:
 
 @lru_cache(CACHED_MAX_FUNCTIONS)
 def _code_digest(code: CodeType) -> str:
-    """Use only what all versions of Python compile alike."""
+    """Return a digest of the parts of the code that are the same in all Python versions."""
     texts = sorted({constant for constant in code.co_consts if type(constant) is str})
     used = (code.co_names, code.co_freevars, [text for text in texts if "<" not in text])
     return digest_of(used).hex()

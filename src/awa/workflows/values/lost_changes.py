@@ -21,7 +21,7 @@ from awa.core.interpreter.reachable import is_application, package_of, reachable
 from awa.core.logs import Log
 from awa.workflows.values.changed_arguments import Snapshot, members_of
 
-Replay: TypeAlias = Any  # which is built on this module
+Replay: TypeAlias = Any  # avoids a circular import
 
 WATCHED_MAX_MEMBERS: Final = 2_000
 WATCHED_MAX_LEVELS: Final = 20
@@ -54,7 +54,7 @@ def held_by(function: Any) -> dict[str, object]:
 
 
 def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
-    """Return a snapshot of a step's objects, unless that of its `arguments` has them all."""
+    """Return a snapshot of a step's objects, unless `arguments` already covers them all."""
     if step.name in replay.workflow.warned:
         return None
     held, home = held_by(step.function), package_of(replay.workflow.signature.function)

@@ -1,8 +1,8 @@
 """Carry the attributes that JSON leaves out to later replays: the private attributes of pydantic's
 models, and the attributes of dataclasses that aren't fields.
 
-Only those are recorded that a replay wouldn't have anyway. One without a JSON form, such as a
-connection, is left as the model sets it.
+An attribute is only recorded if a replay wouldn't recreate it. An attribute without a JSON form,
+such as a connection, keeps the value that the model gives it.
 """
 
 from __future__ import annotations

@@ -125,7 +125,7 @@ def _fields(value: object, fields: Mapping[str, Any], omits: Omits) -> object:
 
 
 class Stored(NamedTuple):
-    """The JSON of a value, what a replay needs besides, and the value that it gets."""
+    """A value's JSON, the extra data needed to restore it, and the restored value."""
 
     text: bytes
     classes: str | None
@@ -239,8 +239,10 @@ class Reader:
         return ClassChanged(f"{context}, its {name} would change in JSON", place)
 
     def read_payload(self, text: str | bytes, classes: str | None, *, is_new: bool) -> Any:
-        """Return a signal's payload. The sender may use other classes, but none of this type's
-        becomes another. A new one must not have a field that the type would leave out.
+        """Return a signal's payload.
+
+        The sender may use other classes, but a class that this type also has must be preserved. A
+        new payload must not have fields that the type would drop.
         """
         details = None
         if classes is not None and self._is_typed:

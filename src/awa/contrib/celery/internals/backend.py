@@ -45,7 +45,7 @@ Meta = dict[str, Any]
 
 
 class _ReadAhead:
-    """Reads states in sets while tasks are asked for in the order in which they were published."""
+    """Prefetches states in batches while the caller reads tasks in their publishing order."""
 
     def __init__(self, read: Callable[[Collection[str]], dict[str, Meta]]) -> None:
         self._read = read
@@ -223,7 +223,7 @@ class Backend(BaseBackend):
             time.sleep(pause_s if timeout is None else min(pause_s, timeout - waited_s))
 
     def _read_with_retries(self, keys: Collection[str]) -> dict[str, Meta]:
-        """Read as `result_backend_always_retry` asks."""
+        """Read states, and retry database errors if `result_backend_always_retry` is set."""
         retries = 0
         while True:
             try:
@@ -239,7 +239,10 @@ class Backend(BaseBackend):
 
     @property
     def _chords(self) -> Database:
-        """The database that counts the parts of chords. That of the jobs can do it as they end."""
+        """The database that counts the parts of chords.
+
+        The broker's database is preferred, because it can count a part when its job ends.
+        """
         conf = self.app.conf
         urls = conf.broker_read_url, conf.broker_write_url
         return database_of(next(filter(is_ours, urls), self.url))

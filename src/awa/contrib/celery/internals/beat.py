@@ -129,7 +129,7 @@ def _times(schedule: Any) -> str | timedelta:
             (schedule.day_of_week, 7),
         )
     )
-    both = "" if "*" in (day, weekday) else "+"  # cron would be content with either
+    both = "" if "*" in (day, weekday) else "+"  # both must match, unlike in standard cron
     return " ".join(map(_as_ranges, (minute, hour, day, month, both + weekday)))
 
 

@@ -71,7 +71,7 @@ def _of_schedules(app: Any) -> Iterator[str]:
 
 
 def _of_the_switch(app: Any) -> Iterator[str]:
-    """Yield what works as designed on Awa, but not as before."""
+    """Yield a note for each intended change in behaviour that the switch to Awa brings."""
     conf = app.conf
     if not is_ours(conf.broker_read_url):
         yield "messages that wait in the present broker stay there, until an old worker runs them"

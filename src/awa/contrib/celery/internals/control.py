@@ -1,4 +1,4 @@
-"""Answer Celery's remote control from the database. No message reaches a worker."""
+"""Serve Celery's remote control commands from the database. No message reaches a worker."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def as_kombu_errors() -> Iterator[None]:
 
 @contextmanager
 def unless_producer(consequence: str) -> Iterator[None]:
-    """Warn and leave the block if it reads what the role of a producer may not."""
+    """Log a warning and exit the block if the database role lacks a privilege that it needs."""
     try:
         yield
     except DatabaseError as problem:

@@ -22,8 +22,8 @@ _LOG: Final = "set AWA_LOG_LEVEL and --log-format, or start the worker with `cel
 NO_BATCHES: Final = "celery-batches needs Celery's own consumer"
 _QUEUE_ORDER: Final = "queues take turns; use priorities, or weights with `awa worker run`"
 _NO_BROKER: Final = "there is no broker; set connection options in the database URL"
-# Settings without effect, by their name or its beginning, and what replaces them. The first match
-# counts, and None means that the setting works.
+# Maps the names or prefixes of ignored settings to an explanation. The first match applies, and
+# None means that the setting works.
 _WITHOUT_EFFECT: Final[dict[str, str | None]] = {
     **dict.fromkeys(("broker_url", "broker_read_url", "broker_write_url", "broker_transport_opt")),
     "broker_": _NO_BROKER,
@@ -46,7 +46,7 @@ _WITHOUT_EFFECT: Final[dict[str, str | None]] = {
     "result_chord_retry_interval": "chords don't poll",
     "result_chord_expires": "an incomplete chord is kept for 30 days",
 }
-# Those that work only with `celery worker`.
+# Settings that work only with `celery worker`.
 _OF_THE_COMMAND: Final = {
     "worker_hijack_root_logger": _LOG,
     "worker_log_": _LOG,
@@ -85,7 +85,7 @@ def obstacles(app: Any) -> Iterator[str]:
 
 
 def differences(app: Any, *, is_hosted: bool, pool: str | None = None) -> Iterator[str]:
-    """Yield a sentence for each part of an application that has no effect or another one.
+    """Yield a sentence for each part of an application that is ignored or behaves differently.
 
     `is_hosted` means `awa worker run` instead of `celery worker`. `pool` overrides `worker_pool`.
     """

@@ -79,7 +79,7 @@ def call_hook(method: Callable[..., object], *args: object) -> bool:
 
 
 def report_outside(attempt: Running, report: Callable[[], object]) -> None:
-    """Let Celery report an end that the task's function hasn't reached.
+    """Have Celery report an outcome that didn't come from the task's function.
 
     An error of the application must not give the task's job another attempt. A job that only
     reports the end of another one is retried if it fails before the hooks.
@@ -122,7 +122,7 @@ def _chosen_wait(task: Any, call: Mapping[str, Any], cause: object) -> effects.W
 
 
 def recall(attempt: Running) -> None:
-    """Read what a process that is gone has stored before the hooks of its task."""
+    """Load the outcome that a lost process stored before it ran the task's hooks."""
     for state, retry in attempt.database.rows("celery/reported", job_id=attempt.job_id):
         attempt.has_succeeded = state == states.SUCCESS
         attempt.retry = retry and effects.job_from_text(retry)

@@ -1,4 +1,4 @@
-"""Tell a result backend that isn't Awa's about cancelled jobs. Awa's own reads the jobs."""
+"""Report cancelled jobs to other result backends. Awa's backend reads the jobs directly."""
 
 from __future__ import annotations
 

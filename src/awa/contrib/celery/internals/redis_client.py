@@ -1,4 +1,4 @@
-"""The commands of Redis's client with which applications look at their queues."""
+"""Emulate the Redis commands that applications use to inspect their queues."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ class RedisClient(_Commands):
             return measure(database_of(self._url), _text(name))[0]
 
     def lrange(self, name: Name, start: int, end: int) -> list[bytes]:
-        """Return the messages at these places of a queue."""
+        """Return the messages at these positions in a queue."""
         due = self._tasks("celery/due_tasks", queue=_text(name), start=start, end=end)
         return [json.dumps(_message(task)).encode() for task in due]
 
     def lindex(self, name: Name, index: int) -> bytes | None:
-        """Return the message at a place of a queue. The oldest is at -1."""
+        """Return the message at a position in a queue. The oldest is at -1."""
         return next(iter(self.lrange(name, index, index)), None)
 
     def keys(self, pattern: Name = "*") -> list[bytes]:

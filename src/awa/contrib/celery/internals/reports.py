@@ -78,7 +78,7 @@ def failed(call: Call, attempt: Running, error: dict[str, Any], *, again: bool =
         return retried(call, attempt, error, is_quiet=True)
     if attempt.has_retried:
         return retried_elsewhere(attempt)
-    if attempt.has_succeeded and not again:  # the error is that of a hook
+    if attempt.has_succeeded and not again:  # a hook raised the error
         return Report("completed", attempt.effects)
     attempt.end_hooks()
     if again:

@@ -133,11 +133,11 @@ class Consumer:
         self.blueprint.stop(self)
 
     def shutdown(self) -> None:
-        """Call the last method of the steps."""
+        """Call `shutdown` on each step."""
         self.blueprint.send_all(self, "shutdown")
 
     def update_strategies(self) -> None:
-        """Take the tasks that were registered since the start, for `worker.reload()`."""
+        """Pick up the tasks that were registered since the start, for `worker.reload()`."""
         self.on_reload()
 
 

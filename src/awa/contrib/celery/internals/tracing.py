@@ -143,7 +143,7 @@ class Tracer:
         return report_of(call, attempt, info, value if is_kept else None)
 
     def _accepted(self, call: Call) -> Any:
-        """Return the task's own `Request`, which Celery tells about each start and end."""
+        """Return the task's own `Request`, which Celery notifies of each start and end."""
         request = self._request(call, [])
         call_hook(request.on_accepted, os.getpid(), monotonic())
         return request
@@ -248,7 +248,7 @@ class Tracer:
             return self._rejected(call, attempt, info, problem)
         log.error("a hook of the Celery task %s failed", call.kind, exc_info=problem)
         error = error_of(attempt.cause or problem)
-        if not self.is_in_process:  # Celery's other pools don't tell the request
+        if not self.is_in_process:  # Celery's other pools don't notify the request
             return failed(call, attempt, error)
         return self._report(call, error, lambda request: request.on_failure(info), attempt)
 
@@ -357,7 +357,7 @@ class Tracer:
                 raise Retry(exc=problem) from problem  # so that no hook or errback sees a failure
             finally:
                 attempt.is_recording, attempt.is_in_function = True, False
-            if attempt.is_probe and attempt.retry is not None:  # so that its chain doesn't go on
+            if attempt.is_probe and attempt.retry is not None:  # so that its chain stops
                 raise Retry(exc=attempt.cause)
             return value
 

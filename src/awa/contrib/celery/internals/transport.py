@@ -56,7 +56,7 @@ class _Publish(NamedTuple):
 
 _UNKNOWN: Final = _Publish()
 _publishing: Final[ContextVar[tuple[_Publish, Any]]] = ContextVar("awa_celery_publishing")
-# Celery reads the replies to a command through another connection than it has sent it with.
+# Celery sends a command on one connection, and reads the replies on another.
 _replies: Final[ContextVar[list[Any]]] = ContextVar("awa_celery_replies")
 
 log = Log("awa.celery")
@@ -104,7 +104,7 @@ class Channel(base.StdChannel):
 
     @property
     def client(self) -> RedisClient:
-        """The methods of Redis's client with which applications look at their queues."""
+        """A stand-in for the Redis client, which applications use to inspect their queues."""
         return RedisClient(self._url)
 
     def prepare_message(  # noqa: PLR0917 - kombu's signature
@@ -196,7 +196,7 @@ class Channel(base.StdChannel):
 
     def queue_declare(self, queue: str = "", passive: bool = False, **_: Any) -> Any:
         if queue and not (_is_control(queue) or queue.startswith("celeryev")):
-            # Only a passive declaration is a question about the queue's length.
+            # Only a passive declaration needs the queue's length.
             uncounted = control.unless_producer(f"the queue {queue!r} is declared with length 0")
             with as_kombu_errors(), nullcontext() if passive else uncounted:
                 return queue_declare_ok_t(queue, *control.measure(database_of(self._url), queue))
@@ -216,7 +216,10 @@ class Channel(base.StdChannel):
 
 
 class Transport(base.Transport):
-    """`awa://` and `awa+postgresql://…`. It is its own connection, because `Database` has those."""
+    """The transport for `awa://` and `awa+postgresql://…`.
+
+    It also acts as kombu's connection object, because `Database` manages the real connections.
+    """
 
     Channel = Channel
     can_parse_url = True

@@ -15,7 +15,7 @@ from awa.contrib.django.apps import pending_migrations
 
 
 def _hidden_command() -> Any:
-    """Return the command that this one hides: that of a later app, or Django's."""
+    """Return the `migrate` command that this one overrides, from a later app or from Django."""
     configs = list(apps.get_app_configs())
     for app in configs[configs.index(apps.get_app_config("awa")) + 1 :]:
         if Path(app.path, "management/commands/migrate.py").exists():
@@ -27,7 +27,7 @@ _Base: Any = _hidden_command()
 
 
 class Command(_Base):
-    """Only reports. The signal `pre_migrate` applies the migrations, under any app's command."""
+    """Reports pending migrations. `pre_migrate` applies them, whichever app's command runs."""
 
     def handle(self, *args: Any, **options: Any) -> Any:
         """Report Awa's pending migrations before Django's, as they are applied."""
