@@ -52,7 +52,9 @@ class Command(ScriptCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         """Add the options."""
         add_database_option(parser)
-        parser.add_argument("args", nargs=REMAINDER, help="The command. Without one, lists all.")
+        parser.add_argument(
+            "args", nargs=REMAINDER, help="The command. Omit it to list all commands."
+        )
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run the command. Django's options may also follow it."""
@@ -62,10 +64,10 @@ class Command(ScriptCommand):
         late.add_argument("--pythonpath")
         late.add_argument("-v", "--verbosity", type=int, default=options["verbosity"])
         end = args.index("--") if "--" in args else len(args)
-        given, command = late.parse_known_args(args[:end])
+        parsed, command = late.parse_known_args(args[:end])
         for name in ("database", "settings", "pythonpath"):
-            options[name] = getattr(given, name) or options.get(name)
-        options["verbosity"] = given.verbosity
+            options[name] = getattr(parsed, name) or options.get(name)
+        options["verbosity"] = parsed.verbosity
         run_awa([*command, *args[end:]] or ["--help"], options)
 
 
@@ -101,8 +103,9 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
         respellers.append(partial(_respell, prefix, repeated))
     url_variable = URL_VARIABLES[0]
     own_url = os.environ.get(url_variable)
+    debug_flags = ["--debug"] if is_debug else []
     try:
-        status = main(["--database-url", url, *["--debug"] * is_debug, *command])
+        status = main(["--database-url", url, *debug_flags, *command])
     finally:
         respellers.clear()
         # Some commands export their URL, which would redirect the caller's other clients.
@@ -125,7 +128,7 @@ def refuse_worker_in_tests() -> None:
 
 def _check_in_test(command: list[str], alias: str) -> None:
     """Raise an error if a test's command could reach a real database."""
-    given, words = take_options(command)
+    global_options, words = take_options(command)
     words = [word for word in words if word != "--"]
     if words[:1] in (["celery"], ["help"]) or {"--help", "-h", "--version"}.intersection(
         words[-1:]
@@ -133,7 +136,7 @@ def _check_in_test(command: list[str], alias: str) -> None:
         return  # these use no database
     if words[:2] == ["worker", "run"]:
         refuse_worker_in_tests()
-    if given.database_url is None:
+    if global_options.database_url is None:
         # An alias that the test doesn't declare may have no test database. Both Django and
         # pytest-django then raise an error here, which says how to declare it.
         connections[alias].cursor().close()
