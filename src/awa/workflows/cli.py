@@ -8,6 +8,7 @@ import typer
 from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.db.reading import omitting_large, snapshot
 from awa.core.query.hiding.masking import Mask
+from awa.core.states import state_in_words
 from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.output import Column, Output, short_time
 from awa.toolkit.cli.session import Session, run
@@ -49,10 +50,8 @@ def show(
 
 def _show(out: Output, workflow: read.WorkflowDetail) -> None:
     steps = quantity(workflow["total_steps"], "step")
-    out.say(
-        f"Workflow {workflow['id']} ({workflow['kind']}): {workflow['state']}, {steps}.",
-        style="bold",
-    )
+    state = state_in_words(workflow["state"])
+    out.say(f"Workflow {workflow['id']} ({workflow['kind']}): {state}, {steps}.", style="bold")
     if wait := workflow["waits_for"]:
         timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
         out.say(f"{wait['description']}{timer}.")
