@@ -321,7 +321,7 @@ def resume(
 
     async def work(session: Session) -> None:
         for out, (row, missed) in await session.parts(history.resume, schedule, reason=reason):
-            out.result(row, f"Resumed the schedule {schedule}.")
+            out.result(row, f"The schedule {schedule} is resumed.")
             _offer_backfill(out, missed)
 
     return run(context, work)

@@ -241,8 +241,8 @@ async def resume(request: Request) -> Response:
     async with changing(request) as conn:
         _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill
-        return go(request, "/cron/schedule", name=name, notice=f"Resumed the schedule {name}.")
-    return _to_list(request, f"Resumed the schedule {name}.")
+        return go(request, "/cron/schedule", name=name, notice=f"The schedule {name} is resumed.")
+    return _to_list(request, f"The schedule {name} is resumed.")
 
 
 def _to_list(request: Request, notice: str) -> Response:
