@@ -256,7 +256,7 @@ async def test_end_of_a_breaker_that_opened_twice_covers_both_times(
         await leaders.see(mock.url, outage, times=2, every_s=0.000001)
         await conn.execute("UPDATE awa.rule_values SET state = 'closed'")
     await leaders.see(mock.url, every_s=60)
-    totals = "opened 2 times.*at one time: 7.*in all: 0.*The last time: .* 2 jobs delayed"
+    totals = "opened 2 times.*at one time: 7.*in total: 0.*The last time: .* 2 jobs delayed"
     assert re.search(totals, mock.documents[-1]["text"])
 
 

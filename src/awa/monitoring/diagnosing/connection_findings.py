@@ -27,7 +27,7 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
         f"{quantity(tightest['workers'], 'worker')} may open {bound} connections, or {in_deploy} "
         f"during a deploy, and {owner} allows {allowed}"
     )
-    detail = "Your application, awa serve and handlers that call the client need further ones."
+    detail = "Your application, the console and handlers that use the client need connections too."
     if unknown := tightest["not_counted"]:
         processes = "1 process" if unknown == 1 else f"{unknown:,} processes"
         detail += f" Not counted: {processes} behind a pooler or of an older release."

@@ -307,8 +307,8 @@ def _lost_slots(workers: list[Row]) -> Iterator[Finding]:
             f"Handlers that don't return take up {quantity(slots, 'slot')}",
             f"Their attempts have ended, but they are still running. Kinds: {some(kinds)}. "
             f"Workers: {some([_process(row) for row in workers])}.",
-            "Give their network calls a timeout. The worker's log names the lines. The command awa "
-            "worker run replaces the process after a minute; restart other programs yourself.",
+            "Give their network calls a timeout. The worker's log names the lines. The supervisor "
+            "replaces the process after a minute. Without a supervisor, restart it yourself.",
             page="runtimes",
         )
 
