@@ -158,6 +158,8 @@ def plural(word: str, number: float | None) -> str:
         return word
     if word.endswith("y") and not word.endswith(("ay", "ey", "oy")):
         return f"{word[:-1]}ies"
+    if word.endswith("ss"):
+        return f"{word}es"
     return f"{word}s"
 
 

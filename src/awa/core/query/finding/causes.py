@@ -69,7 +69,7 @@ async def merged_errors(conn: Connection, job_filter: JobFilter) -> list[str]:
     try:
         all_causes = await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
-        return ["This cause may merge different errors. Checking it took too long."]
+        return ["Checking whether this cause has different error messages took too long."]
     errors = [
         variant
         for cause in all_causes

@@ -99,9 +99,11 @@ def in_words(errors: Iterable[Mapping[str, Any]]) -> str:
 
 def warning(errors: Sequence[Mapping[str, Any]], *, is_one_cause: bool) -> list[str]:
     """Return a warning if a selection has different errors."""
-    start = "This cause merges" if is_one_cause else "These jobs have"
+    start = "The jobs with this cause have" if is_one_cause else "These jobs have"
     advice = 'To select one of them, add error:"…" to the search.'
-    return [f"{start} different errors: {in_words(errors)}. {advice}"] if errors[1:] else []
+    if len(errors) < 2:
+        return []
+    return [f"{start} different error messages: {in_words(errors)}. {advice}"]
 
 
 def _own_part(error: str, errors: Iterable[str]) -> str | None:

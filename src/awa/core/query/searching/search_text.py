@@ -19,21 +19,21 @@ SHOWN_MAX_VALUES: Final = 10
 SHOWN_MAX_CHARS: Final = 300
 
 
-def sentence(given: JobFilter | Mapping[str, Any], error: str | None = None) -> str:
+def sentence(job_filter: JobFilter | Mapping[str, Any], error: str | None = None) -> str:
     """Return the filter in words: "jobs in the queue email, with the tag acme"."""
-    found = phrases(given, error)
-    return f"jobs {', '.join(found)}" if found else "all jobs"
+    conditions = phrases(job_filter, error)
+    return f"jobs {', '.join(conditions)}" if conditions else "all jobs"
 
 
-def phrases(given: JobFilter | Mapping[str, Any], error: str | None = None) -> tuple[str, ...]:
+def phrases(job_filter: JobFilter | Mapping[str, Any], error: str | None = None) -> tuple[str, ...]:
     """Return each field in words. `error` is a message to show instead of a fingerprint."""
-    fields = JobFilter.parse(given).given()
-    found = {name: _phrase(name, value) for name, value in fields.items()}
+    fields = JobFilter.parse(job_filter).given()
+    by_field = {name: _phrase(name, value) for name, value in fields.items()}
     if error:
-        found["error_fingerprint"] = (
+        by_field["error_fingerprint"] = (
             f"whose last error is like “{shortened(error, SHOWN_MAX_CHARS)}”"
         )
-    return tuple(found.values())
+    return tuple(by_field.values())
 
 
 def _phrase(name: str, value: Any) -> str:
@@ -84,37 +84,41 @@ def _ids(value: list[int]) -> str:
         return "with an id from an empty list"
     if len(value) > SHOWN_MAX_VALUES:
         return f"with one of {len(value):,} given ids"
-    return f"with the id {_list_text([str(one) for one in value])}"
+    return f"with the id {_list_text([str(job_id) for job_id in value])}"
 
 
 def _of_list(name: str, value: Any) -> str:
     if name != "args_in":
-        return _ids(value) if name == "ids" else f"with one of {length_of(value):,} given ids"
+        return _ids(value) if name == "ids" else f"with {_one_of(length_of(value), 'id')}"
     count = length_of(value["list"]) if "list" in value else len(value["values"])
     if "list" in value or not 0 < count <= SHOWN_MAX_VALUES:
-        return f"whose argument {value['path']} is one of {count:,} given values"
-    values = _list_text([key_of(one) for one in value["values"]])
+        return f"whose argument {value['path']} is {_one_of(count, 'value')}"
+    values = _list_text([key_of(item) for item in value["values"]])
     return f"whose argument {value['path']} is {shortened(values, SHOWN_MAX_CHARS)}"
 
 
-def _list_text(given: str | list[str], word: str = "or") -> str:
-    values = [given] if isinstance(given, str) else given
+def _one_of(count: int, noun: str) -> str:
+    return f"the given {noun}" if count == 1 else f"one of {count:,} given {noun}s"
+
+
+def _list_text(items: str | list[str], conjunction: str = "or") -> str:
+    values = [items] if isinstance(items, str) else items
     if len(values) > SHOWN_MAX_VALUES:
         rest = len(values) - SHOWN_MAX_VALUES
-        return f"{', '.join(values[:SHOWN_MAX_VALUES])} {word} {rest:,} more"
+        return f"{', '.join(values[:SHOWN_MAX_VALUES])} {conjunction} {rest:,} more"
     if len(values) == 1:
         return values[0]
-    return f"{', '.join(values[:-1])} {word} {values[-1]}"
+    return f"{', '.join(values[:-1])} {conjunction} {values[-1]}"
 
 
-def write(given: JobFilter | Mapping[str, Any]) -> str:
+def write(job_filter: JobFilter | Mapping[str, Any]) -> str:
     """Return the search for a filter. Parsing it gives an equivalent filter."""
-    return " ".join(_words(normal(given)))
+    return " ".join(_words(normal(job_filter)))
 
 
-def normal(given: JobFilter | Mapping[str, Any]) -> JobFilter:
+def normal(job_filter: JobFilter | Mapping[str, Any]) -> JobFilter:
     """Return an equivalent filter, with a single tag in `tag` and several in `tags_all`."""
-    fields = JobFilter.parse(given).given()
+    fields = JobFilter.parse(job_filter).given()
     tags = [fields.pop("tag")] if "tag" in fields else []
     tags = list(dict.fromkeys([*tags, *fields.pop("tags_all", ())]))
     if len(tags) == 1:
@@ -126,9 +130,9 @@ def normal(given: JobFilter | Mapping[str, Any]) -> JobFilter:
     return JobFilter.parse(fields)
 
 
-def _words(given: JobFilter) -> Iterator[str]:
-    fields = given.given()
-    if given.attempt_gte is not None and given.attempt_lt == given.attempt_gte + 1:
+def _words(job_filter: JobFilter) -> Iterator[str]:
+    fields = job_filter.given()
+    if job_filter.attempt_gte is not None and job_filter.attempt_lt == job_filter.attempt_gte + 1:
         del fields["attempt_lt"]
         yield word("attempt", fields.pop("attempt_gte"))
     for name, value in fields.items():
@@ -153,7 +157,7 @@ def _words(given: JobFilter) -> Iterator[str]:
 
 def _list_word(name: str, value: Any) -> str:
     if name == "ids":
-        return f"id:{','.join(str(one) for one in value) or NO_IDS}"
+        return f"id:{','.join(str(job_id) for job_id in value) or NO_IDS}"
     if name == "ids_in":
         return word("list", value)
     if "list" in value:
