@@ -29,7 +29,7 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
     )
     detail = "Your application, the console and handlers that use the client need connections too."
     if unknown := tightest["not_counted"]:
-        processes = "1 process" if unknown == 1 else f"{unknown:,} processes"
+        processes = quantity(unknown, "process")
         detail += f" Not counted: {processes} behind a pooler or of an older release."
     if in_deploy < allowed:
         return [Finding("connections", Severity.OK, title, detail)]

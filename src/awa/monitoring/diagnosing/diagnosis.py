@@ -241,11 +241,10 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
             for row in facts["trouble"]
             if row["stale"]
         ]
-        processes = "1 process" if stale == 1 else f"{stale:,} processes"
         yield Finding(
             "stale_runtimes",
             Severity.WARNING,
-            f"{processes} stopped sending heartbeats",
+            f"{quantity(stale, 'process')} stopped sending heartbeats",
             f"Silent: {some(silent)}. A process without heartbeats has crashed, is overloaded or "
             "can't reach the database.",
             "Check its log. If it has crashed, the maintenance leader recovers its jobs.",
