@@ -66,8 +66,8 @@ class Node:
             raise invalid_field("queues", "require the role worker")
         self._client = client
         _warn_about_unused(options, client.tasks)
-        for one in options:
-            queue_slots[one.queue] = min(one.max_workers, max_workers or one.max_workers)
+        for queue in options:
+            queue_slots[queue.queue] = min(queue.max_workers, max_workers or queue.max_workers)
         self._sleeper = leader_sleeper()
         self._runner = runner_sleeper()
         self._declared: list[str] = []  # filled in before the worker registers
@@ -152,20 +152,24 @@ class Node:
 
 def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
     """Log a warning for each queue that no task uses, such as a misspelt one."""
-    known = tasks.queues()
-    unused = sorted({one.queue for one in queues} - known)
+    task_queues = tasks.queues()
+    unused = sorted({queue.queue for queue in queues} - task_queues)
     if not unused or not tasks.knows_all:
         return
-    if not known:
+    if not task_queues:
         log.warning("the client has no tasks; import the modules that define them before it starts")
         return
     for name in unused:
-        close = nearest(name, known)
-        if "," in name and known & {part.strip() for part in name.split(",")}:
+        close = nearest(name, task_queues)
+        if "," in name and task_queues & {part.strip() for part in name.split(",")}:
             log.warning("no task uses the queue %r; to name several queues, repeat --queue", name)
         # Jobs of a task without a queue of its own may be inserted into any queue.
         elif close or all(task.queue for task in tasks):
-            hint = f"did you mean {close!r}?" if close else f"they use {', '.join(sorted(known))}"
+            hint = (
+                f"did you mean {close!r}?"
+                if close
+                else f"they use {', '.join(sorted(task_queues))}"
+            )
             log.warning("no task uses the queue %r; %s", name, hint)
 
 

@@ -59,12 +59,12 @@ class Account:
     def _call(
         self, start: Callable[..., T], command: Sequence[str | Path], cwd: Path, **options: Any
     ) -> T:
-        kept = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}
+        environment = {name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}
         try:
             return start(
                 command,
                 cwd=cwd,
-                env=kept | {"LC_ALL": "C"},
+                env=environment | {"LC_ALL": "C"},
                 user=self.uid,
                 group=self.gid,
                 extra_groups=None if self.uid is None else [],

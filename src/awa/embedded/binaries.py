@@ -54,20 +54,20 @@ class PostgresBinaries:
 def find_binaries() -> PostgresBinaries:
     """Return the first usable PostgreSQL. Raises AwaError that lists what was tried."""
     rejected: list[str] = []
-    for found in _candidates():
-        if found.major >= OLDEST_MAJOR:
-            return found
-        rejected.append(f"{found.source} {found.version}")
-    seen = f"; too old: {', '.join(rejected)}" if rejected else ""
-    raise AwaError(f"no PostgreSQL {OLDEST_MAJOR} or newer was found{seen}", hint=HINT)
+    for binaries in _candidates():
+        if binaries.major >= OLDEST_MAJOR:
+            return binaries
+        rejected.append(f"{binaries.source} {binaries.version}")
+    too_old = f"; too old: {', '.join(rejected)}" if rejected else ""
+    raise AwaError(f"no PostgreSQL {OLDEST_MAJOR} or newer was found{too_old}", hint=HINT)
 
 
 def binaries_in(bin_dir: Path, source: str | None = None) -> PostgresBinaries:
     """Return the PostgreSQL in this `bin` folder, of any version. Raises AwaError."""
-    found = _read(bin_dir, source or str(bin_dir))
-    if found is None:
+    binaries = _read(bin_dir, source or str(bin_dir))
+    if binaries is None:
         raise AwaError(f"no PostgreSQL server programs in {bin_dir}", hint=HINT)
-    return found
+    return binaries
 
 
 def major_of(version: str) -> int:
@@ -107,8 +107,8 @@ def _from_system() -> Iterator[PostgresBinaries]:
     folders = [Path(on_path).resolve().parent] if on_path else []
     for pattern in SYSTEM_FOLDERS:
         folders += Path("/").glob(pattern.removeprefix("/"))
-    found = [binaries for folder in folders if (binaries := _read(folder, str(folder)))]
-    yield from sorted(found, key=lambda binaries: binaries.major, reverse=True)
+    installed = [binaries for folder in folders if (binaries := _read(folder, str(folder)))]
+    yield from sorted(installed, key=lambda binaries: binaries.major, reverse=True)
 
 
 def _read(bin_dir: Path, source: str, trees: tuple[Path, ...] = ()) -> PostgresBinaries | None:

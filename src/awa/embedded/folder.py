@@ -116,8 +116,8 @@ def _known_socket_dir(folder: DataFolder, account: Account) -> Path | None:
     link = folder.socket
     target = link.readlink() if link.is_symlink() else link
     with suppress(FileNotFoundError):
-        seen = target.lstat()
-        if stat.S_ISDIR(seen.st_mode) and seen.st_uid == (account.uid or os.geteuid()):
+        status = target.lstat()
+        if stat.S_ISDIR(status.st_mode) and status.st_uid == (account.uid or os.geteuid()):
             return target
     if link.is_symlink():
         link.unlink()

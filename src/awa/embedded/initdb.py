@@ -26,16 +26,16 @@ def make_cluster(
     if folder.cluster.exists():
         _require_same_major(folder, binaries)
         return
-    making = folder.path / "pgdata.new"  # renamed when it is complete
-    shutil.rmtree(making, ignore_errors=True)
-    making.mkdir(mode=0o700)
-    account.own(making)
+    staging = folder.path / "pgdata.new"  # renamed when it is complete
+    shutil.rmtree(staging, ignore_errors=True)
+    staging.mkdir(mode=0o700)
+    account.own(staging)
     password = socket_dir / "password"
     password.unlink(missing_ok=True)
     write_private(password, folder.password)
     try:
         account.own(password)
-        result = account.run(_initdb(binaries, making, password, sync=sync), folder.path)
+        result = account.run(_initdb(binaries, staging, password, sync=sync), folder.path)
     finally:
         password.unlink()
     if result.returncode != 0:
@@ -44,7 +44,7 @@ def make_cluster(
             f"initdb failed: {reasons[0] if reasons else result.stderr.strip()}",
             hint=f"check the free space and the permissions of {folder.path}",
         )
-    making.rename(folder.cluster)
+    staging.rename(folder.cluster)
 
 
 def has_lz4(folder: DataFolder, binaries: PostgresBinaries, account: Account) -> bool:

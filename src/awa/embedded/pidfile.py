@@ -30,8 +30,8 @@ class Postmaster:
 
 def running_postmaster(cluster: Path) -> Postmaster | None:
     """Return the running server of a cluster, or None."""
-    found = read_postmaster(cluster)
-    return found if found and is_server_of(found.pid, cluster) else None
+    postmaster = read_postmaster(cluster)
+    return postmaster if postmaster and is_server_of(postmaster.pid, cluster) else None
 
 
 def read_postmaster(cluster: Path) -> Postmaster | None:

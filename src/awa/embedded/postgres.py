@@ -53,8 +53,8 @@ def start_server(
     except (OSError, RuntimeError) as error:  # RuntimeError: the user has no home folder
         message = f"can't use the data folder {data_dir}: {error}"
         raise AwaError(message, hint=HINT_DATA_DIR) from error
-    found = binaries or find_binaries()
-    return Server(folder, account, found, dict(settings or {}), tcp_port, start_timeout_s)
+    programs = binaries or find_binaries()
+    return Server(folder, account, programs, dict(settings or {}), tcp_port, start_timeout_s)
 
 
 @dataclass(eq=False)
@@ -90,26 +90,28 @@ class Server:
     @property
     def pid(self) -> int | None:
         """The server's process id, or None while it isn't running."""
-        found = running_postmaster(self._folder.cluster)
-        return found.pid if found else None
+        postmaster = running_postmaster(self._folder.cluster)
+        return postmaster.pid if postmaster else None
 
     def url(self, dbname: str = "postgres") -> str:
         """Return the URL for the Unix socket, as superuser. It doesn't change when the server
         restarts.
         """
-        seen = self._last_seen
-        host = quote(str(seen.socket_dir), safe="")
-        return f"postgresql:///{quote(dbname, safe='')}?host={host}&port={seen.port}&user=postgres"
+        postmaster = self._last_seen
+        host, port = quote(str(postmaster.socket_dir), safe=""), postmaster.port
+        return f"postgresql:///{quote(dbname, safe='')}?host={host}&port={port}&user=postgres"
 
     def tcp_url(self, dbname: str = "postgres") -> str:
         """Return the URL for TCP on loopback. Requires `tcp_port`."""
-        seen = self._last_seen
-        if not seen.listens:
+        postmaster = self._last_seen
+        if not postmaster.listens:
             raise AwaError(
                 "the embedded server has no TCP port", hint="start the server with tcp_port"
             )
         password = quote(self._folder.password, safe="")
-        return f"postgresql://postgres:{password}@127.0.0.1:{seen.port}/{quote(dbname, safe='')}"
+        return (
+            f"postgresql://postgres:{password}@127.0.0.1:{postmaster.port}/{quote(dbname, safe='')}"
+        )
 
     def stop(self, mode: StopMode = "fast", timeout_s: float = STOP_TIMEOUT_S) -> None:
         """Cease to use the server. The last user stops it."""
@@ -141,13 +143,13 @@ class Server:
 
     def _adopt(self) -> Postmaster | None:
         """Return the running server when it is ready, or None. Its settings don't change."""
-        found = running_postmaster(self._folder.cluster)
-        if found is None:
+        postmaster = running_postmaster(self._folder.cluster)
+        if postmaster is None:
             return None
-        if found.status.startswith(STOPPING):
-            wait_until_gone(found.pid, STOP_TIMEOUT_S)
+        if postmaster.status.startswith(STOPPING):
+            wait_until_gone(postmaster.pid, STOP_TIMEOUT_S)
             return None
-        return wait_until_ready(self._folder, found.pid, self._start_timeout_s)
+        return wait_until_ready(self._folder, postmaster.pid, self._start_timeout_s)
 
     def _start(self) -> Postmaster:
         folder, account = self._folder, self._account

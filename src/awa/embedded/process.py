@@ -42,10 +42,10 @@ class ProgressTimeout:
         self._seen: object = None
         self._since = clock()
 
-    def is_over(self, seen: object) -> bool:
+    def is_over(self, progress: object) -> bool:
         """Return whether there was no progress for longer than the limit."""
-        if seen != self._seen:
-            self._seen, self._since = seen, self._clock()
+        if progress != self._seen:
+            self._seen, self._since = progress, self._clock()
         return self._clock() - self._since > self.limit_s
 
 
@@ -87,12 +87,12 @@ def wait_until_ready(folder: DataFolder, pid: int, silence_s: float) -> Postmast
     time_limit = ProgressTimeout(silence_s)
     begin = folder.log.stat().st_size if folder.log.exists() else 0
     while _is_running(pid):
-        found = read_postmaster(folder.cluster)
-        mine = found if found and found.pid == pid else None
-        if mine and mine.status == READY:
-            return mine
+        postmaster = read_postmaster(folder.cluster)
+        started = postmaster if postmaster and postmaster.pid == pid else None
+        if started and started.status == READY:
+            return started
         log_text = _log_since(folder.log, begin)
-        if time_limit.is_over((mine and mine.status, log_text.count("LOG:"))):
+        if time_limit.is_over((started and started.status, log_text.count("LOG:"))):
             raise AwaError(
                 f"PostgreSQL did not respond for {silence_s:g} s while starting",
                 hint=f"check {folder.log}, or raise start_timeout_s",
@@ -103,16 +103,16 @@ def wait_until_ready(folder: DataFolder, pid: int, silence_s: float) -> Postmast
 
 def shut_down(folder: DataFolder, mode: StopMode, timeout_s: float) -> None:
     """Stop the server if it runs, and immediately if that takes too long."""
-    found = running_postmaster(folder.cluster)
-    if found is None:
+    postmaster = running_postmaster(folder.cluster)
+    if postmaster is None:
         return
     modes: tuple[StopMode, ...] = ("fast", "immediate") if mode == "fast" else ("immediate",)
     for step in modes:
-        os.kill(found.pid, SIGNALS[step])
-        if wait_until_gone(found.pid, timeout_s):
+        os.kill(postmaster.pid, SIGNALS[step])
+        if wait_until_gone(postmaster.pid, timeout_s):
             return
     raise AwaError(
-        f"the PostgreSQL process {found.pid} did not stop within {timeout_s:g} s",
+        f"the PostgreSQL process {postmaster.pid} did not stop within {timeout_s:g} s",
         hint=f"read {folder.log}",
     )
 

@@ -43,8 +43,12 @@ def _cache_folder() -> Path:
     base = next((base for base in CACHE_BASES if base.is_dir()), CACHE_BASES[-1])
     folder = base / f"awa-{os.geteuid()}"
     folder.mkdir(mode=0o755, exist_ok=True)
-    seen = folder.lstat()
-    safe = stat.S_ISDIR(seen.st_mode) and seen.st_uid == os.geteuid() and not seen.st_mode & 0o022
+    status = folder.lstat()
+    safe = (
+        stat.S_ISDIR(status.st_mode)
+        and status.st_uid == os.geteuid()
+        and not status.st_mode & 0o022
+    )
     if not safe:
         raise AwaError(
             f"{folder} belongs to another user or is writable by others",
@@ -56,30 +60,30 @@ def _cache_folder() -> Path:
 
 def _name(binaries: PostgresBinaries) -> str:
     server = binaries.program("postgres").stat()
-    seen = f"{binaries.bin_dir}:{server.st_size}:{server.st_mtime_ns}"
-    digest = hashlib.sha256(seen.encode()).hexdigest()[:FINGERPRINT_CHARS]
+    identity = f"{binaries.bin_dir}:{server.st_size}:{server.st_mtime_ns}"
+    digest = hashlib.sha256(identity.encode()).hexdigest()[:FINGERPRINT_CHARS]
     return f"postgres-{binaries.version}-{digest}"
 
 
 def _copy(binaries: PostgresBinaries, target: Path) -> None:
     """Copy to a temporary folder and rename it, so that the target is always complete."""
-    making = Path(tempfile.mkdtemp(dir=target.parent, prefix="making-"))
+    staging = Path(tempfile.mkdtemp(dir=target.parent, prefix="making-"))
     try:
         for tree in binaries.trees:
             shutil.copytree(
                 tree,
-                _moved(tree, binaries, making),
+                _moved(tree, binaries, staging),
                 symlinks=True,
                 ignore=shutil.ignore_patterns(*LEFT_OUT),
             )
-        _make_readable(making)
+        _make_readable(staging)
         try:
-            making.rename(target)
+            staging.rename(target)
         except OSError:
             if not target.exists():  # otherwise another process has just made the same copy
                 raise
     finally:
-        shutil.rmtree(making, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
 
 
 def _moved(path: Path, binaries: PostgresBinaries, target: Path) -> Path:

@@ -32,9 +32,9 @@ MANAGED = frozenset(
 )
 
 
-def refuse_managed(wanted: Mapping[str, str]) -> None:
+def refuse_managed(settings: Mapping[str, str]) -> None:
     """Raise AwaError for a setting that this package manages."""
-    refused = sorted(MANAGED.intersection(wanted))
+    refused = sorted(MANAGED.intersection(settings))
     if refused:
         raise AwaError(
             f"the embedded server sets {', '.join(refused)} itself",
@@ -43,7 +43,7 @@ def refuse_managed(wanted: Mapping[str, str]) -> None:
 
 
 def server_settings(
-    wanted: Mapping[str, str], *, socket_dir: Path, port: int, tcp: bool, lz4: bool
+    settings: Mapping[str, str], *, socket_dir: Path, port: int, tcp: bool, lz4: bool
 ) -> dict[str, str]:
     """Return the defaults, the given settings, and those that this package manages."""
     compression = "lz4" if lz4 else "pglz"
@@ -51,7 +51,7 @@ def server_settings(
         **DEFAULTS,
         "default_toast_compression": compression,
         "wal_compression": compression,
-        **wanted,
+        **settings,
         "unix_socket_directories": str(socket_dir),
         "port": str(port),
         "listen_addresses": "127.0.0.1" if tcp else "",

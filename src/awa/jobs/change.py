@@ -45,7 +45,11 @@ _NOT_OPTIONS: Final = ("args", "task_options")
 
 
 async def enqueue(
-    conn: Connection, given: Sequence[Mapping[str, Any]], *, several: bool, names: remarks.NewNames
+    conn: Connection,
+    new_jobs: Sequence[Mapping[str, Any]],
+    *,
+    several: bool,
+    names: remarks.NewNames,
 ) -> tuple[list[Job[Any]], list[str]]:
     """Insert jobs in the caller's transaction. Returns them in order, and remarks about names.
 
@@ -55,7 +59,7 @@ async def enqueue(
     """
     drafts: list[Draft[Any]] = []
     problems: list[FieldProblem] = []
-    for index, job in enumerate(given):
+    for index, job in enumerate(new_jobs):
         options = cast("JobOptions", {name: job[name] for name in job if name not in _NOT_OPTIONS})
         try:
             if options.get("kind") is None:
@@ -67,10 +71,13 @@ async def enqueue(
             problems += [FieldProblem(prefix + p.field, p.message) for p in problem.fields]
     if problems:
         raise invalid_fields("list of jobs" if several else "job", problems)
-    own = [tuple(job) if job.get("task_options", True) else None for job in given]
-    published, checked = PublishedOptions(), zip(prepare_many(drafts, {}), own, strict=True)
+    explicit_fields = [tuple(job) if job.get("task_options", True) else None for job in new_jobs]
+    published, checked = (
+        PublishedOptions(),
+        zip(prepare_many(drafts, {}), explicit_fields, strict=True),
+    )
     jobs = await published.add_to(conn, [JobByName(*job, fields) for job, fields in checked])
-    warnings = published.warnings + await names.about(conn, given)
+    warnings = published.warnings + await names.about(conn, new_jobs)
     return await insert_prepared(conn, drafts, jobs), warnings
 
 
@@ -167,10 +174,10 @@ async def move_job(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.relocate(conn, locked, queue=queue, priority=priority))
 
-    done = f"moved to {queue}" + (f" with priority {priority}" if priority else "")
+    description = f"moved to {queue}" + (f" with priority {priority}" if priority else "")
     warnings = await remarks.about_target(conn, queue)
     async with _warning(conn, job_id, "move_queue", {"queue": queue, "priority": priority}, warn):
-        job = await _change(conn, job_id, done, actor, waiting)
+        job = await _change(conn, job_id, description, actor, waiting)
     warn(warnings)
     return job
 
@@ -189,9 +196,9 @@ async def reschedule_job(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.reschedule(conn, locked, due))
 
-    done = f"rescheduled to {due:%Y-%m-%d %H:%M} UTC"
+    description = f"rescheduled to {due:%Y-%m-%d %H:%M} UTC"
     async with _warning(conn, job_id, "reschedule", {"run_at": due}, warn):
-        return await _change(conn, job_id, done, actor, waiting)
+        return await _change(conn, job_id, description, actor, waiting)
 
 
 async def retry_job(
@@ -223,7 +230,7 @@ async def _warning(
 async def _change(
     conn: Connection,
     job_id: int,
-    done: str,
+    description: str,
     actor: str | None,
     waiting: Callable[[list[engine.Waiting]], Awaitable[bool]],
     *,
@@ -236,7 +243,7 @@ async def _change(
     async def record() -> None:
         if reason is not None:
             await run.value(conn, "awa.set_reason", {"reason": reason})
-        await engine.record_change(conn, job_id, done, actor)
+        await engine.record_change(conn, job_id, description, actor)
 
     check_job_id(job_id)
     began_s = monotonic()
@@ -246,14 +253,14 @@ async def _change(
             if locked and await waiting(locked):
                 await record()
                 break
-        why = (await engine.explain_not_waiting(conn, [job_id])).get(job_id, "not_found")
-        if otherwise := {"claimed": claimed, "finished": ended}.get(why):
+        obstacle = (await engine.explain_not_waiting(conn, [job_id])).get(job_id, "not_found")
+        if otherwise := {"claimed": claimed, "finished": ended}.get(obstacle):
             async with conn.transaction():
                 if await otherwise():
                     await record()
                     break
-        if why not in ("locked", "claimed") or (why == "claimed" and claimed is None):
-            raise _conflict(await get_job(conn, job_id), done)
+        if obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
+            raise _conflict(await get_job(conn, job_id), description)
         await wait_for_lock(conn, job_id, began_s)
     return await get_job(conn, job_id)
 
@@ -291,10 +298,10 @@ def _relocated(outcomes: list[engine.Relocated]) -> bool:
     return any(outcome.outcome != "locked" for outcome in outcomes)
 
 
-def _conflict(job: Job[Any], done: str) -> AwaError:
+def _conflict(job: Job[Any], description: str) -> AwaError:
     waits = job.state is JobState.WAITING_EXTERNAL
     return Conflict(
-        f"job {job.id} is {job.state} and can't be {done}",
+        f"job {job.id} is {job.state} and can't be {description}",
         hint="it waits for a callback; respond to the callback instead" if waits else None,
         details={"state": str(job.state)},
     )

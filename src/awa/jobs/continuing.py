@@ -42,16 +42,16 @@ class Progress:
 
 
 async def next_page(
-    target: Target, given: JobFilter, cursor: str, ids: list[int], *, mask: Mask
+    target: Target, job_filter: JobFilter, cursor: str, ids: list[int], *, mask: Mask
 ) -> Page:
     """Search on from the cursor. Return the page with the jobs of `ids`, and then the new ones."""
     older = await fleet.list_jobs(
-        target, given, limit=PAGE_ROWS - len(ids), cursor=cursor, mask=mask
+        target, job_filter, limit=PAGE_ROWS - len(ids), cursor=cursor, mask=mask
     )
-    by_id = given.model_copy(update={"ids": ids})
-    shown = await fleet.list_jobs(target, by_id, limit=PAGE_ROWS, cursor=None, mask=mask)
+    by_id = job_filter.model_copy(update={"ids": ids})
+    listed = await fleet.list_jobs(target, by_id, limit=PAGE_ROWS, cursor=None, mask=mask)
     # Databases can share the ids from before they joined a fleet, so a job can be in both lists.
-    jobs = {(job.get("database"), job["id"]): job for job in shown.rows + older.rows}
+    jobs = {(job.get("database"), job["id"]): job for job in listed.rows + older.rows}
     return Page(list(jobs.values()), older.next_cursor)
 
 
@@ -69,18 +69,18 @@ async def progress(target: Target, page: Page) -> Progress | None:
     return min(parts, key=lambda part: part.share, default=Progress(step))
 
 
-def known_counts(given: JobFilter, page: Page) -> dict[str, Count] | None:
+def known_counts(job_filter: JobFilter, page: Page) -> dict[str, Count] | None:
     """Return the counts by state if a first page has the matches of all states."""
-    if page.next_cursor is not None or given.state is not None:
+    if page.next_cursor is not None or job_filter.state is not None:
         return None
-    return corrected(dict.fromkeys(map(str, STATES), NONE_SAMPLED), given, page)
+    return corrected(dict.fromkeys(map(str, STATES), NONE_SAMPLED), job_filter, page)
 
 
-def corrected(counts: dict[str, Count], given: JobFilter, page: Page) -> dict[str, Count]:
+def corrected(counts: dict[str, Count], job_filter: JobFilter, page: Page) -> dict[str, Count]:
     """Return the counts by state, with what a first page has shown about the inexact ones."""
     listed = Counter(job["state"] for job in page.rows)
     better = dict(counts)
-    for state in map(str, [given.state] if given.state else STATES):
+    for state in map(str, [job_filter.state] if job_filter.state else STATES):
         if counts[state].exact:
             continue
         if page.next_cursor is None:

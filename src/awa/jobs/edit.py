@@ -32,7 +32,7 @@ async def edit_job_args(
     spec = batch.KINDS["edit_args"].parse(edits)
     params = {"id": check_job_id(job_id), "edits": Jsonb(spec.to_json())}
     async with conn.transaction(force_rollback=True):  # a preview leaves its time limits behind
-        seen = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
+        preview = await batch.preview_operation(conn, spec.name, {"ids": [job_id]}, spec.to_json())
     began_s = monotonic()
     while True:
         async with conn.transaction():
@@ -41,7 +41,7 @@ async def edit_job_args(
                 await record_change(conn, job_id, spec.result(), actor)
         job = await get_job(conn, job_id)
         if edited["outcome"] in ("moved", "noop"):
-            warn(seen["warnings"])
+            warn(preview["warnings"])
             return job
         if edited["outcome"] != "locked" or job.state not in spec.states:
             raise _refusal(job, edited)
@@ -58,5 +58,5 @@ def _refusal(job: Job[Any], edited: Row) -> Exception:
             hint="its journal belongs to the old arguments; cancel it, and enqueue a new one",
             details={"reason": "workflow_started"},
         )
-    why = edited.get("detail") or f"it is {job.state}"
-    return Conflict(f"job {job.id} can't be edited: {why}", details={"state": str(job.state)})
+    reason = edited.get("detail") or f"it is {job.state}"
+    return Conflict(f"job {job.id} can't be edited: {reason}", details={"state": str(job.state)})

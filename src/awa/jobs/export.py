@@ -69,9 +69,9 @@ async def export_to(
 ) -> int:
     """Write the jobs of a filter or a search to a path or a binary file. Return their number."""
     if isinstance(filter, str):
-        found = search.parse(filter, now=datetime.now(UTC))
-        remarks.log(found.warnings(zone=None))
-        filter = found.filter
+        parsed = search.parse(filter, now=datetime.now(UTC))
+        remarks.log(parsed.warnings(zone=None))
+        filter = parsed.filter
     export = await Export.begin(databases, JobFilter.parse(filter), format_named(format))
     remarks.log(export.warnings)
     with (
@@ -96,7 +96,7 @@ class Export:
     """An export that has been checked. `jobs` counts those that were read so far."""
 
     databases: Databases
-    given: JobFilter
+    job_filter: JobFilter
     last_ids: dict[str, int]
     form: Format
     mask: Mask
@@ -109,19 +109,23 @@ class Export:
 
     @classmethod
     async def begin(
-        cls, databases: Databases, given: JobFilter, form: Format = NDJSON, mask: Mask | None = None
+        cls,
+        databases: Databases,
+        job_filter: JobFilter,
+        form: Format = NDJSON,
+        mask: Mask | None = None,
     ) -> Self:
         """Check the filter, and that every database is there. Raises AwaError."""
 
         async def last_id(_: str, conn: Connection) -> int:
-            await listed_jobs.check_list(conn, given)
-            for predicate in given.predicates:
+            await listed_jobs.check_list(conn, job_filter)
+            for predicate in job_filter.predicates:
                 await run.value(conn, "awa.json_predicate", {"text": predicate})
             return int(await run.value(conn, "jobs/export_last"))
 
         last_ids = await gather(databases, last_id)
         last_ids.check_all("nothing was exported; try again, or export each database by itself")
-        settled = await near_matches.for_export(databases, given)
+        settled = await near_matches.for_export(databases, job_filter)
         mask = mask or hidden_in_output.get()
         return cls(
             databases,
@@ -136,19 +140,19 @@ class Export:
     async def blocks(self) -> AsyncIterator[bytes]:
         """Yield the file in parts. Only the last one ends with a whole line."""
         columns = [*COLUMNS, *(["database"] if any(self.last_ids) else [])]
-        held = self.form.head(columns)
+        pending = self.form.head(columns)
         try:
             for name in self.last_ids:
                 async for lines in self._pages(name):
                     block = lines
                     if self.form is not NDJSON or self.mask.names:
                         block = await asyncio.to_thread(self._converted, lines, columns)
-                    yield held + memoryview(block)[:-_END_BYTES]
-                    held = block[-_END_BYTES:]
+                    yield pending + memoryview(block)[:-_END_BYTES]
+                    pending = block[-_END_BYTES:]
         except AwaError:
             yield INCOMPLETE
             raise
-        yield held
+        yield pending
 
     async def _pages(self, name: str) -> AsyncIterator[bytes]:
         """Yield the JSON lines of one database, without holding a connection."""
@@ -165,7 +169,7 @@ class Export:
                     bounded(conn, "a page of this export", NARROW_HINT, max_ms=PAGE_MAX_MS),
                 ):
                     page = await self._page(conn, ids, after, rows, self.last_ids[name])
-                    await operations.check_kept(conn, self.given)
+                    await operations.check_kept(conn, self.job_filter)
             after = page["after"]
             pace.took(rows, monotonic() - began_s)
             pace.cap(_fitting_rows(rows, page))
@@ -177,17 +181,17 @@ class Export:
 
     async def _ids(self, name: str) -> list[int] | None:
         """Return the only jobs of a database that can match, in order, or None if any can."""
-        given = self.given
-        if given.operation_id is not None:
+        job_filter = self.job_filter
+        if job_filter.operation_id is not None:
             with named_errors(name):
                 async with self.databases[name]() as conn:
-                    given = await suspects.with_ids(conn, given, any_number=True)
-        return None if given.ids is None else sorted(set(given.ids))
+                    job_filter = await suspects.with_ids(conn, job_filter, any_number=True)
+        return None if job_filter.ids is None else sorted(set(job_filter.ids))
 
     async def _page(
         self, conn: Connection, ids: list[int] | None, after: int, rows: int, last_id: int
     ) -> Row:
-        places = suspects.tables_of(self.given)
+        places = suspects.tables_of(self.job_filter)
         params = {"after": after, "rows": rows, **{at: at in places for at in suspects.EVERYWHERE}}
         if ids is None:
             upto = min(await run.value(conn, "jobs/export_range", params) or last_id, last_id)
@@ -199,7 +203,7 @@ class Export:
         if ids == []:
             return {"jobs": 0, "lines": None, "is_whole": True, "after": upto}
         within = _IN_RANGE if ids is None else _AMONG_IDS
-        predicate = compile_filter(self.given.model_copy(update={"ids": ids}), reads_few=True)
+        predicate = compile_filter(self.job_filter.model_copy(update={"ids": ids}), reads_few=True)
         page = await _read(conn, predicate, within, {**params, "upto": upto})
         if self.mask.names:
             edited = await run.value(conn, "jobs/export_edited", {"after": after, "upto": upto})
@@ -210,7 +214,7 @@ class Export:
         self, conn: Connection, after: int, upto: int, most: int
     ) -> list[int] | None:
         """Return the jobs of a range that may match, or None if there are more than `most`."""
-        prefilter, places = compile_prefilter(self.given), suspects.tables_of(self.given)
+        prefilter, places = compile_prefilter(self.job_filter), suspects.tables_of(self.job_filter)
         ids = await suspects.in_range(
             conn, prefilter, after + 1, upto + 1, places=places, limit=most + 1
         )
@@ -229,8 +233,8 @@ class Export:
             return self.form.rows(masked, columns)
         # Jobs without secrets stay as they are stored, with all digits of their numbers.
         return b"".join(
-            (text if shown == job else orjson.dumps(with_long_integers(shown))) + b"\n"
-            for text, job, shown in zip(texts, jobs, masked, strict=True)
+            (text if masked_job == job else orjson.dumps(with_long_integers(masked_job))) + b"\n"
+            for text, job, masked_job in zip(texts, jobs, masked, strict=True)
         )
 
 

@@ -33,21 +33,29 @@ _BY_DATABASE: Final = Cursor[dict[str, str | None]](dict[str, str | None])
 
 
 async def list_jobs(
-    target: Target, given: JobFilter, *, limit: int, cursor: str | None, mask: Mask, sort: str = ""
+    target: Target,
+    job_filter: JobFilter,
+    *,
+    limit: int,
+    cursor: str | None,
+    mask: Mask,
+    sort: str = "",
 ) -> read.Page:
     """Return a page of jobs, newest first. A single database can `sort` them by a column."""
     if is_fleet(target):
         return await _merged_page(
-            as_databases(target), given, limit=limit, cursor=cursor, mask=mask
+            as_databases(target), job_filter, limit=limit, cursor=cursor, mask=mask
         )
     async with sole(target) as conn:
         if sort.removeprefix("-") in table.COLUMNS:
-            return await table.sorted_page(conn, given, sort, limit=limit, cursor=cursor, mask=mask)
-        return await read.list_jobs(conn, given, limit=limit, cursor=cursor, mask=mask)
+            return await table.sorted_page(
+                conn, job_filter, sort, limit=limit, cursor=cursor, mask=mask
+            )
+        return await read.list_jobs(conn, job_filter, limit=limit, cursor=cursor, mask=mask)
 
 
 async def _merged_page(
-    databases: Databases, given: JobFilter, *, limit: int, cursor: str | None, mask: Mask
+    databases: Databases, job_filter: JobFilter, *, limit: int, cursor: str | None, mask: Mask
 ) -> read.Page:
     """Merge a page of each database, newest first. Each job gets the name of its `database`."""
     cursors = _BY_DATABASE.decode(cursor) or dict.fromkeys(databases)
@@ -55,16 +63,16 @@ async def _merged_page(
     async def page_of(name: str, conn: Connection) -> read.Page:
         if name not in cursors:
             return read.Page([], None)
-        page = await read.list_jobs(conn, given, limit=limit, cursor=cursors[name], mask=mask)
+        page = await read.list_jobs(conn, job_filter, limit=limit, cursor=cursors[name], mask=mask)
         return read.Page([{**row, "database": name} for row in page.rows], page.next_cursor)
 
     pages = (await gather(databases, page_of)).check().results
     lists = (page.rows for page in pages.values())
     rows = list(islice(heapq.merge(*lists, key=lambda row: row["created_at"], reverse=True), limit))
     for name, page in pages.items():
-        shown = [row["id"] for row in rows if row["database"] == name]
-        if len(shown) < len(page.rows):
-            cursors[name] = BY_JOB.encode(shown[-1]) if shown else cursors[name]
+        listed_ids = [row["id"] for row in rows if row["database"] == name]
+        if len(listed_ids) < len(page.rows):
+            cursors[name] = BY_JOB.encode(listed_ids[-1]) if listed_ids else cursors[name]
         elif page.next_cursor:
             cursors[name] = page.next_cursor
         else:
@@ -76,16 +84,17 @@ def positions(target: Target, cursor: str) -> dict[str, int]:
     """Return the id below which a search continues, for each database that has more jobs."""
     cursors = _BY_DATABASE.decode(cursor) if is_fleet(target) else None
     cursors = cursors or dict.fromkeys(as_databases(target), cursor)
-    return {name: BY_JOB.decode(own) or JOB_ID_MAX for name, own in cursors.items()}
+    return {name: BY_JOB.decode(position) or JOB_ID_MAX for name, position in cursors.items()}
 
 
 async def counts_by_state(
-    target: Target, given: JobFilter, *, waiting: int | None = None, exact: bool = False
+    target: Target, job_filter: JobFilter, *, waiting: int | None = None, exact: bool = False
 ) -> dict[str, Count]:
     """Count the matching jobs by state. With `exact`, nothing is estimated."""
     at_most = count.ALL_JOBS if exact else count.AT_MOST_JOBS
     counts = await each(
-        target, lambda conn: count.counts_by_state(conn, given, at_most=at_most, waiting=waiting)
+        target,
+        lambda conn: count.counts_by_state(conn, job_filter, at_most=at_most, waiting=waiting),
     )
     return totals_by_key(counts.values())
 
@@ -95,9 +104,9 @@ async def add_workers(target: Target, jobs: list[Row]) -> None:
     await each(target, lambda conn: table.add_workers(conn, jobs))
 
 
-async def similar_searches(target: Target, wanted: search.Search) -> list[str]:
+async def similar_searches(target: Target, query: search.Search) -> list[str]:
     """Return the suggestions of the database that has the most."""
-    suggestions = await each(target, lambda conn: suggest.similar_searches(conn, wanted))
+    suggestions = await each(target, lambda conn: suggest.similar_searches(conn, query))
     return max(suggestions.values(), key=len)
 
 
@@ -115,20 +124,20 @@ async def jobs_for_program(
     before_id: int | None,
 ) -> list[Job[Any]]:
     """Return the jobs that match a filter or a search and more `fields`, with their results."""
-    wanted = await operations.resolved(target, await _with_fields(target, filter, fields))
-    return await _jobs_with_results(target, wanted, limit=limit, before_id=before_id)
+    job_filter = await operations.resolved(target, await _with_fields(target, filter, fields))
+    return await _jobs_with_results(target, job_filter, limit=limit, before_id=before_id)
 
 
 @takes_target(merge.jobs)
 async def _jobs_with_results(
-    conn: Connection, wanted: JobFilter, *, limit: int, before_id: int | None
+    conn: Connection, job_filter: JobFilter, *, limit: int, before_id: int | None
 ) -> list[Job[Any]]:
     async with reading.omitting_large(conn, reading.PYTHON_FACTOR):
-        listed = await near_matches.accept(conn, wanted)
+        listed = await near_matches.accept(conn, job_filter)
         remarks.log(listed.remarks)
         jobs = await walk.list_jobs(conn, listed.filter, limit=limit, before_id=before_id)
         if before_id is None:
-            remarks.log(await near_matches.about_page(conn, wanted, _found(jobs, limit)))
+            remarks.log(await near_matches.about_page(conn, job_filter, _found(jobs, limit)))
         ids = [job.id for job in jobs if job.state is JobState.COMPLETED]
         results = dict(await run.tuples(conn, "jobs/results", {"ids": ids})) if ids else {}
     return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
@@ -139,17 +148,17 @@ def _found(jobs: list[Job[Any]], limit: int) -> Found:
 
 
 async def _with_fields(
-    target: Target, given: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
+    target: Target, selection: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
 ) -> JobFilter:
     """Return a filter or a search with more fields. Raises ValidationError."""
-    if isinstance(given, str):
-        found = search.parse(given, now=await clock(target))
-        remarks.log(found.warnings(zone=None))
-        given = found.filter
-    own = JobFilter.parse(given).given()
-    if twice := own.keys() & fields.keys():
+    if isinstance(selection, str):
+        parsed = search.parse(selection, now=await clock(target))
+        remarks.log(parsed.warnings(zone=None))
+        selection = parsed.filter
+    filter_fields = JobFilter.parse(selection).given()
+    if twice := filter_fields.keys() & fields.keys():
         raise invalid_field(min(twice), "is in the filter and in an argument; keep one of them")
-    return JobFilter.parse(own | fields)
+    return JobFilter.parse(filter_fields | fields)
 
 
 class Listing(NamedTuple):
@@ -174,23 +183,23 @@ async def jobs_for_reader(
     """
     async with reading.omitting_large(conn):
         settled = await near_matches.accept(conn, chosen)
-        wanted = settled.filter
-        jobs = await walk.list_jobs(conn, wanted, limit=limit, before_id=before_id)
+        job_filter = settled.filter
+        jobs = await walk.list_jobs(conn, job_filter, limit=limit, before_id=before_id)
         misses = []
         if before_id is None:
-            misses = await near_matches.check_page(conn, chosen, wanted, _found(jobs, limit))
-        warnings = remarks.about_spelling(wanted)
-        if not jobs or wanted.tags_none or wanted.exclude:
-            warnings = await remarks.about(conn, wanted)
+            misses = await near_matches.check_page(conn, chosen, job_filter, _found(jobs, limit))
+        warnings = remarks.about_spelling(job_filter)
+        if not jobs or job_filter.tags_none or job_filter.exclude:
+            warnings = await remarks.about(conn, job_filter)
         is_empty = not (jobs or before_id)
         return Listing(
             jobs,
             [*warnings, *settled.remarks, *misses],
             await workflows.waits(conn, [job.id for job in jobs]),
-            [*await history.other_states(conn, wanted), *history.advice(wanted)]
+            [*await history.other_states(conn, job_filter), *history.advice(job_filter)]
             if is_empty
             else [],
-            await history.reach(conn, wanted) if is_empty else [],
+            await history.reach(conn, job_filter) if is_empty else [],
         )
 
 

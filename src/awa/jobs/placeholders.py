@@ -41,14 +41,14 @@ async def execute(
     The caller must not use the connection meanwhile, because this may roll back to a savepoint.
     """
     is_collection = len(params) == 1 and isinstance(params[0], Mapping | list | tuple)
-    given = params[0] if is_collection else params or None
+    values = params[0] if is_collection else params or None
     code = _code_of(query) if params and "$" in query else ""
     highest = max(map(int, _NUMBERED.findall(code)), default=0)
     if not highest or _PSYCOPG.search(code):
-        return await conn.cursor(row_factory=dict_row).execute(query.encode(), given)
-    if highest == 1 and is_collection and not isinstance(given, Mapping):
+        return await conn.cursor(row_factory=dict_row).execute(query.encode(), values)
+    if highest == 1 and is_collection and not isinstance(values, Mapping):
         return await _with_list(conn, query, code, params[0])
-    return await _numbered(conn, query, params if isinstance(given, Mapping) else given)
+    return await _numbered(conn, query, params if isinstance(values, Mapping) else values)
 
 
 async def _with_list(

@@ -161,19 +161,19 @@ SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
 -- index: those of awa.lane_waiting and awa.job_sample
 -- bound: `sample` rows
 -- params: id, queue, sample
-WITH own AS MATERIALIZED (
+WITH job AS MATERIALIZED (
     SELECT l.effective_priority, l.priority, w.lane_seq
       FROM awa.lane_waiting w JOIN awa.lanes l ON l.lane_id = w.lane_id WHERE w.id = %(id)s
 ), lanes AS MATERIALIZED (
     SELECT j.lane_id, sum(j.weight) AS jobs, bool_and(j.exact) AS exact
       FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
-     WHERE j.priority <> (SELECT priority FROM own) OR j.lane_seq < (SELECT lane_seq FROM own)
+     WHERE j.priority <> (SELECT priority FROM job) OR j.lane_seq < (SELECT lane_seq FROM job)
      GROUP BY j.lane_id
 )
 SELECT o.effective_priority < o.priority AS aged, k.*,
        (SELECT coalesce(sum(b.jobs), 0) FROM lanes b JOIN awa.lanes l ON l.lane_id = b.lane_id
          WHERE l.effective_priority < l.priority AND l.priority > o.priority) AS aged_behind
-  FROM own o CROSS JOIN LATERAL (
+  FROM job o CROSS JOIN LATERAL (
        SELECT coalesce(sum(k.jobs), 0)::bigint AS jobs, coalesce(bool_and(k.exact), true) AS exact,
               coalesce(sum(k.jobs) FILTER (WHERE l.priority = o.priority), 0) AS peers
          FROM lanes k JOIN awa.lanes l ON l.lane_id = k.lane_id

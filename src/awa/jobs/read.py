@@ -101,14 +101,14 @@ async def detail(
         job = await engine.read_job(conn, job_id)
         if job is None:
             raise engine.no_job(job_id)
-        stays = await run.rows(
+        lane_entries = await run.rows(
             conn, "awa.job_stations", {"id": job_id, "max_rows": HISTORY_MAX_ROWS}
         )
         bounds = {"looked_max": OPERATIONS_SCAN_MAX_ROWS, "max_rows": OPERATIONS_MAX_ROWS}
         operations = await run.rows(conn, "jobs/job_operations", {"id": job_id, **bounds})
         changes = await run.rows(conn, "jobs/job_changes", {"id": job_id, **bounds})
-        runtime = await _runtime(conn, job, stays)
-        await _add_releases(conn, stays)
+        runtime = await _runtime(conn, job, lane_entries)
+        await _add_releases(conn, lane_entries)
         origin = await origin_of(conn, job, logs_url)
         responses = await callbacks.of_job(conn, job_id)
         key = await change.key_document(conn, job_id, job["queue"], job["state"])
@@ -121,17 +121,19 @@ async def detail(
     job, masked = mask.row(job | {"result": result})
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
     was_edited = any(change["change"].startswith("edited") for change in changes)
-    whole: dict[str, Any] = shown(job | related | {"was_edited": was_edited}, mask)
+    document: dict[str, Any] = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,
         "masked": masked or repeats_step,
-        "events": timeline.events(job, stays, whole["operations"], whole["callbacks"], changes),
-        "operations": whole["operations"],
+        "events": timeline.events(
+            job, lane_entries, document["operations"], document["callbacks"], changes
+        ),
+        "operations": document["operations"],
         "runtime": runtime,
         "origin": origin,
-        "callbacks": whole["callbacks"],
+        "callbacks": document["callbacks"],
         "unique": key,
-        "concurrency": whole["concurrency"],
+        "concurrency": document["concurrency"],
         "actions": actions(job["state"]) | ({"cancel": None} if halts_key else {}),
     }
 
@@ -141,16 +143,16 @@ def actions(state: str) -> dict[str, str | None]:
     return {action: reasons.get(state) for action, reasons in _WHY_NOT.items()}
 
 
-async def _add_releases(conn: Connection, stays: list[Row]) -> None:
-    ids = [stay["runtime_id"] for stay in stays if stay["runtime_id"]]
+async def _add_releases(conn: Connection, lane_entries: list[Row]) -> None:
+    ids = [entry["runtime_id"] for entry in lane_entries if entry["runtime_id"]]
     rows = await run.rows(conn, "jobs/runtimes", {"ids": ids}) if ids else []
     releases = {row["id"]: row["release"] for row in rows}
-    for stay in stays:
-        stay["release"] = releases.get(stay["runtime_id"])
+    for entry in lane_entries:
+        entry["release"] = releases.get(entry["runtime_id"])
 
 
-async def _runtime(conn: Connection, job: Row, stays: list[Row]) -> Row | None:
-    claimed = [station["runtime_id"] for station in stays if station["runtime_id"]]
+async def _runtime(conn: Connection, job: Row, lane_entries: list[Row]) -> Row | None:
+    claimed = [entry["runtime_id"] for entry in lane_entries if entry["runtime_id"]]
     runtime_id = job["runtime_id"] or (claimed[-1] if claimed else None)
     if runtime_id is None:  # its claims may have been deleted
         return await run.row(conn, "jobs/last_runtime", {"id": job["id"]})
@@ -177,7 +179,7 @@ class Page:
 
 async def page(
     conn: Connection,
-    given: JobFilter,
+    job_filter: JobFilter,
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
@@ -188,13 +190,13 @@ async def page(
     The search has a time limit, so a page may be short or empty and still have a cursor. Raises
     ValidationError and TooSlow.
     """
-    page = await list_jobs(conn, given, limit=limit, cursor=cursor, mask=mask)
+    page = await list_jobs(conn, job_filter, limit=limit, cursor=cursor, mask=mask)
     return page.rows, page.next_cursor
 
 
 async def list_jobs(
     conn: Connection,
-    given: JobFilter,
+    job_filter: JobFilter,
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
@@ -203,10 +205,10 @@ async def list_jobs(
     """As `page`, with the number of waiting jobs."""
     check_page(limit)
     before_id = BY_JOB.decode(cursor)
-    given = await with_ids(conn, given)
-    if given.matches_nothing():
+    job_filter = await with_ids(conn, job_filter)
+    if job_filter.matches_nothing():
         return Page([], None)
-    walk = Walk(conn, given, limit + 1, before_id or JOB_ID_MAX)
+    walk = Walk(conn, job_filter, limit + 1, before_id or JOB_ID_MAX)
     async with bounded(conn, "listing jobs", NARROW_HINT):
         await walk.go()
     more = len(walk.rows) > limit

@@ -103,9 +103,9 @@ class ResultMethods(ClientBase):
             if "id_reused" in (missing.details or {}):
                 raise
             async with self.connection() as conn:
-                if (kept := await run.value(conn, "awa.result_of", {"id": _id_of(job)})) is None:
+                if (stored := await run.value(conn, "awa.result_of", {"id": _id_of(job)})) is None:
                     raise
-            return kept
+            return stored
         if ended.state is not JobState.COMPLETED:
             raise JobFailed.of(ended)
         if ended.result is None:

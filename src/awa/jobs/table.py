@@ -57,24 +57,30 @@ def columns(state: str | None) -> list[tuple[str, str]]:
 
 
 async def sorted_page(
-    conn: Connection, given: JobFilter, sort: str, *, limit: int, cursor: str | None, mask: Mask
+    conn: Connection,
+    job_filter: JobFilter,
+    sort: str,
+    *,
+    limit: int,
+    cursor: str | None,
+    mask: Mask,
 ) -> Page:
     """Return a page of all matching jobs in the order of a column. Raises TooSlow.
 
     No index has these orders, so the cursor is simply the number of jobs on earlier pages.
     """
-    source, skipped = _STATES[given.state][0], BY_JOB.decode(cursor) or 0
+    source, skipped = _STATES[job_filter.state][0], BY_JOB.decode(cursor) or 0
     order = COLUMNS[sort.removeprefix("-")][1] + (" DESC" if sort.startswith("-") else "")
-    params = {**Split.of(given).lanes, "skipped": skipped, "max_rows": limit + 1}
+    params = {**Split.of(job_filter).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):
-        if source == "awa.jobs" or given.operation_id:
-            found = await narrow(conn, given)
+        if source == "awa.jobs" or job_filter.operation_id:
+            narrowed = await narrow(conn, job_filter)
         else:
-            found = Narrowed(sql.SQL(source), compile_filter(given))
+            narrowed = Narrowed(sql.SQL(source), compile_filter(job_filter))
         statement = run.statement("jobs/sorted").format(
-            source=found.jobs, predicate=found.predicate.sql, order=sql.SQL(order)
+            source=narrowed.jobs, predicate=narrowed.predicate.sql, order=sql.SQL(order)
         )
-        fetched = await run.rows_of(conn, statement, found.predicate.params | params)
+        fetched = await run.rows_of(conn, statement, narrowed.predicate.params | params)
     rows, following = BY_JOB.page(fetched, limit, lambda _: skipped + limit)
     await copies.hide_omitted(conn, rows, mask)
     return Page([mask.row(row)[0] for row in rows], following)

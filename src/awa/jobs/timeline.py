@@ -32,7 +32,7 @@ _RESPONSES: Final[Mapping[str, str]] = {
     "resume": "The callback resumed the job",
     "time_out": "The callback timed out",
 }
-_LEFT: Final[Mapping[str, tuple[str, str]]] = {
+_REMOVALS: Final[Mapping[str, tuple[str, str]]] = {
     "moved": ("moved", "Removed from {queue}, priority {priority}"),
     "cancelled": ("cancelled", "Cancelled while waiting"),
     "held": ("left", "Held by a rule"),
@@ -84,24 +84,24 @@ class Event(TypedDict):
 
 def events(
     job: Row,
-    stays: Sequence[Row],
+    lane_entries: Sequence[Row],
     operations: Sequence[Row],
     callbacks: Sequence[Mapping[str, Any]] = (),
     changes: Sequence[Row] = (),
 ) -> list[Event]:
     """Return the events of a job, oldest first. A planned one (`future`) comes last."""
-    history = [_enqueued(job, stays)]
+    history = [_enqueued(job, lane_entries)]
     errors = {error.get("attempt"): error for error in job["errors"] if isinstance(error, dict)}
-    seen: set[Any] = set()
-    around = zip([None, *stays], stays, [*stays[1:], None], strict=False)
-    for before, stay, after in around:
-        happened = list(_stay(stay, errors, seen, before, after))
+    listed_attempts: set[Any] = set()
+    around = zip([None, *lane_entries], lane_entries, [*lane_entries[1:], None], strict=False)
+    for before, entry, after in around:
+        happened = list(_of_lane_entry(entry, errors, listed_attempts, before, after))
         if WORKFLOW_KEY in job["metadata"] and happened and happened[-1]["what"] == "snoozed":
             happened[-1]["text"] = "Started to wait"
             if before is not None:  # a workflow replays after each wait, which its steps show
                 happened.clear()
         history += happened
-    history += _old_errors(job, errors, seen)
+    history += _old_errors(job, errors, listed_attempts)
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
     history += map(_of_change, changes)
@@ -120,13 +120,13 @@ def _why_returned(error: Mapping[str, Any]) -> str:
     return f"Returned to the queue, because the worker doesn't know {unknown}"
 
 
-def _event(at: datetime, what: str, text: str, **more: Any) -> Event:
-    given = {"at": at, "what": what, "text": text, "future": False, **more}
-    return cast("Event", dict.fromkeys(Event.__annotations__) | given)
+def _event(at: datetime, event_type: str, text: str, **more: Any) -> Event:
+    fields = {"at": at, "what": event_type, "text": text, "future": False, **more}
+    return cast("Event", dict.fromkeys(Event.__annotations__) | fields)
 
 
-def _enqueued(job: Row, stays: Sequence[Row]) -> Event:
-    first = stays[0] if stays else job
+def _enqueued(job: Row, lane_entries: Sequence[Row]) -> Event:
+    first = lane_entries[0] if lane_entries else job
     queue = job["metadata"].get("_awa_original_queue", first["queue"])
     priority = job["metadata"].get("_awa_original_priority", first["priority"])
     return _event(
@@ -134,68 +134,70 @@ def _enqueued(job: Row, stays: Sequence[Row]) -> Event:
     )
 
 
-def _stay(
-    stay: Row,
+def _of_lane_entry(
+    entry: Row,
     errors: Mapping[Any, Any],
-    seen: set[Any],
+    listed_attempts: set[Any],
     before: Row | None,
     after: Row | None,
 ) -> Iterator[Event]:
-    place = {"queue": stay["queue"], "priority": stay["priority"]}
+    place = {"queue": entry["queue"], "priority": entry["priority"]}
     # A job that was handed back keeps its position, so it didn't become ready again.
-    ready_before = stay["created_at"] if before is None else before["ready_at"]
-    if stay["ready_at"] > ready_before:
+    ready_before = entry["created_at"] if before is None else before["ready_at"]
+    if entry["ready_at"] > ready_before:
         text = "Ready in {queue}, priority {priority}".format(**place)
-        yield _event(stay["ready_at"], "ready", text)
-    if stay["dead_reason"] is not None:
-        what, text = _LEFT.get(
-            stay["dead_reason"], ("left", f"Left the queue: {stay['dead_reason']}")
+        yield _event(entry["ready_at"], "ready", text)
+    if entry["dead_reason"] is not None:
+        event_type, text = _REMOVALS.get(
+            entry["dead_reason"], ("left", f"Left the queue: {entry['dead_reason']}")
         )
-        at = stay["dead_at"]
-        if stay["dead_reason"] == "moved" and after is not None:
+        at = entry["dead_at"]
+        if entry["dead_reason"] == "moved" and after is not None:
             at = min(at, after["ready_at"])  # written by the same statement, a moment earlier
-        yield _event(at, what, text.format(**place))
-    if stay["claimed_at"] is None:
+        yield _event(at, event_type, text.format(**place))
+    if entry["claimed_at"] is None:
         return
-    attempt = stay["attempt"] + 1
-    who = _who(stay["host"], stay["pid"], stay["runtime_id"])
-    who += f", release {stay['release']}" if stay.get("release") else ""
-    by = {"attempt": attempt, "runtime_id": stay["runtime_id"]}
-    yield _event(stay["claimed_at"], "claimed", f"Attempt {attempt} claimed by {who}", **by)
-    if stay["outcome"] is not None:
-        seen.add(attempt)
-        what, text = _ENDS[stay["outcome"]]
-        failed = stay["outcome"] in {"retried", "failed", "cancelled"}
-        if stay["outcome"] == "snoozed" and errors.get(attempt, {}).get("counts") is False:
-            what, text, failed = "attempt_failed", "Attempt {attempt} lost its worker", True
-        elif stay["outcome"] == "snoozed" and _ended_with(stay, errors.get(attempt, {})):
-            what, failed = "attempt_failed", True
+    attempt = entry["attempt"] + 1
+    worker = _worker_name(entry["host"], entry["pid"], entry["runtime_id"])
+    worker += f", release {entry['release']}" if entry.get("release") else ""
+    by = {"attempt": attempt, "runtime_id": entry["runtime_id"]}
+    yield _event(entry["claimed_at"], "claimed", f"Attempt {attempt} claimed by {worker}", **by)
+    if entry["outcome"] is not None:
+        listed_attempts.add(attempt)
+        event_type, text = _ENDS[entry["outcome"]]
+        failed = entry["outcome"] in {"retried", "failed", "cancelled"}
+        if entry["outcome"] == "snoozed" and errors.get(attempt, {}).get("counts") is False:
+            event_type, text, failed = "attempt_failed", "Attempt {attempt} lost its worker", True
+        elif entry["outcome"] == "snoozed" and _ended_with(entry, errors.get(attempt, {})):
+            event_type, failed = "attempt_failed", True
             text = "Failed under a circuit breaker, which uses no attempt"
-        elif stay["outcome"] == "snoozed" and _suspicion(errors.get(attempt - 1)):
+        elif entry["outcome"] == "snoozed" and _suspicion(errors.get(attempt - 1)):
             text = "Snoozed, or put off until its turn among the suspects of a crash"
         error = _error(errors.get(attempt)) if failed else {}
-        if stay["outcome"] == "snoozed" and is_of_unknown_kind(errors.get(attempt)):
-            what, text = "returned", _why_returned(errors[attempt])
-        took_s = (stay["closed_at"] - stay["claimed_at"]).total_seconds()
+        if entry["outcome"] == "snoozed" and is_of_unknown_kind(errors.get(attempt)):
+            event_type, text = "returned", _why_returned(errors[attempt])
+        took_s = (entry["closed_at"] - entry["claimed_at"]).total_seconds()
         text = text.format(attempt=attempt)
-        yield _event(stay["closed_at"], what, text, duration_s=max(0.0, took_s), **by, **error)
+        yield _event(
+            entry["closed_at"], event_type, text, duration_s=max(0.0, took_s), **by, **error
+        )
 
 
-def _old_errors(job: Row, errors: Mapping[Any, Any], seen: set[Any]) -> Iterator[Event]:
+def _old_errors(job: Row, errors: Mapping[Any, Any], listed_attempts: set[Any]) -> Iterator[Event]:
     """Return failed attempts whose place was deleted, from the job's errors."""
     for attempt, error in errors.items():
         at = _moment(error.get("at"))
-        if attempt in seen or at is None or error.get("kind") == "Cancelled":
+        if attempt in listed_attempts or at is None or error.get("kind") == "Cancelled":
             continue
-        what, text = "attempt_failed", f"Attempt {attempt} failed"
+        event_type, text = "attempt_failed", f"Attempt {attempt} failed"
         if is_of_unknown_kind(error):
-            what, text = "returned", _why_returned(error)
-        yield _event(at, what, text, attempt=attempt, **_error(error))
+            event_type, text = "returned", _why_returned(error)
+        yield _event(at, event_type, text, attempt=attempt, **_error(error))
 
 
 def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
     for operation in operations:
-        why = operation["error"] or batch.reason_in_words(operation["item_reason"] or "")
+        reason = operation["error"] or batch.reason_in_words(operation["item_reason"] or "")
         if operation["outcome"] == "processed":
             result = batch.result(operation["op_kind"], operation["spec"])
             text = f"{result[:1].upper()}{result[1:]} by an operation"
@@ -205,14 +207,14 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
         yield _event(
             operation["processed_at"] or operation["submitted_at"],
             "operation",
-            f"{text}: {why}" if why and operation["outcome"] != "processed" else text,
+            f"{text}: {reason}" if reason and operation["outcome"] != "processed" else text,
             operation_id=operation["id"],
         )
 
 
 def _of_change(row: Row) -> Event:
-    change, who = row["change"], with_login(row["actor"], row["login"])
-    return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {who}")
+    change, actor = row["change"], with_login(row["actor"], row["login"])
+    return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {actor}")
 
 
 def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
@@ -221,8 +223,8 @@ def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
         if callback["resolution"] in {None, "abandoned"}:
             continue
         by = callback["resolved_by"]
-        who = f", by {by}" if by and by != "awa" else ""
-        text = f"{_RESPONSES[callback['resolution']]}{who}"
+        suffix = f", by {by}" if by and by != "awa" else ""
+        text = f"{_RESPONSES[callback['resolution']]}{suffix}"
         yield _event(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
 
 
@@ -236,9 +238,9 @@ def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
     yield _event(job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error)
 
 
-def _ended_with(stay: Row, error: Mapping[str, Any]) -> bool:
+def _ended_with(entry: Row, error: Mapping[str, Any]) -> bool:
     """Return whether an attempt has ended with this error of its handler."""
-    return not is_of_unknown_kind(error) and _moment(error.get("at")) == stay["closed_at"]
+    return not is_of_unknown_kind(error) and _moment(error.get("at")) == entry["closed_at"]
 
 
 def _suspicion(error: object) -> str:
@@ -289,7 +291,7 @@ def _moment(value: Any) -> datetime | None:
     return moment if moment.utcoffset() is not None else None
 
 
-def _who(host: str | None, pid: int | None, runtime_id: UUID | None) -> str:
+def _worker_name(host: str | None, pid: int | None, runtime_id: UUID | None) -> str:
     if host is not None:
         return f"{host} (pid {pid})"
     return f"runtime {runtime_id}" if runtime_id else "an unknown runtime"

@@ -134,11 +134,11 @@ class Waiters:
     async def _lock_buckets(self) -> None:
         """Hold the locks of the awaited jobs, and record which jobs no longer need polling."""
         listener = self._listener
-        wanted = {ANY_BUCKET, *(i % BUCKETS for i in self._watches)} if self._watches else set()
+        buckets = {ANY_BUCKET, *(i % BUCKETS for i in self._watches)} if self._watches else set()
         polled = {i: watch for i, watch in self._watches.items() if not watch.announced}
-        if listener is None or (wanted == self._locked and not polled):
+        if listener is None or (buckets == self._locked and not polled):
             return
-        params = {"lock": list(wanted - self._locked), "unlock": list(self._locked - wanted)}
+        params = {"lock": list(buckets - self._locked), "unlock": list(self._locked - buckets)}
         try:
             async with asyncio.timeout(self._client.settings.pool_timeout_s):
                 (row,) = await listener.execute("jobs/lock_buckets", params)
@@ -148,7 +148,7 @@ class Waiters:
             return
         if not listener.connected:
             return
-        self._locked = (self._locked & wanted) | set(row["locked"])
+        self._locked = (self._locked & buckets) | set(row["locked"])
         for job_id, watch in polled.items():
             if {ANY_BUCKET, job_id % BUCKETS} <= self._locked:
                 watch.marked_by = watch.marked_by or row["txid"]

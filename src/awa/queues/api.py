@@ -161,11 +161,11 @@ async def change_queue(request: Request, queue: QueueName, body: QueueChange) ->
     finish.
     """
     check_queue(queue)
-    given = {name: getattr(body, name) for name in body.model_fields_set}
+    limits = {name: getattr(body, name) for name in body.model_fields_set}
     changes = queue_limits(
-        given.get("max_running", UNCHANGED),
-        given.get("rate_limit", UNCHANGED),
-        given.get("rate_period_s"),
+        limits.get("max_running", UNCHANGED),
+        limits.get("rate_limit", UNCHANGED),
+        limits.get("rate_period_s"),
         period_field="rate_period_s",
     )
     async with changing(request) as conn:
@@ -205,5 +205,5 @@ async def drain_queue(request: Request, queue: QueueName, body: Reason = NO_REAS
     """
     async with reading(request) as conn:
         await service.require(conn, queue, hint=_LIST_HINT)
-    done = await drain(request, queue, body.reason)
-    return Drained(queue=queue, drained=done.changed, more=done.more)
+    result = await drain(request, queue, body.reason)
+    return Drained(queue=queue, drained=result.changed, more=result.more)

@@ -99,8 +99,8 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
     yield f"The queue {row['queue']} {outlook_words(now)}."
     if row["paused"]:
         by = f" by {row['paused_by']}" if row["paused_by"] else ""
-        why = f": {row['paused_reason']}" if row["paused_reason"] else ""
-        yield f"It was paused{by} at {short_time(row['paused_at'])}{why}."
+        reason = f": {row['paused_reason']}" if row["paused_reason"] else ""
+        yield f"It was paused{by} at {short_time(row['paused_at'])}{reason}."
     for title, states in _GROUPS.items():
         parts = [f"{row[state]:,} {words}" for state, words in states.items() if row[state]]
         jobs = sum(row[state] for state in states)
@@ -120,13 +120,13 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
 
 async def _list(session: Session) -> None:
     for out, rows in await session.parts(service.stats):
-        shown = rows if out.as_json else [_line(row) for row in rows]
+        lines = rows if out.as_json else [_line(row) for row in rows]
         columns = list(_COLUMNS)
         if out.is_terminal and out.database is None:
             columns = [
-                c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in shown)
+                c for c in columns if c.key in _ALWAYS_SHOWN or any(dict(r)[c.key] for r in lines)
             ]
-        out.listing(shown, columns, empty="There are no queues yet.")
+        out.listing(lines, columns, empty="There are no queues yet.")
     if session.out.as_json:
         return
     for out, holding in await session.parts(fleet.holding_rules):
@@ -238,23 +238,23 @@ async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool)
         "Interrupted. Some jobs were cancelled. Run the command again to continue."
     )
     bulk = batch.Bulk(session.databases, session.client.settings, fleet=session.fleet)
-    done = await service.drain(bulk, queue, reason, asked_at)
-    remarks.log(done.warnings)
-    words = f"Cancelled {quantity(done.changed, 'waiting job')} of the queue {queue}."
+    result = await service.drain(bulk, queue, reason, asked_at)
+    remarks.log(result.warnings)
+    words = f"Cancelled {quantity(result.changed, 'waiting job')} of the queue {queue}."
     newer = " Jobs that arrived after the question are left out." if asked_at else ""
-    session.out.result({"queue": queue, "cancelled": done.changed}, words + newer)
+    session.out.result({"queue": queue, "cancelled": result.changed}, words + newer)
 
 
 def _line(row: Mapping[str, Any]) -> dict[str, Any]:
     """Return the row of a table."""
     age_s = row["oldest_available_age_s"]
     by = f" by {row['paused_by']}" if row["paused_by"] else ""
-    why = f": {shorten(row['paused_reason'], 40)}" if row["paused_reason"] else ""
+    reason = f": {shorten(row['paused_reason'], 40)}" if row["paused_reason"] else ""
     return {
         **row,
         "oldest": None if age_s is None else format_span(age_s),
         "limits": _short_limits(row),
-        "paused": f"paused{by}{why}" if row["paused"] else "",
+        "paused": f"paused{by}{reason}" if row["paused"] else "",
     }
 
 

@@ -19,8 +19,8 @@ async def page(
 ) -> tuple[list[read.Queue], str | None]:
     """Return queues by name, as `read.page` does. A fleet's rows are totals."""
     # The databases of a fleet may have different collations.
-    wanted: Row = {"cursor": cursor, "search": search, "bytewise": is_fleet(target)}
-    pages = await gather(target, lambda _, conn: read.page(conn, limit=limit, **wanted))
+    options: Row = {"cursor": cursor, "search": search, "bytewise": is_fleet(target)}
+    pages = await gather(target, lambda _, conn: read.page(conn, limit=limit, **options))
     one_page = merge.page(BY_NAME, "queue", rows=merge.rows_by("queue", _total))
     return pages.check().merged(lambda parts: one_page(parts, limit))
 

@@ -196,9 +196,9 @@ WITH waiting AS (
       FROM awa.runtimes r
      CROSS JOIN LATERAL awa.open_attempts(r.id, r.open_since - interval '1 second') o
       JOIN awa.lanes l ON l.lane_id = o.lane_id WHERE NOT r.settled GROUP BY 1
-), done AS (
+), completed AS (
     SELECT k.queue, k.jobs FROM awa.completed_kept() k
-), waits AS (
+), awaiting_callback AS (
     SELECT d.queue, count(*) AS jobs FROM awa.deferred_jobs d WHERE d.state = 'waiting_external'
      GROUP BY 1
 ), finished AS (
@@ -216,9 +216,9 @@ SELECT n.queue, coalesce(m.paused, false) AS paused, m.paused_by, m.paused_at,
        coalesce(sum(w.jobs) FILTER (WHERE w.state = 'scheduled'), 0)::bigint AS scheduled,
        coalesce(sum(w.jobs) FILTER (WHERE w.state = 'retryable'), 0)::bigint AS retryable,
        coalesce((SELECT r.jobs FROM running r WHERE r.queue = n.queue), 0)::bigint AS running,
-       coalesce((SELECT d.jobs FROM waits d WHERE d.queue = n.queue),
+       coalesce((SELECT d.jobs FROM awaiting_callback d WHERE d.queue = n.queue),
                 0)::bigint AS waiting_external,
-       coalesce((SELECT d.jobs FROM done d WHERE d.queue = n.queue), 0)::bigint AS completed,
+       coalesce((SELECT d.jobs FROM completed d WHERE d.queue = n.queue), 0)::bigint AS completed,
        coalesce((SELECT f.jobs FROM finished f WHERE f.queue = n.queue AND f.state = 'failed'),
                 0)::bigint AS failed,
        coalesce((SELECT f.jobs FROM finished f WHERE f.queue = n.queue AND f.state = 'cancelled'),

@@ -94,8 +94,8 @@ async def page(
         names = await _names(
             conn, limit + 1, after=BY_NAME.decode(cursor), search=search, bytewise=bytewise
         )
-        shown, following = BY_NAME.page(names, limit, lambda row: row["queue"])
-        return await _filled(conn, shown), following
+        rows, following = BY_NAME.page(names, limit, lambda row: row["queue"])
+        return await _filled(conn, rows), following
 
 
 async def detail(conn: Connection, queue: str) -> QueueDetail:
@@ -112,15 +112,15 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
         }
         (row,) = await _filled(conn, named)
         held_by = await service.held_by(conn, row)
-        seen = await run_queries(conn, queries)
+        results = await run_queries(conn, queries)
         serving, _ = await runtimes.page(conn, limit=RUNTIMES_MAX_ROWS, queue=queue)
-    series = statistics.series(seen["noted"], seen["now"])
-    unknown = [entry for entry in seen["unknown_kinds"] if entry.pop("queue") == queue]
+    series = statistics.series(results["noted"], results["now"])
+    unknown = [entry for entry in results["unknown_kinds"] if entry.pop("queue") == queue]
     return {
         **row,
         "held_by": held_by,
         "runtimes": [{**runtime, "slots": runtime["queues"].get(queue)} for runtime in serving],
-        "operations": mask_filters(seen["operations"]),
+        "operations": mask_filters(results["operations"]),
         "unknown_kinds": unknown,
         "series": series,
     }
@@ -129,13 +129,13 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
 async def status(conn: Connection, queue: str) -> QueueStatus | None:
     """Return the status of a queue, or None if it doesn't exist."""
     for row in await _names(conn, 1, names=[queue]):
-        seen = await run_queries(conn, _activity([queue]))
-        started = seen["rates"].get(queue, {}).get("started", 0)
+        results = await run_queries(conn, _activity([queue]))
+        started = results["rates"].get(queue, {}).get("started", 0)
         return {
             **row,
-            "workers": seen["servers"].get(queue, {}).get("workers", 0),
-            "started_per_s": seen["fresh"].rate(started),
-            "expected_per_s": _within_limit(seen["fresh"].rate(started) or 0.0, row),
+            "workers": results["servers"].get(queue, {}).get("workers", 0),
+            "started_per_s": results["fresh"].rate(started),
+            "expected_per_s": _within_limit(results["fresh"].rate(started) or 0.0, row),
             "held_by": await service.held_by(conn, row),
         }
     return None
@@ -229,8 +229,8 @@ class Backlog:
         """Count held jobs as waiting for their turn. If there were too many to count, all are."""
         is_exact = row["jobs"] < count.AT_MOST_JOBS
         self.turns = min(row["jobs"], self.held.jobs) if is_exact else self.held.jobs
-        left = self.held.jobs - self.turns
-        self.held = Count(left, self.held.bound) if left else ZERO
+        still_held = self.held.jobs - self.turns
+        self.held = Count(still_held, self.held.bound) if still_held else ZERO
         self.oldest = min(self.oldest or row["oldest"], row["oldest"])
 
 
@@ -243,11 +243,11 @@ async def _names(
     bytewise: bool = False,
     names: Sequence[str] | None = None,
 ) -> list[QueueSettings]:
-    wanted = (search or "").strip().lower()[:SEARCH_MAX_CHARS].replace("\x00", "")
+    name_part = (search or "").strip().lower()[:SEARCH_MAX_CHARS].replace("\x00", "")
     params = {
         "after": after,
         "bytewise": bytewise,
-        "search": wanted or None,
+        "search": name_part or None,
         "names": None if names is None else list(names),
         "max_rows": max_rows,
     }
@@ -268,18 +268,18 @@ async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
         **_activity(names),
         "now": clock_query(),
     }
-    seen = await run_queries(conn, queries)
-    waiting = await whole_backlog(conn, names, seen["lanes"])
-    counted: dict[str, Counts] = seen["elsewhere"]
+    results = await run_queries(conn, queries)
+    waiting = await whole_backlog(conn, names, results["lanes"])
+    counted: dict[str, Counts] = results["elsewhere"]
     large = sample.in_queues(name for name in names if sample.stopped(counted[name]))
     rest = await count.sample_rest(conn, counted.values(), large, by="queue", at_most=at_most)
 
     def filled(row: QueueSettings, name: str) -> Queue:
-        here, serving = waiting.get(name, Backlog()), seen["servers"].get(name, {})
+        here, serving = waiting.get(name, Backlog()), results["servers"].get(name, {})
         depth = rest.estimates(counted[name], name) | {
             "available": here.total,
-            "running": seen["running"](name),
-            "completed": Count(seen["completed"].get(name, 0), "about"),
+            "running": results["running"](name),
+            "completed": Count(results["completed"].get(name, 0), "about"),
         }
         return {
             **row,
@@ -289,8 +289,8 @@ async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
             "blocked": here.blocked,
             "held": here.held,
             "oldest_available_at": here.oldest,
-            "oldest_available_age_s": here.age_s(seen["now"]) if here.oldest else None,
-            **flow(here.moving, seen["rates"].get(name), seen["fresh"], row),
+            "oldest_available_age_s": here.age_s(results["now"]) if here.oldest else None,
+            **flow(here.moving, results["rates"].get(name), results["fresh"], row),
             "workers": serving.get("workers", 0),
             "slots": serving.get("slots", 0),
         }
@@ -364,12 +364,12 @@ def _counts_outside_lanes(names: list[str], at_most: int) -> Query[dict[str, Cou
 
 def _running() -> Query[Callable[[str], Count]]:
     def convert(rows: list[Row]) -> Callable[[str], Count]:
-        held: dict[str, int] = {}
+        running: dict[str, int] = {}
         for row in rows:
-            held[row["queue"]] = held.get(row["queue"], 0) + row["jobs"]
+            running[row["queue"]] = running.get(row["queue"], 0) + row["jobs"]
         looked = rows[0]["looked"] if rows else 0
         bound: Bound = "exact" if looked < runtimes.HELD_SCAN_MAX_ROWS else "at_least"
-        return lambda name: Count(held.get(name, 0), bound)
+        return lambda name: Count(running.get(name, 0), bound)
 
     params = {"runtimes": None, "looked_max": runtimes.HELD_SCAN_MAX_ROWS}
     return Query("engine/held", params, convert)

@@ -172,10 +172,12 @@ class ClientBase:
         """
         return self._connector.connection()
 
-    def _warn_if_started(self, what: str) -> None:
+    def _warn_if_started(self, declaration: str) -> None:
         """Log that the running worker has already read what is being declared."""
         if self._connector.worker_loop is not None:
-            log.warning("%s has no effect until the next start; declare it before start()", what)
+            log.warning(
+                "%s has no effect until the next start; declare it before start()", declaration
+            )
 
     def _reopen(self) -> None:
         """Begin a `with` block. Tests start an application, with its one client, many times."""

@@ -186,8 +186,8 @@ class Connector:
     def per_loop(self, create: Callable[..., T], *args: Any) -> T:
         """Return the object that `create` makes for this event loop. It needs `async close()`."""
         attached = self._here().attached
-        made: T = attached.get(create) or attached.setdefault(create, create(*args))
-        return made
+        instance: T = attached.get(create) or attached.setdefault(create, create(*args))
+        return instance
 
     async def open(self, *, wait: bool = True) -> None:
         """Connect on this event loop. Raises DatabaseError with the server's reason.
@@ -207,7 +207,7 @@ class Connector:
     async def close(self) -> None:
         """Close the connections and threads of this process."""
         self.closed = True
-        portals = {one.loop: one for one in self._portals_of_this_process()}
+        portals = {portal.loop: portal for portal in self._portals_of_this_process()}
         for loop, state in self._of_this_process():
             if loop is running_loop():
                 await state.close()
@@ -270,7 +270,7 @@ class Connector:
         for other, _ in self._of_this_process():
             if other.is_closed():
                 self._loops.pop((pid, other), None)
-        is_portal = any(one.loop is loop for one in self._portals_of_this_process())
+        is_portal = any(portal.loop is loop for portal in self._portals_of_this_process())
         is_for_blocking, pool = is_portal and not self.is_blocking, None
         with suppress(IndexError):  # atomic, because threads can race
             pool = None if is_for_blocking else self._unclaimed.pop()
@@ -296,21 +296,23 @@ class Connector:
         return pool
 
     def _of_this_process(self) -> list[tuple[AbstractEventLoop, _Loop]]:
-        pid, known = os.getpid(), self._loops.copy()
-        return [(loop, state) for (owner, loop), state in known.items() if owner == pid and loop]
+        pid, loops = os.getpid(), self._loops.copy()
+        return [(loop, state) for (owner, loop), state in loops.items() if owner == pid and loop]
 
     def _portals_of_this_process(self) -> list[Portal]:
-        return [one for one in list(self._portals.values()) if one.pid == os.getpid()]
+        return [portal for portal in list(self._portals.values()) if portal.pid == os.getpid()]
 
 
-def _check(field: str, given: object) -> None:
-    if isinstance(given, str):
-        checked(given)
+def _check(field: str, database: object) -> None:
+    if isinstance(database, str):
+        checked(database)
     elif not (
-        given is None or callable(given) or isinstance(given, psycopg_pool.AsyncConnectionPool)
+        database is None
+        or callable(database)
+        or isinstance(database, psycopg_pool.AsyncConnectionPool)
     ):
         expected = "a URL as text, a function that returns one, or an AsyncConnectionPool"
-        raise invalid_field(field, f"expected {expected}, got {type(given).__name__}")
+        raise invalid_field(field, f"expected {expected}, got {type(database).__name__}")
 
 
 @atexit.register

@@ -114,8 +114,8 @@ def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
             database = named.pop("database", None)
             job, *rest = args or (named.pop("job" if waits else "job_id", None),)
             member = await client._members.of_job(job, database, waits=waits)
-            given = job.id if isinstance(job, Job) and not waits else job
-            return await method(member, given, *rest, **named)
+            job_or_id = job.id if isinstance(job, Job) and not waits else job
+            return await method(member, job_or_id, *rest, **named)
 
         return cast("F", call)
 

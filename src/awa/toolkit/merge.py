@@ -80,12 +80,14 @@ def total(outcome: Gathered[int]) -> int:
 def row(outcome: Gathered[Row]) -> Row:
     """Return the totals, with the row of each of the `databases` and the `unreachable` ones."""
     rows = list(outcome.results.values())
-    totals = {name: how(given) for name, how in _COMBINED.items() if (given := values(rows, name))}
+    totals = {
+        name: combine(parts) for name, combine in _COMBINED.items() if (parts := values(rows, name))
+    }
     if outcome.unreachable:  # the flag may be false there
         totals |= {name: None for name in _FLAGS if totals.get(name)}
     shared = {name: value for name, value in rows[0].items() if name != "warnings"}
-    whole = shared | totals | by_database(outcome)
-    return remarks.added(whole, remarks.in_all(rows))
+    combined = shared | totals | by_database(outcome)
+    return remarks.added(combined, remarks.in_all(rows))
 
 
 def rows_by(
@@ -110,18 +112,20 @@ def page(
     """Merge pages that are sorted by the `key` columns, and return the next cursor as well."""
 
     def merge(outcome: Gathered[Any], limit: int) -> tuple[Listed[Row], str | None]:
-        lists = Gathered({name: own for name, (own, _) in outcome.results.items()}, outcome.errors)
+        lists = Gathered(
+            {name: items for name, (items, _) in outcome.results.items()}, outcome.errors
+        )
         merged = sorted(rows(lists), key=itemgetter(*key), reverse=descending)
-        shown = Listed(merged[:limit], outcome.unreachable)
+        listed = Listed(merged[:limit], outcome.unreachable)
         has_more = len(merged) > limit or any(more for _, more in outcome.results.values())
-        return shown, cursor.encode(itemgetter(*key)(shown[-1])) if has_more else None
+        return listed, cursor.encode(itemgetter(*key)(listed[-1])) if has_more else None
 
     return merge
 
 
 def jobs(outcome: Gathered[list[Job[Any]]], limit: int) -> Listed[Job[Any]]:
     """Return jobs by descending id: database by database, and newest first in each."""
-    merged = sorted((job for own in outcome.results.values() for job in own), key=lambda j: -j.id)
+    merged = sorted((job for part in outcome.results.values() for job in part), key=lambda j: -j.id)
     # Old ids can repeat, and the next page begins below the last id.
     least = merged[:limit][-1].id if merged else 0
     return Listed([job for job in merged if job.id >= least], outcome.unreachable)

@@ -68,14 +68,14 @@ class ScheduleMethods(CronMethods):
     """The methods for schedules, with their argument `connection`."""
 
     @asynccontextmanager
-    async def _callers_connection(self, given: object) -> AsyncIterator[Connection]:
-        if isinstance(given, Transaction):
-            async with given._turn:
-                yield given.connection
-        elif isinstance(given, _Blocking):
-            yield bridged(given.connection, blocking=True)
+    async def _callers_connection(self, connection: object) -> AsyncIterator[Connection]:
+        if isinstance(connection, Transaction):
+            async with connection._turn:
+                yield connection.connection
+        elif isinstance(connection, _Blocking):
+            yield bridged(connection.connection, blocking=True)
         else:
-            yield bridged(given, blocking=False)
+            yield bridged(connection, blocking=False)
 
 
 def call_on_blocking(
@@ -121,14 +121,14 @@ class RunMethods(ScheduleMethods, RuleMethods):
             ... async def report(event: awa.JobEvent) -> None:
             ...     print(f"Job {event.job.id} failed: {event.exception}")
         """
-        known = check_event(event)
+        checked_event = check_event(event)
         if self._node is not None:
             raise Conflict("register hooks before starting the client")
 
         def register(hook: H) -> H:
             if not callable(hook):
                 raise invalid_field("hook", f"expected a function, got {hook!r}")
-            self.hooks[known].append(hook)
+            self.hooks[checked_event].append(hook)
             return hook
 
         return register
@@ -197,8 +197,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
         """
         if self._node is not None:
             raise Conflict("this client has already been started", hint="shut it down first")
-        wanted = None if roles is None else _roles(roles)
-        node = self._make_node(queues := list(queues), wanted, max_workers)
+        checked_roles = None if roles is None else _roles(roles)
+        node = self._make_node(queues := list(queues), checked_roles, max_workers)
         if roles is None and not queues and (self.tasks.queues() or self.schedules):
             log.warning(
                 "start() without queues runs only maintenance, and no task or schedule of this "
@@ -267,11 +267,11 @@ class RunMethods(ScheduleMethods, RuleMethods):
 
 
 def _roles(roles: Iterable[str]) -> frozenset[str]:
-    known = {"worker", "maintenance"}
-    given = {roles} if isinstance(roles, str) else set(roles)
-    if not given or given - known:
-        raise invalid_field("roles", f"expected maintenance, worker or both, got {sorted(given)}")
-    return frozenset(given)
+    valid = {"worker", "maintenance"}
+    names = {roles} if isinstance(roles, str) else set(roles)
+    if not names or names - valid:
+        raise invalid_field("roles", f"expected maintenance, worker or both, got {sorted(names)}")
+    return frozenset(names)
 
 
 class AsyncClient(

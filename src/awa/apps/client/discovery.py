@@ -57,9 +57,9 @@ class SharedTasks(Tasks):
 
     def _apply_defaults(self, tasks: list[tuple[Task[Any], Options]]) -> None:
         defaults = {} if self.client is None else self.client.tasks.defaults
-        for task, own in tasks:
+        for task, task_defaults in tasks:
             task.defaults.clear()
-            task.defaults.update(defaults | own)
+            task.defaults.update(defaults | task_defaults)
 
 
 SHARED: Final = SharedTasks()

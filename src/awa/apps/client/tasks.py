@@ -348,17 +348,24 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
             for call in calls:
                 match call:
                     case Call():
-                        own = options | call.options
+                        merged = options | call.options
                         draft = Call(
-                            call.task, call.args, call.json, own, shape=call.shape, keyed=call.keyed
+                            call.task,
+                            call.args,
+                            call.json,
+                            merged,
+                            shape=call.shape,
+                            keyed=call.keyed,
                         )
                     case tuple():
                         draft = draft_call(self._task, self._signature, call, {}, options)
                     case Mapping():
                         draft = draft_call(self._task, self._signature, (), call, options)
                     case _:
-                        got = type(call).__name__
-                        raise invalid_field("args", f"expected a tuple, dict or draft, got {got}")
+                        type_name = type(call).__name__
+                        raise invalid_field(
+                            "args", f"expected a tuple, dict or draft, got {type_name}"
+                        )
                 drafts.append(draft)
         except ValidationError as problem:
             raise at_position(problem, len(drafts)) from problem
@@ -369,11 +376,13 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         if (eager := self._client._eager) is not None:
             ran: A = await eager.run(method, jobs)
             return ran
-        if (given := self._connection) is not None:
-            given = given.connection if type(given) is Transaction else given
+        if (connection := self._connection) is not None:
+            connection = connection.connection if type(connection) is Transaction else connection
             if (fleet := self._client._fleet()) is not None:
-                given = await fleet._checked(given, self._place.get("key"), blocking=False)
-            return await bridged(given, jobs)
+                connection = await fleet._checked(
+                    connection, self._place.get("key"), blocking=False
+                )
+            return await bridged(connection, jobs)
         client = self._client._producer()
         return await client._connector.call(self._send(client, method, jobs), _SCOPES[method])
 
@@ -382,21 +391,21 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         if (eager := self._client._eager) is not None:
             ran: A = eager.run_sync(method, jobs)
             return ran
-        if (given := self._connection) is None:
+        if (connection := self._connection) is None:
             sent: A = context.call_from_here(self._send_sync, method, jobs)
             return sent
         fleet, key = self._client._fleet(), self._place.get("key")
-        if isinstance(getattr(given, "aio", None), Transaction):  # that of a blocking client
+        if isinstance(getattr(connection, "aio", None), Transaction):  # that of a blocking client
             if fleet is not None:
                 insert: Any = bridge.insert_job if method == "insert" else bridge.insert_many_jobs
-                checking = fleet._checked(given.aio.connection, key, blocking=False)
-                if (route := given._portal.run(checking)) is not given.aio.connection:
-                    return cast("A", given._portal.run(insert(route, jobs)))
-            inserted: A = getattr(given, method)(jobs)
+                checking = fleet._checked(connection.aio.connection, key, blocking=False)
+                if (route := connection._portal.run(checking)) is not connection.aio.connection:
+                    return cast("A", connection._portal.run(insert(route, jobs)))
+            inserted: A = getattr(connection, method)(jobs)
             return inserted
         if fleet is not None:
-            given = bridge.at_once(fleet._checked(given, key, blocking=True))
-        return bridged(given, jobs)
+            connection = bridge.at_once(fleet._checked(connection, key, blocking=True))
+        return bridged(connection, jobs)
 
     def _send_sync(self, method: str, jobs: Any) -> Any:
         client = self._client._producer()

@@ -58,13 +58,13 @@ async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, widt
 
 async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) -> dict[str, Any]:
     job = NewJob(_args(args_bytes), {"kind": KIND, "queue": QUEUE})
-    began, done = time.perf_counter(), 0
+    began, enqueued = time.perf_counter(), 0
     with progress(session.out, "Enqueueing", jobs, "jobs") as bar:
-        while done < jobs:
-            chunk = [job] * min(CHUNK_JOBS, jobs - done)
+        while enqueued < jobs:
+            chunk = [job] * min(CHUNK_JOBS, jobs - enqueued)
             async with session.connection() as conn:
-                done += len(await enqueue_many(conn, chunk))
-            bar.at(done)
+                enqueued += len(await enqueue_many(conn, chunk))
+            bar.at(enqueued)
     return _measured("bulk enqueue", jobs, began)
 
 
@@ -94,7 +94,7 @@ def _args(size: int) -> bytes:
     return b'{"x":"' + b"x" * max(size - len(frame), 0) + b'"}'
 
 
-def _measured(what: str, jobs: int, began: float) -> dict[str, Any]:
+def _measured(phase: str, jobs: int, began: float) -> dict[str, Any]:
     seconds = time.perf_counter() - began
     rate = round(jobs / seconds)
-    return {"what": what, "jobs": jobs, "seconds": round(seconds, 3), "rate_per_s": rate}
+    return {"what": phase, "jobs": jobs, "seconds": round(seconds, 3), "rate_per_s": rate}

@@ -38,9 +38,10 @@ def setup(
         async with await connect(coordinator) as conn:
             return await set_up(conn, table, connections(urls))
 
-    done = asyncio.run(work())
+    routing = asyncio.run(work())
+    column = f"{routing['table']}.{routing['column']}"
     Output(as_json=options.as_json).result(
-        done,
-        f"The coordinator passes jobs on by {done['table']}.{done['column']} ({done['key_type']})."
+        routing,
+        f"The coordinator passes jobs on by {column} ({routing['key_type']})."
         "\nRestart running workers, so that they start these jobs within a second.",
     )

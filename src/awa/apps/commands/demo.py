@@ -49,12 +49,12 @@ def demo(
     stage = Stage(_begin(context, "the demo"))
     try:
         with respelling(str):  # these commands are for reading, as their database is temporary
-            comes_out = _play(stage, rounds)
+            has_passed = _play(stage, rounds)
     except KeyboardInterrupt:
         raise Interrupted(
             "Interrupted. The demo has stopped its processes and deleted its data."
         ) from None
-    if not comes_out:
+    if not has_passed:
         raise AccountingMismatch("some totals don't match; see the lines marked FAIL")
     stage.out.say("\nTo solve an incident yourself in the web console, run: awa dev", style="bold")
 
@@ -142,9 +142,9 @@ def _night(out: Output, port: int | None) -> None:
         with temporary_server() as server, TemporaryDirectory(prefix="awa-night-") as folder:
             spelling = Spelling(program_prefix(), shlex.join(["--database-url", server.url()]))
             spelling.pass_on()
-            tell = partial(_print_event, out)
+            report = partial(_print_event, out)
             with respelling(spelling.apply):
-                asyncio.run(run_night(server.url(), Path(folder), port=port, tell=tell))
+                asyncio.run(run_night(server.url(), Path(folder), port=port, report=report))
     except KeyboardInterrupt:
         raise Interrupted("Stopped. The night's data is deleted.") from None
 

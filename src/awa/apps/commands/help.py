@@ -24,19 +24,24 @@ def use_for(command: Any) -> Any:
 
 def show(command: Any, context: Any, _formatter: Any) -> None:
     """Print the help of a command."""
-    inner = [one for one in getattr(command, "commands", {}).values() if not one.hidden]
-    shown = [one for one in command.get_params(context) if not one.hidden]
-    arguments = [one for one in shown if one.param_type_name == "argument"]
+    subcommands = [child for child in getattr(command, "commands", {}).values() if not child.hidden]
+    visible = [param for param in command.get_params(context) if not param.hidden]
+    arguments = [param for param in visible if param.param_type_name == "argument"]
     epilog = (command.epilog or "").splitlines()
     examples = [line[2:] for line in epilog if line.startswith("$ ")]
-    usage = [context.command_path, *["COMMAND"] * bool(inner), *map(_argument, arguments)]
-    parameters = [(one, "Arguments", _value(one), _meaning(one)) for one in arguments] + [
-        (one, "Options", _option(one), _meaning(one)) for one in shown if one not in arguments
+    usage = [context.command_path]
+    if subcommands:
+        usage.append("COMMAND")
+    usage += map(_argument, arguments)
+    parameters = [(param, "Arguments", _value(param), _meaning(param)) for param in arguments] + [
+        (param, "Options", _option(param), _meaning(param))
+        for param in visible
+        if param not in arguments
     ]
     blocks = [
         *(_wrapped(text) for text in (command.help or "").split("\n\n")),
         _section("Usage", [" ".join([*usage, "[OPTIONS]"])]),
-        *_panels([(one, "Commands", one.name, _summary(one)) for one in inner]),
+        *_panels([(child, "Commands", child.name, _summary(child)) for child in subcommands]),
         _section("Examples" if examples[1:] else "Example", examples),
         *_panels(parameters),
         *(_wrapped(line) for line in epilog if not line.startswith("$ ")),
@@ -57,10 +62,13 @@ def _panels(rows: list[tuple[Any, str, str, str]]) -> list[list[str]]:
     """List the name and text of each command or parameter below its panel, or the default one."""
     width = max((len(name) for _, _, name, _ in rows if len(name) <= NAME_MAX_COLUMNS), default=0)
     panels: dict[str, list[str]] = {}
-    for thing, default, name, text in rows:
-        first, *others = [""] * (len(name) > width) + _wrapped(text, indent=width + 4)
+    for entry, default, name, text in rows:
+        text_lines = _wrapped(text, indent=width + 4)
+        if len(name) > width:  # a long name gets a line of its own
+            text_lines.insert(0, "")
+        first, *others = text_lines
         # In Typer 0.19, --help is a plain option of Click, without a panel.
-        lines = panels.setdefault(getattr(thing, "rich_help_panel", None) or default, [])
+        lines = panels.setdefault(getattr(entry, "rich_help_panel", None) or default, [])
         lines.append(f"{typer.style(name.ljust(width), fg='cyan')}  {first}")
         lines += [" " * (width + 2) + line for line in others]
     return [_section(title, lines) for title, lines in panels.items()]
@@ -91,7 +99,9 @@ def _meaning(parameter: Any) -> str:
     # Typer 0.19 describes values with the types of Click, and later versions by itself.
     kind = getattr(parameter, "type_descriptor", None) or parameter.type
     low, high = (getattr(parameter, end, getattr(kind, end, None)) for end in ("min", "max"))
-    choices = [str(getattr(one, "value", one)) for one in getattr(kind, "choices", None) or ()]
+    choices = [
+        str(getattr(choice, "value", choice)) for choice in getattr(kind, "choices", None) or ()
+    ]
     words = [text := parameter.help or ""]
     if not all(choice in text for choice in choices):
         words.append(f"One of: {', '.join(choices)}.")

@@ -44,8 +44,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     with suggesting(options), as_started(options):
         try:
             check_options(options)
-            given = replace(options, arguments=tuple(rest))
-            status = _command()(args=rest, prog_name="awa", standalone_mode=False, obj=given)
+            run_options = replace(options, arguments=tuple(rest))
+            status = _command()(args=rest, prog_name="awa", standalone_mode=False, obj=run_options)
         except BrokenPipeError:
             return _closed_pipe()
         except (Exception, KeyboardInterrupt) as error:
@@ -53,8 +53,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return status if isinstance(status, int) else errors.DONE
 
 
-def _show_version(wanted: bool) -> None:
-    if wanted:
+def _show_version(is_requested: bool) -> None:
+    if is_requested:
         from importlib.metadata import version
 
         typer.echo(f"awa {version('awa-jobs')}")

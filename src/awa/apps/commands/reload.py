@@ -35,8 +35,8 @@ async def keep_reloading(
         starting = group.create_task(start())
         async for changes in watching:
             files = sorted({path.removeprefix(f"{here}{sep}") for _, path in changes})
-            what = files[0] if len(files) == 1 else quantity(len(files), "file")
-            out.event({"reload": {"changed": files}}, f"{what} changed. Reloading.")
+            subject = files[0] if len(files) == 1 else quantity(len(files), "file")
+            out.event({"reload": {"changed": files}}, f"{subject} changed. Reloading.")
             starting.cancel()
             await asyncio.wait([starting])
             await supervisor.stop()

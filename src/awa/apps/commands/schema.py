@@ -78,14 +78,14 @@ def migrate(
     options = options_of(context)
     out = Output(as_json=options.as_json)
     steps = {"--remove": remove, "--drain": drain, "--undrain": undrain}
-    given = [(flag, name) for flag, name in steps.items() if name is not None]
-    given += [("--preview", "")] if preview and not given else []
+    fleet_steps = [(flag, name) for flag, name in steps.items() if name is not None]
+    fleet_steps += [("--preview", "")] if preview and not fleet_steps else []
     try:
-        if given:
+        if fleet_steps:
             urls = whole_fleet(options)
-            if not urls or given[1:] or sql or only_pending or storage:
-                raise invalid_field(given[0][0], "needs a whole fleet, and no other option")
-            asyncio.run(_fleet_step(out, connections(urls), *given[0], preview=preview))
+            if not urls or fleet_steps[1:] or sql or only_pending or storage:
+                raise invalid_field(fleet_steps[0][0], "needs a whole fleet, and no other option")
+            asyncio.run(_fleet_step(out, connections(urls), *fleet_steps[0], preview=preview))
         elif sql and out.as_json:
             out.json({"sql": render_sql(storage or LANES)})
         elif sql:
@@ -186,14 +186,14 @@ async def _migrate_fleet(
         out.say(f"{name}: {words}")
 
     if not only_pending:
-        done = await nodes.migrate_all(databases, storage, report, on_growth=ask)
-        for name, part in done.items():
+        migrated = await nodes.migrate_all(databases, storage, report, on_growth=ask)
+        for name, part in migrated.items():
             for label in part.get("received", ()):
                 out.say(f"{name}: received {label}")
         findings = await monitoring.control_findings(databases)
         warnings = [f"{finding.title}. {finding.next_step}" for finding in findings]
-        members = ", ".join(f"{name} (node {part['node']})" for name, part in done.items())
-        result = remarks.added({"databases": done, **previewed}, warnings)
+        members = ", ".join(f"{name} (node {part['node']})" for name, part in migrated.items())
+        result = remarks.added({"databases": migrated, **previewed}, warnings)
         out.result(result, f"The fleet is {'migrated' if warnings else 'ready'}: {members}.")
         for name in await monitoring.without_workers(databases):
             out.say(f"No worker runs in {name} yet. Check that workers list it.", style="yellow")
@@ -256,9 +256,11 @@ async def _convert(session: Session, *, yes: bool) -> None:
             out.say(f"{words} …", style="dim")
 
     async with session.connection() as conn:
-        done = await convert_to_lanes(conn, stale_s=Settings.from_env().runtime_stale_s, say=say)
-    by_state = ", ".join(f"{jobs:,} {state}" for state, jobs in sorted(done.by_state.items()))
+        converted = await convert_to_lanes(
+            conn, stale_s=Settings.from_env().runtime_stale_s, say=say
+        )
+    by_state = ", ".join(f"{jobs:,} {state}" for state, jobs in sorted(converted.by_state.items()))
     out.result(
-        {"storage": "lanes", "jobs": done.jobs, "by_state": done.by_state},
-        f"Converted: {quantity(done.jobs, 'job')} before and after ({by_state or 'none'}).",
+        {"storage": "lanes", "jobs": converted.jobs, "by_state": converted.by_state},
+        f"Converted: {quantity(converted.jobs, 'job')} before and after ({by_state or 'none'}).",
     )

@@ -107,12 +107,12 @@ def report_errors(link: SupervisorLink, *, debug: bool) -> Iterator[None]:
 def _command(options: Options) -> Sequence[str]:
     """Return the command line of a worker process. The database is in the environment."""
     flags = {"--json": options.as_json, "--debug": options.debug}
-    given = [flag for flag, is_given in flags.items() if is_given]
+    global_options = [flag for flag, is_given in flags.items() if is_given]
     if options.database_url or options.embedded:
-        given.append("--database-url=inherited")  # the URL would show its password in `ps`
+        global_options.append("--database-url=inherited")  # the URL would show its password in `ps`
     if options.database is not None:
-        given.append(f"--database={options.database}")
-    plain = *_PROGRAM, *given, *options.arguments
+        global_options.append(f"--database={options.database}")
+    plain = *_PROGRAM, *global_options, *options.arguments
     return plain if Script.current is None else Script.current.command(fallback=plain)
 
 

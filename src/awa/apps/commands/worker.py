@@ -68,24 +68,26 @@ def load_client(spec: str) -> AsyncClient:
         raise wrong(_ARGUMENT, f"{spec!r} doesn't name a module and its client", hint)
     module = _import(module_name)
     try:
-        found = getattr(module, name, None)
+        attribute = getattr(module, name, None)
     except Exception as error:  # Django's client imports the project
         raise _broken(spec, error) from error
-    if isinstance(found, AsyncClient):
-        return found
-    if isinstance(found, Client):
-        found.close()  # the module may have used or started it
-        found.aio._reset()
-        return found.aio
-    clients = sorted(n for n, one in vars(module).items() if isinstance(one, AsyncClient | Client))
-    if isinstance(found, getattr(sys.modules.get("celery"), "Celery", ())):
+    if isinstance(attribute, AsyncClient):
+        return attribute
+    if isinstance(attribute, Client):
+        attribute.close()  # the module may have used or started it
+        attribute.aio._reset()
+        return attribute.aio
+    clients = sorted(
+        n for n, value in vars(module).items() if isinstance(value, AsyncClient | Client)
+    )
+    if isinstance(attribute, getattr(sys.modules.get("celery"), "Celery", ())):
         # The module's own client, if it has just one, adds its tasks to the worker.
         native = load_client(f"{module_name}:{clients[0]}") if len(clients) == 1 else None
         client: AsyncClient = importlib.import_module("awa.contrib.celery").client_for(
-            found, native
+            attribute, native
         )
         return client
-    raise _no_client(module_name, name, found, clients)
+    raise _no_client(module_name, name, attribute, clients)
 
 
 def _import(name: str) -> Any:
@@ -123,11 +125,13 @@ def _broken(name: str, error: Exception) -> AwaError:
     )
 
 
-def _no_client(module: str, name: str, found: object, clients: list[str]) -> ValidationError:
-    if found is None:
+def _no_client(module: str, name: str, attribute: object, clients: list[str]) -> ValidationError:
+    if attribute is None:
         message = f"the module {module} has no {name!r}"
     else:
-        message = f"{module}:{name} is a {type(found).__name__}, not an awa.AsyncClient or Client"
+        message = (
+            f"{module}:{name} is a {type(attribute).__name__}, not an awa.AsyncClient or Client"
+        )
     close = nearest(name, clients) or next(iter(clients), None)
     hint = (
         f"Did you mean {module}:{close}?"
@@ -227,15 +231,16 @@ def run(
     # Otherwise Python frees all objects at the end, which takes seconds on a busy machine.
     atexit.register(gc.freeze)
     options = options_of(context)
-    given = [_spec(text) for text in queue or ()]
-    wanted = _roles(roles)
+    queue_specs = [_spec(text) for text in queue or ()]
+    role_names = _roles(roles)
     if burst:
-        _check_burst(wanted, reload=reload)
+        _check_burst(role_names, reload=reload)
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
-    has_both = set(wanted) == set(ROLES)
+    has_both = set(role_names) == set(ROLES)
     if PLACE_VARIABLE not in os.environ:
-        context.obj = options = fork_processes(options, processes + has_both)
+        forks = processes + 1 if has_both else processes  # maintenance has its own process
+        context.obj = options = fork_processes(options, forks)
     link = SupervisorLink.from_environment()
     if link is None:
         with exported_url(options):
@@ -245,22 +250,22 @@ def run(
                 options, processes, health, reload=reload, burst=burst, maintenance_apart=has_both
             )
         return
-    wanted = link.place.roles(wanted)
+    role_names = link.place.roles(role_names)
     with report_errors(link, debug=options.debug):
         load = partial(_load_application, client, log_format, Script.current, debug=options.debug)
-        found = select_databases(load(), options)
+        application = select_databases(load(), options)
         if link.place.number == STAND_IN:
-            stand_in(found, link)
-        prepare_for_crashes(found, link, load, options)
-        specs = _queues(found, given) if "worker" in wanted else []
+            stand_in(application, link)
+        prepare_for_crashes(application, link, load, options)
+        specs = _queues(application, queue_specs) if "worker" in role_names else []
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
         run_client(
-            found,
+            application,
             options,
-            lambda session: work(session, queues, wanted, max_workers, link, limits=limits),
+            lambda session: work(session, queues, role_names, max_workers, link, limits=limits),
             must_fit=False,
-            run_loop=partial(run_within_budget, found, link),
+            run_loop=partial(run_within_budget, application, link),
         )
 
 
@@ -300,8 +305,8 @@ async def work(
                     place = None if link is None else link.place
                     _announce(session, queues, roles, max_workers, place)
                 if link is not None:
-                    known = {**replies(client), **crash_replies(client)}
-                    link.started(client.settings.shutdown_timeout_s, known)
+                    handlers = {**replies(client), **crash_replies(client)}
+                    link.started(client.settings.shutdown_timeout_s, handlers)
                 await stop.wait()
         finally:
             client._request_stop = None
@@ -366,12 +371,12 @@ def _check_burst(roles: Sequence[str], *, reload: bool) -> None:
         raise ValidationError("--burst needs the role worker", hint="add it to --roles")
 
 
-def _queues(client: AsyncClient, given: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def _queues(client: AsyncClient, specs: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the given queues, or those of the registered tasks."""
     if (complete := getattr(client, "_complete_queues", None)) is not None:  # Celery's defaults
-        return list(complete(given))
-    if given:
-        return given
+        return list(complete(specs))
+    if specs:
+        return specs
     named = client.tasks.queues()
     return [{"queue": name} for name in sorted(named or {QUEUE_DEFAULT})]
 
@@ -385,7 +390,7 @@ def _announce(
 ) -> None:
     if place is not None and place.maintenance_apart:
         roles = ROLES
-    widths = {one.queue: one.max_workers for one in queues}
+    widths = {options.queue: options.max_workers for options in queues}
     running: dict[str, Any] = {"queues": widths, "roles": list(roles)}
     if max_workers is not None:
         running["max_workers"] = max_workers
@@ -405,7 +410,9 @@ def _announce(
 def _words(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: int | None) -> str:
     parts = []
     if "worker" in roles:
-        names = ", ".join(f"{one.queue} ({one.max_workers} at a time)" for one in queues)
+        names = ", ".join(
+            f"{options.queue} ({options.max_workers} at a time)" for options in queues
+        )
         limit = f", {max_workers} together" if max_workers is not None else ""
         parts.append(f"working on {names}{limit}")
     if "maintenance" in roles:

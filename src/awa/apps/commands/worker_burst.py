@@ -27,7 +27,11 @@ async def run_burst(supervisor: Supervisor, *, maintains: bool) -> None:
     await supervisor.start()
     before = None
     while True:
-        workers = [one for one in supervisor.processes if one.is_working and not one.is_maintenance]
+        workers = [
+            process
+            for process in supervisor.processes
+            if process.is_working and not process.is_maintenance
+        ]
         claimed = {
             worker.pid: await worker.request("claimed_if_done", CHECK_MAX_S, maintains)
             for worker in workers

@@ -73,7 +73,7 @@ def _workers(client: RunMethods) -> list[Worker]:
 def replace_for_suspects(client: RunMethods, link: SupervisorLink) -> None:
     """Ask the supervisor for a replacement when a suspect needs this process for itself."""
     probation = _workers(client)[0].suspects.probation
-    probation.ask_for_replacement = lambda why: link.send("limit", ("suspect", why))
+    probation.ask_for_replacement = lambda reason: link.send("limit", ("suspect", reason))
 
 
 def crash_replies(client: RunMethods) -> dict[str, Callable[..., Any]]:

@@ -45,11 +45,16 @@ def select_databases(client: AsyncClient, options: Options) -> AsyncClient:
             client._members.served = {options.member: client[options.member]}
         return client
     urls = find_fleet(options)
-    given = client._connector.given_settings
-    own = client._connector.database or (given and given.database_url)
-    if urls and not own and options.member is None:
+    settings = client._connector.given_settings
+    client_database = client._connector.database or (settings and settings.database_url)
+    if urls and not client_database and options.member is None:
         return Fleet.of(client, urls)
-    if urls and own and options.database is not None and [own] != list(urls.values()):
+    if (
+        urls
+        and client_database
+        and options.database is not None
+        and [client_database] != list(urls.values())
+    ):
         raise ValidationError(
             "--database has no effect, because the client has a URL of its own",
             hint="use an awa.Fleet, or create the client without a URL",

@@ -157,9 +157,9 @@ async def _database_gauges(
 ) -> list[Family]:
     async with asyncio.timeout(DATABASE_TIMEOUT_S):
         if isinstance(client, Fleet):
-            direct = {name: partial(borrow, one) for name, one in client._served.items()}
+            direct = {name: partial(borrow, member) for name, member in client._served.items()}
             return await read_gauges(
-                {name: TimedBorrow(one, MEMBER_TIMEOUT_S) for name, one in direct.items()}
+                {name: TimedBorrow(connect, MEMBER_TIMEOUT_S) for name, connect in direct.items()}
             )
         async with borrow(client) as conn:
             await monitoring.update_gauges(conn)

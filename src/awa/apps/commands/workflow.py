@@ -77,15 +77,17 @@ async def _check(session: Session[Any], strict: bool) -> None:
 
     out, tasks, databases = session.out, session.client.tasks, session.client._databases
     ids = await fleet.open_ids(databases, tasks, out.database)
-    report, done = checking.Report(), 0
+    report, replayed = checking.Report(), 0
     if total := sum(map(len, ids.values())):
         with progress(out, "Replaying", total, "workflows") as bar:
             bar.at(0)
             async for jobs in fleet.replay(databases, tasks, ids, report):
-                bar.at(done := done + jobs)
+                bar.at(replayed := replayed + jobs)
     findings = report.findings()
     _list(out, findings)
-    refused = report.unfit + report.doubtful * strict
+    refused = report.unfit
+    if strict:
+        refused += report.doubtful
     if out.as_json:
         numbers = {
             name: getattr(report, name) for name in ("checked", "unfit", "doubtful", "undecided")
@@ -112,9 +114,9 @@ async def _check(session: Session[Any], strict: bool) -> None:
 def _list(out: Output, findings: list[dict[str, Any]]) -> None:
     for finding in findings:
         subject = f"{finding['kind']}: {finding['step']}" if finding["step"] else finding["kind"]
-        ids = ", ".join(map(str, finding["ids"])) + (
-            ", …" * (finding["workflows"] > len(finding["ids"]))
-        )
+        ids = ", ".join(map(str, finding["ids"]))
+        if finding["workflows"] > len(finding["ids"]):
+            ids += ", …"
         count = f"  {quantity(finding['workflows'], 'workflow')}: {ids}"
         title = f" {subject} {_TITLES[finding['type']]}"
         out.show(Text.assemble(_MARKS[finding["severity"]], (title, "bold"), (count, "dim")))

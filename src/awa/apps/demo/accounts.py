@@ -88,19 +88,20 @@ def figures(final: DemoTotals) -> list[tuple[str, int, str]]:
 def checks(final: DemoTotals) -> list[tuple[str, bool]]:
     """Return the final checks, which hold for every run."""
     totals, endings, ledger = final.totals, final.endings, final.ledger
-    done, failed = totals["completed"], totals["failed"]
+    completed, failed = totals["completed"], totals["failed"]
     ended = endings.get("completed", 0) + endings.get("recorded", 0)
     moved, restored = final.move["processed"], final.undo["processed"]
     attempts, twice = totals["attempts"], ledger.handled_again
     stayed, held = totals["in_slow_queue"], final.held_when_killed
     return [
         (
-            f"{final.enqueued:,} jobs: {done:,} completed, {failed:,} failed as forged, none lost",
-            done + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
+            f"{final.enqueued:,} jobs: {completed:,} completed, {failed:,} failed as forged, "
+            "none lost",
+            completed + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
         ),
         (
             f"{attempts:,} attempts: {final.retried:,} retried, {final.rescued:,} rescued",
-            ended + failed + final.retried + final.rescued == attempts and ended == done,
+            ended + failed + final.retried + final.rescued == attempts and ended == completed,
         ),
         (
             f"{moved:,} moved jobs: {restored:,} moved back, {stayed:,} ran in the slow queue",
@@ -110,7 +111,7 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
         (f"{held:,} jobs of the killed worker were rescued", final.rescued >= held),
         (
             f"the handlers' own records agree: {ledger.handled:,} handled, {twice:,} of them twice",
-            ledger.handled == done and ledger.refused == failed == final.forged,
+            ledger.handled == completed and ledger.refused == failed == final.forged,
         ),
     ]
 

@@ -158,10 +158,10 @@ class Demo:
         self._stage.page({"operation": row}, result_page(row, None, ()))
         return row
 
-    async def _wait(self, label: str, count: Callable[[], Awaitable[int]], wanted: int) -> int:
+    async def _wait(self, label: str, count: Callable[[], Awaitable[int]], goal: int) -> int:
         """Show progress until the count has reached this number of jobs, and return the count."""
-        with progress(self._stage.out, label, wanted, "jobs", is_transient=True) as meter:
-            while (done := await count()) < wanted:
+        with progress(self._stage.out, label, goal, "jobs", is_transient=True) as meter:
+            while (done := await count()) < goal:
                 meter.at(done)
                 self._children.check()
                 await asyncio.sleep(POLL_INTERVAL_S)

@@ -99,21 +99,21 @@ async def _seed(client: AsyncClient) -> int:
 
 
 async def run_night(
-    url: str, folder: Path, *, port: int | None, tell: Callable[[Row], None]
+    url: str, folder: Path, *, port: int | None, report: Callable[[Row], None]
 ) -> None:
     """Play the night in an empty database, report it, and keep running until cancelled."""
     async with AsyncClient(url) as client:
         await client.migrate()
         with closing(Children(url, SECRET, folder)) as children:
             server = {} if port is None else await _serve(port, children)
-            tell({"event": "started", "url": url, "login_url": server.get("login_url")})
-            night = Night(client, children, tell)
+            report({"event": "started", "url": url, "login_url": server.get("login_url")})
+            night = Night(client, children, report)
             async with night.staged(server.get("url")):
                 await night.play()
                 async with client.connection() as conn:
                     (ended,) = await run.rows(conn, "demo/ended_jobs")
                 events = (await client.list_events(limit=TIMELINE_MAX_EVENTS))[::-1]
-                tell({"event": "morning", **ended, "timeline": events})
+                report({"event": "morning", **ended, "timeline": events})
                 while True:
                     children.check()
                     await asyncio.sleep(POLL_INTERVAL_S)

@@ -79,7 +79,7 @@ def sign(body: bytes, secret: bytes) -> str:
 
 def jobs(secret: bytes, queue: str, numbers: Iterable[int]) -> Iterator[NewJob]:
     """Yield the jobs of these delivery numbers, which repeat the data file."""
-    signed = [(one, sign(one.signature_input, secret)) for one in deliveries()]
+    signed = [(delivery, sign(delivery.signature_input, secret)) for delivery in deliveries()]
     for number in numbers:
         delivery, signature = signed[number % len(signed)]
         if trouble(number) is Trouble.FORGED:
@@ -138,11 +138,13 @@ class Plan:
 
     @property
     def flood(self) -> int:
-        return self.rounds * sum(FLOOD in one.tags for one in deliveries())
+        return self.rounds * sum(FLOOD in delivery.tags for delivery in deliveries())
 
     @property
     def urgent(self) -> int:
-        return self.rounds * sum(one.kind.startswith(URGENT_KINDS) for one in deliveries())
+        return self.rounds * sum(
+            delivery.kind.startswith(URGENT_KINDS) for delivery in deliveries()
+        )
 
     def numbers(self) -> list[int]:
         """Return the numbers of all deliveries: the flood, the urgent ones, and the others."""

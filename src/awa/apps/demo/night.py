@@ -39,15 +39,15 @@ LEASE_TTL_S: Final = 6
 
 
 class Night:
-    """The incidents, the hosts, and the receiver of the notices. `tell` gets each event."""
+    """The incidents, the hosts, and the receiver of the notices. `report` gets each event."""
 
     def __init__(
-        self, client: AsyncClient, children: Children, tell: Callable[[Row], None]
+        self, client: AsyncClient, children: Children, report: Callable[[Row], None]
     ) -> None:
         self.notices: list[Row] = []
         self.enqueued: Counter[str] = Counter()
         self.deliveries_in_outage: Counter[str] = Counter()
-        self._client, self._children, self._tell = client, children, tell
+        self._client, self._children, self._report = client, children, report
         self._is_down = False
         self._flooder: str | None = None
         self._environment: dict[str, str] = {}
@@ -163,19 +163,19 @@ class Night:
     async def _notice(self, event: str, code: str, value: str = "") -> None:
         async def has_arrived() -> bool:
             return any(
-                (one["event"], one["finding"]["code"]) == (f"finding.{event}", code)
-                and one["finding"]["title"].endswith(value)
-                for one in self.notices
+                (notice["event"], notice["finding"]["code"]) == (f"finding.{event}", code)
+                and notice["finding"]["title"].endswith(value)
+                for notice in self.notices
             )
 
         await self._until(f"the notice that {code} {value} has {event}", has_arrived)
 
-    async def _until(self, what: str, condition: Callable[[], Awaitable[bool]]) -> None:
+    async def _until(self, description: str, condition: Callable[[], Awaitable[bool]]) -> None:
         until_s = monotonic() + SCENE_MAX_S
         while not await condition():
             self._children.check()
             if monotonic() > until_s:
-                raise AwaError(f"waited {SCENE_MAX_S:g} s in vain for {what}")
+                raise AwaError(f"waited {SCENE_MAX_S:g} s in vain for {description}")
             await asyncio.sleep(TICK_S)
 
     async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -188,11 +188,11 @@ class Night:
             name, body = request[1], await reader.readexactly(int(request[2]))
             if name == "notices":
                 self.notices.append(orjson.loads(body))
-                self._tell(self.notices[-1])
+                self._report(self.notices[-1])
             elif self._is_down:
                 self.deliveries_in_outage[name] += 1
             status = 503 if self._is_down and name == BROKEN_HOST else 204
             writer.write(b"HTTP/1.0 %d Staged\r\n\r\n" % status)
 
     def _say(self, text: str) -> None:
-        self._tell({"event": "scene", "text": text})
+        self._report({"event": "scene", "text": text})

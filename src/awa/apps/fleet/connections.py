@@ -34,7 +34,7 @@ async def checked(
             return route
     fingerprint, lease = database["fingerprint"], members.lease
     if (name := members.fingerprints.get(fingerprint)) is None:
-        joined_as = own.name if (own := (await roster.read(conn)).own) else None
+        joined_as = entry.name if (entry := (await roster.read(conn)).own) else None
         try:
             name = await on_pools(_name(members, database, joined_as))
         except Conflict:
@@ -79,16 +79,16 @@ async def _name(members: FleetMembers, database: run.Row, joined_as: str | None)
         name: TimedBorrow(partial(_connected, client), client.settings.fleet_timeout_s)
         for name, client in members.clients.items()
     }
-    answers = await gather(unpooled, confirm, others_wait_s=0.0)
-    for name in answers.results:
+    responses = await gather(unpooled, confirm, others_wait_s=0.0)
+    for name in responses.results:
         if error := nodes.swapped(name, joined_as, members.clients):
             raise error
         return name
-    if joined_as in answers.unreachable:
+    if joined_as in responses.unreachable:
         return joined_as
     if joined_as in recorded and joined_as not in members.clients:
         return joined_as  # a member that this program doesn't list
-    if joined_as is None and answers.unreachable.keys() - recorded:
+    if joined_as is None and responses.unreachable.keys() - recorded:
         return None
     raise Conflict(
         f"the connection leads to the database {database['name']!r}, which isn't in the fleet, "

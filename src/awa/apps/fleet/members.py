@@ -192,8 +192,10 @@ class FleetMembers:
     async def _names_by_node(self) -> dict[int, str]:
         """Return the names that `migrate` has recorded. Each database knows all of them."""
         if not self._names:
-            for own in (await self._read_soon(nodes.members)).values():
-                self._names.update({n: name for n, name in own.items() if name in self.clients})
+            for recorded in (await self._read_soon(nodes.members)).values():
+                self._names.update(
+                    {n: name for n, name in recorded.items() if name in self.clients}
+                )
         return self._names
 
     async def _read_soon(self, read: Callable[[Connection], Awaitable[T]]) -> dict[str, T]:

@@ -107,21 +107,21 @@ class FleetNode:
 
     def status(self) -> WorkerStatus:
         """Return the state of all workers together. May be called from any thread."""
-        each = [worker.status() for worker in self.workers.values()]
+        statuses = [worker.status() for worker in self.workers.values()]
         queues = tuple(
             replace(
-                same[0],
-                busy=sum(one.busy for one in same),
-                lost=sum(one.lost for one in same),
-                claims_fail=all(one.claims_fail for one in same),
+                same_queue[0],
+                busy=sum(queue.busy for queue in same_queue),
+                lost=sum(queue.lost for queue in same_queue),
+                claims_fail=all(queue.claims_fail for queue in same_queue),
             )
-            for same in zip(*(status.queues for status in each), strict=True)
+            for same_queue in zip(*(status.queues for status in statuses), strict=True)
         )
         return replace(
-            each[0],
-            busy=sum(one.busy for one in each),
-            lost=sum(one.lost for one in each),
-            loop_blocked_s=max(one.loop_blocked_s for one in each),
+            statuses[0],
+            busy=sum(status.busy for status in statuses),
+            lost=sum(status.lost for status in statuses),
+            loop_blocked_s=max(status.loop_blocked_s for status in statuses),
             queues=queues,
         )
 
@@ -160,13 +160,15 @@ class FleetNode:
 
         timeout_s = self._fleet.settings.fleet_timeout_s
         return {
-            one: TimedBorrow(partial(borrow, one), timeout_s) for one in self._members.databases
+            name: TimedBorrow(partial(borrow, name), timeout_s) for name in self._members.databases
         }
 
     async def _wait_for_controls(self, name: str) -> None:
         """Keep a database that hasn't joined from running jobs against the fleet's controls."""
-        found = (await gather(self._members.databases, lambda _, conn: controls.read(conn))).results
-        if name in found and (missing := controls.lacking(found, name)):
+        by_database = (
+            await gather(self._members.databases, lambda _, conn: controls.read(conn))
+        ).results
+        if name in by_database and (missing := controls.lacking(by_database, name)):
             raise SchemaNotMigrated(
                 f"the database {name} hasn't joined the fleet, and lacks {missing[0]['label']}",
                 hint="run awa migrate for the whole fleet",

@@ -281,10 +281,10 @@ class MemberLoop(QueueLoop):
         await super().run()
 
     def _keep_runnable(self, attempts: list[Attempt]) -> list[Attempt]:
-        kept = len(attempts) - self.slots.excess
-        for attempt in attempts[kept:]:
+        runnable = len(attempts) - self.slots.excess
+        for attempt in attempts[runnable:]:
             self._ended(attempt, RETURNED, 0.0)
-        return super()._keep_runnable(attempts[:kept])
+        return super()._keep_runnable(attempts[:runnable])
 
     def _hand_back_overdue(self) -> None:
         for loop in self._queue.loops:

@@ -159,10 +159,10 @@ def create_app(
     return app
 
 
-def _host_names(given: Iterable[str], settings: Settings) -> frozenset[str]:
+def _host_names(allowed_hosts: Iterable[str], settings: Settings) -> frozenset[str]:
     """Return the server's host names. Each may be given with a port or as a URL."""
     listed = (settings.allowed_hosts or "").replace(",", " ").split()
-    hosts = filter(None, (*given, *listed, settings.callback_url))
+    hosts = filter(None, (*allowed_hosts, *listed, settings.callback_url))
     return frozenset(host_name(host.split("://")[-1].partition("/")[0]) for host in hosts)
 
 
@@ -171,10 +171,10 @@ def _routes(callbacks_only: bool) -> Sequence[BaseRoute]:
     """Return the routes. All apps share them, because preparing them takes half a second."""
     routers = _CALLBACKS_ONLY if callbacks_only else (*_CALLBACKS_ONLY, *_API, *_PAGES)
     # The middleware can return 414 on every route.
-    whole = APIRouter(responses=openapi.problems(414))
+    combined = APIRouter(responses=openapi.problems(414))
     for router in routers:
-        whole.include_router(router)
-    return tuple(whole.routes)
+        combined.include_router(router)
+    return tuple(combined.routes)
 
 
 def _served(
@@ -184,7 +184,9 @@ def _served(
     name: str | None = None,
 ) -> ServerContext:
     if isinstance(database, Mapping):
-        members = {name: _served(one, access, settings, name) for name, one in database.items()}
+        members = {
+            name: _served(source, access, settings, name) for name, source in database.items()
+        }
         return ServerContext(access, settings, members=members)
     connector = Connector(database, settings=settings)
     connector.private, connector.fail_fast = True, name is not None
@@ -194,8 +196,8 @@ def _served(
 @asynccontextmanager
 async def _opened(app: FastAPI) -> AsyncIterator[None]:
     served: ServerContext = app.state.served
-    for one in served.members.values() or [served]:
-        await one.pool()
+    for context in served.members.values() or [served]:
+        await context.pool()
     try:
         yield
     finally:

@@ -61,8 +61,8 @@ class Connections:
         if len(self.open) <= self.limit:
             return
         # Close unauthenticated connections first, but spare new ones: they may log in soon.
-        strangers = (one for one in islice(self.open, self.limit // 2) if one.is_stranger())
-        oldest = next(one for one in chain(strangers, self.open) if one.waits_for_client())
+        strangers = (peer for peer in islice(self.open, self.limit // 2) if peer.is_stranger())
+        oldest = next(peer for peer in chain(strangers, self.open) if peer.waits_for_client())
         del self.open[oldest]
         oldest.transport.abort()
         if self._log_limit.left("full") >= 0:

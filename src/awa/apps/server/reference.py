@@ -32,8 +32,8 @@ async def page(request: Request) -> Response:
         for method in sorted(route.methods or ()) if route.include_in_schema else ():
             endpoint = described["paths"][route.path_format][method.lower()]
             role = role_for(right_of(route.endpoint))
-            shown = {**endpoint, "method": method, "path": route.path_format, "role": role}
-            topics.setdefault(endpoint["tags"][0], []).append(shown)
+            entry = {**endpoint, "method": method, "path": route.path_format, "role": role}
+            topics.setdefault(endpoint["tags"][0], []).append(entry)
 
     def resolved(schema: dict[str, Any]) -> Any:
         name = schema.get("$ref", "").rpartition("/")[2]
@@ -42,7 +42,7 @@ async def page(request: Request) -> Response:
     def type_of(schema: dict[str, Any]) -> str:
         schema = resolved(schema)
         choices = schema.get("enum") or map(type_of, schema.get("anyOf", ()))
-        names = dict.fromkeys(str(one) for one in choices if one != "null")
+        names = dict.fromkeys(str(choice) for choice in choices if choice != "null")
         return " | ".join(names) or str(schema.get("format") or schema.get("type", "any"))
 
     return render(request, "api.html", topics=topics, resolved=resolved, type_of=type_of)

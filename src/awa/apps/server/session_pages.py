@@ -38,12 +38,12 @@ async def log_in(request: Request) -> Response:
     return await _log_in(request, form.get("token"), form.get("next"), link=False)
 
 
-async def _log_in(request: Request, token: str, wanted: str | None, *, link: bool) -> Response:
-    response = RedirectResponse(safe_next(request, wanted), 303, headers=PAGE_HEADERS)
+async def _log_in(request: Request, token: str, next_path: str | None, *, link: bool) -> Response:
+    response = RedirectResponse(safe_next(request, next_path), 303, headers=PAGE_HEADERS)
     try:
         await sessions.log_in(request, response, token, link=link)
     except (ReadOnly, TooMany, Unauthorized) as refusal:
-        return _form(request, wanted, refusal)
+        return _form(request, next_path, refusal)
     return response
 
 
@@ -77,9 +77,9 @@ async def theme(request: Request) -> Response:
     return response
 
 
-def _form(request: Request, wanted: str | None, problem: AwaError | None = None) -> Response:
-    if len(quote(wanted or "", safe="")) > ANONYMOUS_MAX_BYTES // 2:
-        wanted = None  # the form would be too long to send
+def _form(request: Request, next_path: str | None, problem: AwaError | None = None) -> Response:
+    if len(quote(next_path or "", safe="")) > ANONYMOUS_MAX_BYTES // 2:
+        next_path = None  # the form would be too long to send
     return render(
         request,
         "login.html",
@@ -87,7 +87,7 @@ def _form(request: Request, wanted: str | None, problem: AwaError | None = None)
         has_tokens=bool(served(request).access.tokens),
         has_host_login=served(request).access.authenticate is not None,
         has_link=any(token.temporary for token in served(request).access.tokens.tokens),
-        next_path=safe_next(request, wanted),
+        next_path=safe_next(request, next_path),
         problem=console.sentence(problem.message) if problem else None,
         problem_hint=console.sentence(problem.hint or "") if problem else None,
     )

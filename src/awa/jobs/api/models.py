@@ -307,9 +307,9 @@ async def from_query(request: Request, target: Target) -> JobFilter:
             "filter",
             [FieldProblem(name, "is given twice with different values") for name in doubled],
         )
-    given = await operations.resolved(target, JobFilter.parse(fields))
-    is_settled = given.near_matches != "accept"
-    return given if is_settled else (await near_matches.accept(target, given)).filter
+    job_filter = await operations.resolved(target, JobFilter.parse(fields))
+    is_settled = job_filter.near_matches != "accept"
+    return job_filter if is_settled else (await near_matches.accept(target, job_filter)).filter
 
 
 def _simple(query: Mapping[str, str]) -> dict[str, Any]:
@@ -325,15 +325,15 @@ def _json(text: str | None) -> dict[str, Any]:
     if text is None:
         return {}
     try:
-        given = loads_strictly(text)
+        fields = loads_strictly(text)
     except ValueError as problem:
         raise _refused(f"is not JSON: {problem}") from None
-    if not isinstance(given, dict):
-        raise _refused(f"expected an object, got {type(given).__name__}")
-    ids = given.get("ids")
+    if not isinstance(fields, dict):
+        raise _refused(f"expected an object, got {type(fields).__name__}")
+    ids = fields.get("ids")
     if isinstance(ids, list) and len(ids) > IDS_MAX:
         raise _refused(f"at most {IDS_MAX} ids here, got {len(ids)}")
-    return given
+    return fields
 
 
 def _refused(message: str) -> ValidationError:

@@ -86,22 +86,22 @@ async def list_jobs(
     `next_cursor`.
     """
     async with target_of(request, Use.SEARCH) as target:
-        wanted = await from_query(request, target)
+        job_filter = await from_query(request, target)
         page = await fleet.list_jobs(
-            target, wanted, limit=limit, cursor=cursor, mask=mask_of(request)
+            target, job_filter, limit=limit, cursor=cursor, mask=mask_of(request)
         )
-        warnings = [] if cursor else await near_matches.about_page(target, wanted, page.found)
+        warnings = [] if cursor else await near_matches.about_page(target, job_filter, page.found)
         warnings += (
-            remarks.about_spelling(wanted)
+            remarks.about_spelling(job_filter)
             if page.rows or cursor
-            else await remarks.about(target, wanted, without=unreachable(request))
+            else await remarks.about(target, job_filter, without=unreachable(request))
         )
         listing: dict[str, Any] = {"items": page.rows, "next_cursor": page.next_cursor}
         if page.is_unfinished(limit):
             warnings.append("The search is unfinished. Continue it with next_cursor.")
         elif not (page.rows or cursor):
             listing |= history.field(
-                await history.hints(target, wanted, without=unreachable(request))
+                await history.hints(target, job_filter, without=unreachable(request))
             )
     return with_etag(request, with_gaps(request, remarks.added(listing, warnings)))
 
@@ -121,12 +121,12 @@ async def count_jobs(request: Request) -> Response:
     don't exist. Only while databases of a fleet are left out, `unreachable` has their errors.
     """
     async with target_of(request, Use.SEARCH) as target:
-        wanted = await from_query(request, target)
-        counts = await fleet.counts_by_state(target, wanted)
+        job_filter = await from_query(request, target)
+        counts = await fleet.counts_by_state(target, job_filter)
         warnings = (
             []
             if any(count.jobs for count in counts.values())
-            else await remarks.about(target, wanted, without=unreachable(request))
+            else await remarks.about(target, job_filter, without=unreachable(request))
         )
     bounds = {state: Count(count.jobs, "at_least") for state, count in counts.items()}
     response = with_etag(request, with_gaps(request, bounds) if unreachable(request) else counts)
@@ -150,7 +150,7 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     job, and 409 with `details.job_id` if another job has the unique key and `on_conflict` is
     reject.
     """
-    given = [
+    new_jobs = [
         body.model_dump(include={"task_options"}, exclude_none=True)
         | job.model_dump(exclude={"jobs", "args", "key"}, exclude_none=True)
         | {"args": job.args}
@@ -159,7 +159,7 @@ async def enqueue_jobs(request: Request, body: Enqueue) -> Response:
     await select_key(request, body.key)
     async with changing(request) as conn:
         inserted, warnings = await jobs_change.enqueue(
-            conn, given, several=body.jobs is not None, names=served(request).new_names
+            conn, new_jobs, several=body.jobs is not None, names=served(request).new_names
         )
     rows = await mask_of(request).rows(
         {**_row(job), "insertion": job.insertion} for job in inserted

@@ -96,10 +96,10 @@ async def count_jobs_by(
     the values of positional ones.
     """
     async with target_of(request, Use.SEARCH) as target:
-        wanted, mask = await from_query(request, target), counting_mask(request)
-        counted = await groups.count_by(target, wanted, by, mask=mask, limit=limit, exact=exact)
+        job_filter, mask = await from_query(request, target), counting_mask(request)
+        counted = await groups.count_by(target, job_filter, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
-        warnings = await hints.about_groups(target, wanted, counted, mask=mask, without=gaps)
+        warnings = await hints.about_groups(target, job_filter, counted, mask=mask, without=gaps)
     return with_etag(request, with_gaps(request, dict(remarks.added(counted, warnings))))
 
 
@@ -123,9 +123,9 @@ async def explain_failures(
     """
     start = why.read_since(since)
     async with target_of(request, Use.SEARCH) as target:
-        wanted = await from_query(request, target)
-        explanation = await why.explain(target, wanted, mask=mask_of(request), since=start)
-        warnings = wanted.warnings()
+        job_filter = await from_query(request, target)
+        explanation = await why.explain(target, job_filter, mask=mask_of(request), since=start)
+        warnings = job_filter.warnings()
         if not explanation["failures"]:
-            warnings = await remarks.about(target, wanted, without=unreachable(request))
+            warnings = await remarks.about(target, job_filter, without=unreachable(request))
     return with_etag(request, with_gaps(request, dict(remarks.added(explanation, warnings))))

@@ -85,12 +85,12 @@ class _CachingMask(Mask):
         return self.known[name]
 
 
-async def failures(conn: Connection, given: JobFilter, period: Period, *, share: int) -> Drawn:
+async def failures(conn: Connection, job_filter: JobFilter, period: Period, *, share: int) -> Drawn:
     """Draw matching jobs whose last failure is in the period. `share` databases divide the rows."""
     failure = run.statement("causes/failure")
     matches = Matches(
         "causes/attempts",
-        given,
+        job_filter,
         run.statement("causes/failure_columns").format(failure=failure),
         _params(period, FAILURES_MAX_ROWS // share, share) | {"not_failures": _NOT_FAILURES},
         condition=run.statement("causes/has_failed").format(failure=failure),
@@ -102,10 +102,10 @@ async def failures(conn: Connection, given: JobFilter, period: Period, *, share:
 
 
 async def successes(
-    conn: Connection, given: JobFilter, period: Period, failed: list[Row], *, share: int
+    conn: Connection, job_filter: JobFilter, period: Period, failed: list[Row], *, share: int
 ) -> tuple[list[Row], list[Row]]:
     """Draw completed jobs of the kinds and queues that have `failed`, and of all kinds."""
-    scope = given.only(SCOPE_FIELDS | _ALSO_OF_SUCCESSES).given() | {"state": "completed"}
+    scope = job_filter.only(SCOPE_FIELDS | _ALSO_OF_SUCCESSES).given() | {"state": "completed"}
     params = _params(period, SUCCESSES_MAX_ROWS // share, share)
     params |= {"block_ids": BLOCK_IDS, "are_successes": True}
     pairs = Counter((row["kind"], row["queue"]) for row in failed)
@@ -120,7 +120,7 @@ async def successes(
             **limits,
         )
 
-    alike, _ = await completed(
+    comparable, _ = await completed(
         {"kinds": sorted(set(kinds)), "queues": sorted(set(queues))},
         {"kinds": kinds, "queues": queues, "quotas": list(pairs.values())},
         exact_max_jobs=EXACT_MAX_SUCCESSES,
@@ -128,7 +128,7 @@ async def successes(
     ).read(conn)
     fewer = {"rows_max": params["rows_max"] // 2, "args_max_bytes": params["args_max_bytes"] // 4}
     others = await completed({}, fewer, sample_jobs=COMPLETED_SAMPLE_JOBS).of_sample(conn)
-    return Drawn.of(alike, False).rows, Drawn.of(others, False).rows
+    return Drawn.of(comparable, False).rows, Drawn.of(others, False).rows
 
 
 def _params(period: Period, rows: int, share: int) -> Row:
@@ -147,7 +147,7 @@ def _params(period: Period, rows: int, share: int) -> Row:
 def attempts_of(
     database: str,
     failed: list[Row],
-    alike: list[Row],
+    comparable: list[Row],
     others: list[Row],
     mask: Mask,
     *,
@@ -179,8 +179,8 @@ def attempts_of(
     }
     for row, traits in of_failures:
         yield attempt(row, [trait for trait in traits if trait in visible], has_failed=True)
-    alike_ids, other_ids = ({row["id"] for row in rows} for rows in (alike, others))
-    for job_id, row in {row["id"]: row for row in (*others, *alike)}.items():
+    alike_ids, other_ids = ({row["id"] for row in rows} for rows in (comparable, others))
+    for job_id, row in {row["id"]: row for row in (*others, *comparable)}.items():
         is_alike, is_any = job_id in alike_ids, job_id in other_ids
         yield attempt(row, _traits(row, mask), has_failed=False, is_alike=is_alike, is_any=is_any)
 
@@ -193,8 +193,10 @@ def _traits(row: Row, mask: Mask) -> list[Trait]:
         traits += arguments
         if has_secrets:  # a URL or a tag may repeat one
             texts = [str(trait.value) for trait in traits]
-            shown = mask.messages(texts, row["args"])
-            traits = [one for one, old, new in zip(traits, texts, shown, strict=True) if old == new]
+            masked = mask.messages(texts, row["args"])
+            traits = [
+                trait for trait, old, new in zip(traits, texts, masked, strict=True) if old == new
+            ]
     return [*traits, Trait("release", row["release"])] if row["release"] else traits
 
 

@@ -37,17 +37,17 @@ def count(
     """Count the jobs of a search by kind, tag, argument, release or cause."""
     from awa.jobs.causes import hints  # slow to import, and `awa why` doesn't need it
 
-    wanted = read_search(context, words)
+    job_filter = read_search(context, words)
     groups.check_by(by, _mask())
 
     async def work(session: Session) -> None:
         mask = _mask()
         async with activity(session.out, "Counting jobs"):
             counts = await session.call(
-                groups.count_by, wanted, by, mask=mask, limit=limit, exact=exact
+                groups.count_by, job_filter, by, mask=mask, limit=limit, exact=exact
             )
             warnings = await session.call(
-                hints.about_groups, wanted, counts, mask=mask, without=session.errors
+                hints.about_groups, job_filter, counts, mask=mask, without=session.errors
             )
         if session.out.as_json:
             session.out.json(remarks.added(counts, warnings))
@@ -103,14 +103,14 @@ def why(
     Looks at tags, arguments, releases, kinds and queues, but never at hidden values. Changes
     nothing: the commands that it suggests show a preview and ask.
     """
-    wanted, start = read_search(context, words), read_since(since, None)
+    job_filter, start = read_search(context, words), read_since(since, None)
 
     async def work(session: Session) -> None:
         async with activity(session.out, "Comparing jobs"):
-            explanation = await session.call(explain, wanted, mask=_mask(), since=start)
-        warnings = wanted.warnings()
+            explanation = await session.call(explain, job_filter, mask=_mask(), since=start)
+        warnings = job_filter.warnings()
         if not explanation["failures"]:
-            warnings = await session.call(remarks.about, wanted, without=session.errors)
+            warnings = await session.call(remarks.about, job_filter, without=session.errors)
         if session.out.as_json:
             session.out.json(remarks.added(explanation, warnings))
         else:

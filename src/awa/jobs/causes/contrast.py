@@ -93,37 +93,43 @@ class _Design(NamedTuple):
 def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
     """Return what stands out. Each finding is about attempts that earlier ones don't explain."""
     sample = _Sample(sorted(attempts, key=lambda attempt: attempt.at_s))
-    found: list[Contrast] = []
+    findings: list[Contrast] = []
     unexplained = sample.everything
     for are_places in (False, True):
-        candidates = [one for one in sample.having if (one.sort in PLACES) is are_places]
-        while len(found) < FINDINGS_MAX_COUNT:
+        candidates = [trait for trait in sample.having if (trait.sort in PLACES) is are_places]
+        while len(findings) < FINDINGS_MAX_COUNT:
             first = sample.strongest(candidates, unexplained, sample.failures_min)
             if first is None:
                 break
             traits, p_value = sample.refined(first, unexplained)
-            found.append(sample.described(traits, p_value, unexplained))
+            findings.append(sample.described(traits, p_value, unexplained))
             unexplained &= ~sample.with_all(traits)
-    return sorted(found, key=lambda one: -one.failure_share)
+    return sorted(findings, key=lambda finding: -finding.failure_share)
 
 
 class _Sample:
     def __init__(self, attempts: Sequence[Attempt]) -> None:
         self.everything = (1 << len(attempts)) - 1
-        self.failed = _bits(i for i, one in enumerate(attempts) if one.has_failed)
+        self.failed = _bits(i for i, attempt in enumerate(attempts) if attempt.has_failed)
         self.failures_min = max(
             FAILURES_MIN_COUNT, ceil(FAILURES_MIN_SHARE * self.failed.bit_count())
         )
-        self._with_args = _bits(i for i, one in enumerate(attempts) if one.has_args)
-        places: dict[Trait, set[int]] = defaultdict(set)
-        for i, one in enumerate(attempts):
-            for trait in (*one.traits, Trait("kind", one.kind), Trait("queue", one.queue)):
-                places[trait].add(i)
+        self._with_args = _bits(i for i, attempt in enumerate(attempts) if attempt.has_args)
+        positions: dict[Trait, set[int]] = defaultdict(set)
+        for i, attempt in enumerate(attempts):
+            for trait in (
+                *attempt.traits,
+                Trait("kind", attempt.kind),
+                Trait("queue", attempt.queue),
+            ):
+                positions[trait].add(i)
         # Chosen without looking at the outcomes, or the correction would be too small.
         self.having = {
-            trait: _bits(some) for trait, some in places.items() if len(some) >= FAILURES_MIN_COUNT
+            trait: _bits(indexes)
+            for trait, indexes in positions.items()
+            if len(indexes) >= FAILURES_MIN_COUNT
         }
-        tested = sum(some.bit_count() >= self.failures_min for some in self.having.values())
+        tested = sum(bits.bit_count() >= self.failures_min for bits in self.having.values())
         self._tests = max(1, tested)
         self._alike = _design(
             attempts, [(a.database, a.kind, a.queue) if a.is_alike else None for a in attempts]
@@ -167,7 +173,7 @@ class _Sample:
                 break
             traits.append(more[0])
         for trait in list(traits):  # a region says nothing beside a tenant in it
-            others = [one for one in traits if one != trait]
+            others = [other for other in traits if other != trait]
             if others and self.with_all(others) == self.with_all(traits):
                 traits = others
         return sorted(traits, key=lambda trait: _SORTS.index(trait.sort)), p_value
@@ -198,11 +204,11 @@ class _Sample:
 
     def _known(self, traits: Iterable[Trait]) -> int:
         """Return the attempts of which it is known whether they have these traits."""
-        return self._with_args if any(one.sort == "arg" for one in traits) else self.everything
+        return self._with_args if any(trait.sort == "arg" for trait in traits) else self.everything
 
     def _tables(self, traits: list[Trait], among: int, *, by_time: bool = False) -> list[_Table]:
         """Return the tables of the strata that have both failures and successes."""
-        design = self._any if any(one.sort in PLACES for one in traits) else self._alike
+        design = self._any if any(trait.sort in PLACES for trait in traits) else self._alike
         having, among, tables = self.with_all(traits), among & self._known(traits), []
         for stratum in design.periods if by_time else design.strata:
             failed, succeeded = stratum & among & self.failed, stratum & among & ~self.failed
@@ -212,8 +218,8 @@ class _Sample:
         return tables
 
 
-def _bits(places: Iterable[int]) -> int:
-    return sum(1 << place for place in places)
+def _bits(positions: Iterable[int]) -> int:
+    return sum(1 << position for position in positions)
 
 
 def _design(attempts: Sequence[Attempt], keys: Sequence[Hashable | None]) -> _Design:
@@ -221,28 +227,28 @@ def _design(attempts: Sequence[Attempt], keys: Sequence[Hashable | None]) -> _De
     for i, key in enumerate(keys):
         if key is not None:
             strata[key].append(i)
-    periods = [one for places in strata.values() for one in _periods(attempts, places)]
-    return _Design([_bits(places) for places in strata.values()], periods)
+    periods = [period for positions in strata.values() for period in _periods(attempts, positions)]
+    return _Design([_bits(positions) for positions in strata.values()], periods)
 
 
-def _periods(attempts: Sequence[Attempt], places: list[int]) -> Iterator[int]:
+def _periods(attempts: Sequence[Attempt], positions: list[int]) -> Iterator[int]:
     """Divide attempts by time, so that each period has successes to compare with."""
-    left = sum(not attempts[i].has_failed for i in places)
+    remaining = sum(not attempts[i].has_failed for i in positions)
     period = successes = 0
-    for i in places:
+    for i in positions:
         period |= 1 << i
         successes += not attempts[i].has_failed
-        if successes == PERIOD_SUCCESSES and left >= 2 * PERIOD_SUCCESSES:
+        if successes == PERIOD_SUCCESSES and remaining >= 2 * PERIOD_SUCCESSES:
             yield period
-            period, successes, left = 0, 0, left - PERIOD_SUCCESSES
+            period, successes, remaining = 0, 0, remaining - PERIOD_SUCCESSES
     yield period
 
 
 def _odds(tables: Sequence[_Table]) -> tuple[float, float]:
     """Return the numerator and the denominator of the Mantel-Haenszel odds ratio."""
     return (
-        sum(one.failed_with * one.succeeded_without / sum(one) for one in tables),
-        sum(one.failed_without * one.succeeded_with / sum(one) for one in tables),
+        sum(table.failed_with * table.succeeded_without / sum(table) for table in tables),
+        sum(table.failed_without * table.succeeded_with / sum(table) for table in tables),
     )
 
 

@@ -70,16 +70,16 @@ class Groups(TypedDict):
     unreachable: NotRequired[dict[str, str]]
 
 
-def check_by(given: object, mask: Mask) -> str:
+def check_by(value: object, mask: Mask) -> str:
     """Check the value by which jobs are counted. Raises ValidationError."""
-    if isinstance(given, str) and given in NAMED:
-        return given
+    if isinstance(value, str) and value in NAMED:
+        return value
     try:
-        by = check_per(given)
+        by = check_per(value)
     except ValidationError:
         raise invalid_field(
             "by",
-            f"expected {BY_EXAMPLES}, got {str(given)[:100]!r}",
+            f"expected {BY_EXAMPLES}, got {str(value)[:100]!r}",
             hint="tag:tenant counts the tags that start with tenant:, and tags counts every tag",
         ) from None
     if is_hidden(by, mask):
@@ -89,7 +89,7 @@ def check_by(given: object, mask: Mask) -> str:
 
 async def count_by(
     target: Target,
-    given: JobFilter,
+    job_filter: JobFilter,
     by: str,
     *,
     mask: Mask,
@@ -100,7 +100,7 @@ async def count_by(
 
     Raises ValidationError and TooSlow.
     """
-    matches = _matches(await operations.resolved(target, given), check_by(by, mask))
+    matches = _matches(await operations.resolved(target, job_filter), check_by(by, mask))
 
     async def read(_: str, conn: Connection) -> tuple[list[Row], bool]:
         rows, is_exact = (await matches.of_all(conn), True) if exact else await matches.read(conn)
@@ -110,14 +110,14 @@ async def count_by(
         return rows, is_exact
 
     outcome = (await gather(target, read)).check()
-    found, job_ids = _merged(outcome.results, by, limit, is_whole=not outcome.unreachable)
-    await _hide_secrets(target, found, job_ids, mask)
+    groups, job_ids = _merged(outcome.results, by, limit, is_whole=not outcome.unreachable)
+    await _hide_secrets(target, groups, job_ids, mask)
     if outcome.is_fleet:
-        found["unreachable"] = outcome.unreachable
-    return found
+        groups["unreachable"] = outcome.unreachable
+    return groups
 
 
-def _matches(given: JobFilter, by: str) -> Matches:
+def _matches(job_filter: JobFilter, by: str) -> Matches:
     sort, _, name = by.partition(":")
     is_cheap = sort not in ("arg", "release", "cause")
     column = sql.Identifier("j", "tags" if sort == "tag" else sort)
@@ -132,9 +132,9 @@ def _matches(given: JobFilter, by: str) -> Matches:
     }
     return Matches(
         "causes/groups",
-        given,
+        job_filter,
         sql.SQL("{}, {} AS job_id").format(key, job_id),
-        {"name": name, "large": given.large_args is not None, **bounds},
+        {"name": name, "large": job_filter.large_args is not None, **bounds},
         parts={"values": run.statement(f"causes/values_of_{values}")},
         sample_jobs=SAMPLE_JOBS if is_cheap else COSTLY_SAMPLE_JOBS,
         exact_max_jobs=CHEAP_MAX_JOBS if is_cheap else AT_MOST_JOBS,
@@ -204,21 +204,21 @@ async def _hide_secrets(
         secrets = dict.fromkeys(databases, copies.Secrets(mask))  # for one that has just gone down
         secrets |= (await gather(databases, read)).check().results
     for item, (database, job_id) in zip(groups["items"], job_ids, strict=True):
-        shown = value = item["value"]
+        masked = value = item["value"]
         if value is not None and is_positional:
-            shown = MASKED
+            masked = MASKED
         elif isinstance(value, str):
             hide = partial(secrets[database].hide, job_id) if secrets else mask.text
-            shown = hide_with_prefix(by, value, hide)
-        if shown != value:
-            item["value"], item["is_partial"] = shown, True
+            masked = hide_with_prefix(by, value, hide)
+        if masked != value:
+            item["value"], item["is_partial"] = masked, True
         if error := item.get("error"):
             item["error"] = mask.text(error)
 
 
-def count_of(found: Groups, group: Group | None = None) -> Count:
+def count_of(groups: Groups, group: Group | None = None) -> Count:
     """Return the jobs of a group, or else of all, with their bound."""
-    return Count((group or found)["jobs"], found["bound"])
+    return Count((group or groups)["jobs"], groups["bound"])
 
 
 def label(value: str | bool | None) -> str:
@@ -229,13 +229,13 @@ def label(value: str | bool | None) -> str:
     return "(none)" if value is None else str(value).lower()
 
 
-def estimate_note(found: Groups) -> str | None:
+def estimate_note(groups: Groups) -> str | None:
     """Return a sentence about the sample, if the numbers are estimates."""
-    if not found["is_sample"]:
+    if not groups["is_sample"]:
         return None
-    if not found["sampled"]:
+    if not groups["sampled"]:
         return "There are too many jobs to read at once, and none in a sample matches."
     return (
-        f"These are estimates from a sample of {quantity(found['sampled'])}. "
+        f"These are estimates from a sample of {quantity(groups['sampled'])}. "
         "Small groups can be far off, or missing."
     )

@@ -23,24 +23,29 @@ _POSITIONAL: Final = (
 
 
 async def about_groups(
-    target: Target, given: JobFilter, found: groups.Groups, *, mask: Mask, without: Collection[str]
+    target: Target,
+    job_filter: JobFilter,
+    counts: groups.Groups,
+    *,
+    mask: Mask,
+    without: Collection[str],
 ) -> list[str]:
     """Return the warnings of a count. `without` names databases that are unreachable."""
-    if not found["items"]:
-        return await remarks.about(target, given, without=without)
-    by = found["by"]
-    if found["values"] > 1 or found["items"][0]["value"] is not None or by in groups.NAMED:
-        return given.warnings() + ([_POSITIONAL] if may_be_hidden(by, mask) else [])
+    if not counts["items"]:
+        return await remarks.about(target, job_filter, without=without)
+    by = counts["by"]
+    if counts["values"] > 1 or counts["items"][0]["value"] is not None or by in groups.NAMED:
+        return job_filter.warnings() + ([_POSITIONAL] if may_be_hidden(by, mask) else [])
     if by.startswith("tag:"):
         missing = f"a tag that starts with {by.removeprefix('tag:')}:"
     else:
         missing = f"a text, number or boolean as the argument {by.removeprefix('arg:')}"
     warning = f"None of the counted jobs has {missing}."
     with suppress(TooSlow):  # the warning is useful without names
-        page = await fleet.list_jobs(target, given, limit=EXAMPLE_JOBS, cursor=None, mask=mask)
+        page = await fleet.list_jobs(target, job_filter, limit=EXAMPLE_JOBS, cursor=None, mask=mask)
         if names := names_in(page.rows, mask):
             warning += f" They can be counted by {', '.join(names)}."
-    return [*given.warnings(), warning]
+    return [*job_filter.warnings(), warning]
 
 
 def names_in(jobs: Sequence[Row], mask: Mask) -> list[str]:
@@ -60,6 +65,6 @@ def _names(job: Row) -> Iterator[str]:
     if isinstance(job["args"], dict) and "_awa_omitted" not in job["args"]:
         for name, value in job["args"].items():
             inner = value.items() if isinstance(value, dict) else [(None, value)]
-            for key, one in inner:
-                if isinstance(one, str | int | float) and "." not in f"{name}{key}":
+            for key, leaf in inner:
+                if isinstance(leaf, str | int | float) and "." not in f"{name}{key}":
                     yield f"arg:{name}" if key is None else f"arg:{name}.{key}"

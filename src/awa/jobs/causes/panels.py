@@ -41,7 +41,7 @@ def counting_mask(request: Request) -> Mask:
     return mask_of(request).for_reader(sees_all=actor_of(request).role is Role.ADMIN)
 
 
-async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Panels:
+async def panels_of(request: Request, search: Search, jobs: Sequence[Row]) -> Panels:
     """Return the panels for a page of `jobs`. The query opens one with `by` or `why`.
 
     The first page of a cause explains its failures without being asked.
@@ -49,46 +49,46 @@ async def panels_of(request: Request, wanted: Search, jobs: Sequence[Row]) -> Pa
     query, mask = request.query_params, mask_of(request)
     choices = [*(by for by in groups.NAMED if by != "state"), *hints.names_in(jobs, mask)]
     panels = Panels(choices, query.get("by", "").strip(), since=query.get("since", ""))
-    is_cause = jobs and wanted.filter.error_fingerprint and "cursor" not in query
+    is_cause = jobs and search.filter.error_fingerprint and "cursor" not in query
     panels.explains = not panels.by and bool(query.get("why") or is_cause)
     if not (panels.by or panels.explains):
         return panels
     try:
         async with target_of(request, Use.SEARCH) as target:
-            settled = await near_matches.settle(target, wanted.filter)
-            wanted = replace(wanted, filter=settled.filter)
+            settled = await near_matches.settle(target, search.filter)
+            search = replace(search, filter=settled.filter)
             if panels.by:
                 exact, mask = bool(query.get("exact")), counting_mask(request)
-                panels.groups = await _groups(target, wanted, panels.by, mask, exact=exact)
+                panels.groups = await _groups(target, search, panels.by, mask, exact=exact)
             else:
                 since = why.read_since(panels.since or None)
                 panels.explanation = await why.explain(
-                    target, wanted.filter, mask=mask, since=since
+                    target, search.filter, mask=mask, since=since
                 )
     except (TooSlow, ValidationError) as refusal:
         panels.refusal = refusal
     return panels
 
 
-async def _groups(target: Target, wanted: Search, by: str, mask: Mask, *, exact: bool) -> Row:
-    found = await groups.count_by(
-        target, wanted.filter, by, mask=mask, limit=SHOWN_MAX_GROUPS, exact=exact
+async def _groups(target: Target, search: Search, by: str, mask: Mask, *, exact: bool) -> Row:
+    counts = await groups.count_by(
+        target, search.filter, by, mask=mask, limit=SHOWN_MAX_GROUPS, exact=exact
     )
     warnings = []
-    if found["items"]:  # otherwise the list has the same ones
-        warnings = await hints.about_groups(target, wanted.filter, found, mask=mask, without=())
+    if counts["items"]:  # otherwise the list has the same ones
+        warnings = await hints.about_groups(target, search.filter, counts, mask=mask, without=())
     lines = [
         {
             "label": group.get("error") or groups.label(group["value"]),
-            "jobs": groups.count_of(found, group),
-            "search": None if "is_partial" in group else narrowed(wanted.text, by, group["value"]),
+            "jobs": groups.count_of(counts, group),
+            "search": None if "is_partial" in group else narrowed(search.text, by, group["value"]),
         }
-        for group in found["items"]
+        for group in counts["items"]
     ]
     return {
         "lines": lines,
-        "total": groups.count_of(found),
-        "more": found["values"] - len(lines),
+        "total": groups.count_of(counts),
+        "more": counts["values"] - len(lines),
         "warnings": warnings,
-        "note": groups.estimate_note(found),
+        "note": groups.estimate_note(counts),
     }

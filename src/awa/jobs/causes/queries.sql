@@ -46,14 +46,14 @@ WITH matches AS MATERIALIZED (
     SELECT m.*, -ln((hashint8(m.id) + 2147483649::float8) / 4294967297) / m.weight AS draw
       FROM matches m
      WHERE m.at <@ tstzrange(%(since)s::timestamptz, %(until)s::timestamptz)
-), apart AS (
+), one_per_block AS (
     SELECT DISTINCT ON (block) r.*,
            CASE WHEN r.weight > 1 THEN -(r.id / %(block_ids)s) - 1 ELSE r.id END AS block
       FROM recent r ORDER BY block, r.draw
 ), picked AS MATERIALIZED (
     SELECT a.*, CASE WHEN q.quota IS NULL THEN a.draw ELSE row_number() OVER (
                PARTITION BY a.kind, a.queue ORDER BY a.draw) / q.quota::float8 END AS turn
-      FROM apart a
+      FROM one_per_block a
       LEFT JOIN unnest(%(kinds)b::text[], %(queues)b::text[], %(quotas)b::int[])
            q(kind, queue, quota) ON q.kind = a.kind AND q.queue = a.queue
      WHERE %(kinds)b::text[] IS NULL OR q.quota IS NOT NULL

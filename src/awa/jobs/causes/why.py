@@ -80,10 +80,10 @@ class Explanation(Remedy):
     unreachable: NotRequired[dict[str, str]]
 
 
-def read_since(given: Since, zone: tzinfo | None = UTC) -> datetime | None:
+def read_since(since: Since, zone: tzinfo | None = UTC) -> datetime | None:
     """Read a time, or a duration before now. Raises ValidationError."""
     try:
-        return None if given is None else typed_time(given, datetime.now(UTC), zone, past=True)
+        return None if since is None else typed_time(since, datetime.now(UTC), zone, past=True)
     except InvalidTime as error:
         raise invalid_field("since", error.problem, hint=error.hint) from None
     except OverflowError:
@@ -91,37 +91,45 @@ def read_since(given: Since, zone: tzinfo | None = UTC) -> datetime | None:
 
 
 async def explain(
-    target: Target, given: JobFilter, *, mask: Mask, since: datetime | None = None
+    target: Target, job_filter: JobFilter, *, mask: Mask, since: datetime | None = None
 ) -> Explanation:
     """Compare the failed attempts of the matching jobs with successful ones. Raises TooSlow.
 
     Without `since`, the attempts are those of the last hour, or else those around the last failure.
     """
-    given = await operations.resolved(target, given)
-    period, failed = await _recent_failures(target, given, since)
+    job_filter = await operations.resolved(target, job_filter)
+    period, failed = await _recent_failures(target, job_filter, since)
     drawn = failed.results
 
     async def read(name: str, conn: Connection) -> tuple[list[Row], list[Row], copies.Secrets]:
         rows = drawn[name].rows
-        alike, others = await attempts.successes(conn, given, period, rows, share=len(failing))
+        comparable, others = await attempts.successes(
+            conn, job_filter, period, rows, share=len(failing)
+        )
         hidden = NO_MASK if mask.shows_positional else mask
-        return alike, others, await copies.secrets_of(conn, (row["id"] for row in rows), hidden)
+        return (
+            comparable,
+            others,
+            await copies.secrets_of(conn, (row["id"] for row in rows), hidden),
+        )
 
-    failing = {name: one for name, one in as_databases(target).items() if _has_rows(drawn, name)}
+    failing = {
+        name: borrow for name, borrow in as_databases(target).items() if _has_rows(drawn, name)
+    }
     succeeded = (await gather(failing, read)).check() if failing else Gathered({}, {})
 
     def compare() -> tuple[list[Attempt], list[Contrast]]:
         sample = [
             attempt
-            for name, (alike, others, secrets) in succeeded.results.items()
+            for name, (comparable, others, secrets) in succeeded.results.items()
             for attempt in attempts.attempts_of(
-                name, drawn[name].rows, alike, others, mask, secrets=secrets
+                name, drawn[name].rows, comparable, others, mask, secrets=secrets
             )
         ]
         return sample, contrasts(sample)
 
-    sample, found = await asyncio.to_thread(compare)
-    explanation = _explanation(given, period, drawn, sample, found, mask=mask)
+    sample, findings = await asyncio.to_thread(compare)
+    explanation = _explanation(job_filter, period, drawn, sample, findings, mask=mask)
     if is_fleet(drawn):
         explanation["unreachable"] = failed.unreachable | succeeded.unreachable
     return explanation
@@ -132,19 +140,21 @@ def _has_rows(drawn: Mapping[str, Drawn], name: str) -> bool:
 
 
 async def _recent_failures(
-    target: Target, given: JobFilter, since: datetime | None
+    target: Target, job_filter: JobFilter, since: datetime | None
 ) -> tuple[Period, Gathered[Drawn]]:
     async def draw(period: Period) -> Gathered[Drawn]:
         async def read(_: str, conn: Connection) -> Drawn:
-            return await attempts.failures(conn, given, period, share=len(as_databases(target)))
+            return await attempts.failures(
+                conn, job_filter, period, share=len(as_databases(target))
+            )
 
         return (await gather(target, read)).check()
 
     now = max((await gather(target, lambda _, conn: clock(conn))).check().results.values())
     period = Period(since or now.replace(microsecond=0) - RECENT)
     failed = await draw(period)
-    if since is None and not any(one.rows for one in failed.results.values()):
-        times = [one.newest for one in (await draw(Period())).results.values() if one.newest]
+    if since is None and not any(drawn.rows for drawn in failed.results.values()):
+        times = [drawn.newest for drawn in (await draw(Period())).results.values() if drawn.newest]
         if times:
             last = max(times).replace(microsecond=0)
             period = Period(last - RECENT, min(last + RECENT, now))
@@ -153,22 +163,22 @@ async def _recent_failures(
 
 
 def _explanation(
-    given: JobFilter,
+    job_filter: JobFilter,
     period: Period,
     drawn: Mapping[str, Drawn],
     sample: Sequence[Attempt],
-    found: Sequence[Contrast],
+    findings: Sequence[Contrast],
     *,
     mask: Mask,
 ) -> Explanation:
     assert period.since is not None
-    failures = [one for one in sample if one.has_failed]
-    successes, jobs = len(sample) - len(failures), total(one.jobs for one in drawn.values())
-    kinds = {one.kind for one in failures}
+    failures = [attempt for attempt in sample if attempt.has_failed]
+    successes, jobs = len(sample) - len(failures), total(part.jobs for part in drawn.values())
+    kinds = {attempt.kind for attempt in failures}
     only_kind = [Trait("kind", *kinds)] if len(kinds) == 1 else []
     remedy, verdict = _NO_REMEDY, None
-    if failures and not found:
-        remedy = _remedy(given, period.since, only_kind, mask)
+    if failures and not findings:
+        remedy = _remedy(job_filter, period.since, only_kind, mask)
         verdict = _verdict(sample, len(failures))
         verdict += "".join(f" All failures have {_words(trait)}." for trait in only_kind)
     remarks = _remarks(drawn, sample)
@@ -180,7 +190,7 @@ def _explanation(
         "failed_jobs": jobs,
         "summary": " ".join([_summary(period, len(failures), successes, jobs), *remarks]),
         "verdict": verdict,
-        "findings": [_finding(given, period.since, one, mask) for one in found],
+        "findings": [_finding(job_filter, period.since, contrast, mask) for contrast in findings],
         "hold": remedy["hold"],
         "release": remedy["release"],
         "retry": remedy["retry"],
@@ -203,17 +213,17 @@ def _summary(period: Period, failures: int, successes: int, jobs: Count) -> str:
 
 
 def _remarks(drawn: Mapping[str, Drawn], sample: Sequence[Attempt]) -> Iterator[str]:
-    counts = [f"{counted(one.jobs)} in {name}" for name, one in drawn.items() if one.rows]
+    counts = [f"{counted(part.jobs)} in {name}" for name, part in drawn.items() if part.rows]
     if counts and is_fleet(drawn):
         yield f"Failures by database: {', '.join(counts)}."
     # Failed jobs are kept longer than completed ones.
-    first_s = min((one.at_s for one in sample if not one.has_failed), default=0.0)
-    if early := sum(one.at_s < first_s - RECENT.total_seconds() for one in sample):
+    first_s = min((attempt.at_s for attempt in sample if not attempt.has_failed), default=0.0)
+    if early := sum(attempt.at_s < first_s - RECENT.total_seconds() for attempt in sample):
         yield f"No success is as old as {early:,} of the failures, so the comparison may mislead."
 
 
 def _verdict(sample: Sequence[Attempt], failures: int) -> str:
-    comparable = sum(one.is_alike and not one.has_failed for one in sample)
+    comparable = sum(attempt.is_alike and not attempt.has_failed for attempt in sample)
     if not comparable:
         return "Nothing stands out, because no job of the same kind and queue has succeeded."
     if min(failures, comparable) < SMALL_SAMPLE_ROWS:
@@ -225,24 +235,25 @@ def _verdict(sample: Sequence[Attempt], failures: int) -> str:
     )
 
 
-def _finding(given: JobFilter, since: datetime, found: Contrast, mask: Mask) -> Finding:
-    *first, last = map(_words, found.traits)
+def _finding(job_filter: JobFilter, since: datetime, contrast: Contrast, mask: Mask) -> Finding:
+    *first, last = map(_words, contrast.traits)
     traits = f"{', '.join(first)} and {last}" if first else last
     failures, successes = (
-        " ".join(share(part, 1).split()) for part in (found.failure_share, found.success_share)
+        " ".join(share(part, 1).split())
+        for part in (contrast.failure_share, contrast.success_share)
     )
     caveat = "Few other jobs ran at the same time, so an outage could look the same."
     return {
         "sentence": (
             f"{failures} of these failures have {traits}, against {successes} of the successes."
         ),
-        "traits": [trait._asdict() for trait in found.traits],
-        "failure_share": found.failure_share,
-        "success_share": found.success_share,
-        "p_value": found.p_value,
-        "caveat": None if found.is_concurrent else caveat,
-        "search": _search(given, found.traits, mask),
-        **_remedy(given, since, found.traits, mask),
+        "traits": [trait._asdict() for trait in contrast.traits],
+        "failure_share": contrast.failure_share,
+        "success_share": contrast.success_share,
+        "p_value": contrast.p_value,
+        "caveat": None if contrast.is_concurrent else caveat,
+        "search": _search(job_filter, contrast.traits, mask),
+        **_remedy(job_filter, since, contrast.traits, mask),
     }
 
 
@@ -256,42 +267,44 @@ def _words(trait: Trait) -> str:
 _NO_REMEDY: Final[Remedy] = {"hold": None, "release": None, "retry": None}
 
 
-def _remedy(given: JobFilter, since: datetime, traits: Sequence[Trait], mask: Mask) -> Remedy:
+def _remedy(job_filter: JobFilter, since: datetime, traits: Sequence[Trait], mask: Mask) -> Remedy:
     """Return the next steps. A hold can't select a release, so for a whole kind or queue it would
     also stop the work of healthy releases.
     """
-    release = next((str(one.value) for one in traits if one.by == "release"), given.release)
-    held = [trait for trait in traits if trait.by != "release"]
-    if release and all(trait.by in PLACES for trait in held):
-        held = []
-    scope = given.only(attempts.SCOPE_FIELDS)
+    release = next(
+        (str(trait.value) for trait in traits if trait.by == "release"), job_filter.release
+    )
+    hold_traits = [trait for trait in traits if trait.by != "release"]
+    if release and all(trait.by in PLACES for trait in hold_traits):
+        hold_traits = []
+    scope = job_filter.only(attempts.SCOPE_FIELDS)
     # Without a field such as the ids, the hold would cover jobs that the search has left out.
-    used = {name for part in (given, *given.exclusions) for name in part.given()}
+    used = {name for part in (job_filter, *job_filter.exclusions) for name in part.given()}
     keeps_search = used <= attempts.SCOPE_FIELDS | _OUTCOME_FIELDS | {"exclude"}
-    can_hold = held and keeps_search and not scope.stored_lists()
+    can_hold = hold_traits and keeps_search and not scope.stored_lists()
     return {
-        "hold": _search(scope, held, mask) if can_hold else None,
+        "hold": _search(scope, hold_traits, mask) if can_hold else None,
         "release": release,
-        "retry": _search(_failed_since(given, since), traits, mask),
+        "retry": _search(_failed_since(job_filter, since), traits, mask),
     }
 
 
-def _failed_since(given: JobFilter, since: datetime) -> JobFilter:
+def _failed_since(job_filter: JobFilter, since: datetime) -> JobFilter:
     """Narrow a filter to the failures that were compared, and later ones."""
-    fields = given.given()
-    states = [given.state] if given.state else given.states
+    fields = job_filter.given()
+    states = [job_filter.state] if job_filter.state else job_filter.states
     if states is None:
         fields["states"] = list(_FAILING_STATES)
     # Jobs in other states have no time of failure, so the operator's own choice of states stands.
     if all(state in _FAILING_STATES for state in states or ()):
-        fields["failed_at_gte"] = max(since, given.failed_at_gte or since)
+        fields["failed_at_gte"] = max(since, job_filter.failed_at_gte or since)
     return JobFilter.parse(fields)
 
 
-def _search(given: JobFilter, traits: Sequence[Trait], mask: Mask) -> str | None:
+def _search(job_filter: JobFilter, traits: Sequence[Trait], mask: Mask) -> str | None:
     """Return the filter with these traits as a search, unless that would repeat a hidden value."""
-    fields = given.to_json()
-    text: str | None = write(given) if masked_filter(fields, mask) == fields else None
+    fields = job_filter.to_json()
+    text: str | None = write(job_filter) if masked_filter(fields, mask) == fields else None
     for trait in traits:
         text = None if text is None else narrowed(text, *trait)
     return text

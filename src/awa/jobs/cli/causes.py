@@ -35,16 +35,16 @@ def list_causes(
     limit: Annotated[int, typer.Option(help="Maximum number of causes.", min=1)] = 10,
 ) -> None:
     """Group failed and retryable jobs by their last error."""
-    given = {"queue": queue, "kind": kind}
-    terms = {name: value for name, value in given.items() if value is not None}
+    options = {"queue": queue, "kind": kind}
+    terms = {name: value for name, value in options.items() if value is not None}
     JobFilter.parse(terms)  # invalid options are reported without connecting
 
     async def work(session: Session) -> None:
         parts = await session.parts(fleet.failure_causes, queue=queue, kind=kind)
         out = session.out
         if out.as_json:
-            for own, (groups, warnings) in parts:
-                own.json(remarks.added({"items": merged(groups)[:limit]}, warnings))
+            for database_out, (groups, warnings) in parts:
+                database_out.json(remarks.added({"items": merged(groups)[:limit]}, warnings))
             return
         causes = merged(group for _, (groups, _) in parts for group in groups)
         for cause in causes[:limit]:

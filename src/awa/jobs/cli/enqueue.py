@@ -42,11 +42,11 @@ from awa.toolkit.cli.values import checked_object, json_object, wrong
 def _with_job_options(command: Callable[..., None]) -> Callable[..., None]:
     """Give a command an option for each job option instead of `**options`."""
     signature = inspect.signature(command, eval_str=True)
-    own = [p for p in signature.parameters.values() if p.kind is not p.VAR_KEYWORD]
+    parameters = [p for p in signature.parameters.values() if p.kind is not p.VAR_KEYWORD]
     options = [
         _parameter(name, *JOB_OPTIONS[name]) for name in JOB_OPTIONS if name != "unique_opts"
     ]
-    vars(command)["__signature__"] = signature.replace(parameters=[*own, *options])
+    vars(command)["__signature__"] = signature.replace(parameters=[*parameters, *options])
     return command
 
 
@@ -65,12 +65,12 @@ def _parameter(name: str, hint: Any, option: Option) -> inspect.Parameter:
     metavar = "TAG" if is_list else _METAVARS.get(get_origin(kind) or kind)
     default = "" if option.default is None else f" Default: the task's, or {option.default}."
     declared = typer.Option(_flag(name), help=option.help + default, metavar=metavar)
-    taken: Any = int if kind is int else list[str] if is_list else str
+    value_type: Any = int if kind is int else list[str] if is_list else str
     return inspect.Parameter(
         name,
         inspect.Parameter.KEYWORD_ONLY,
         default=None,
-        annotation=Annotated[taken | None, declared],
+        annotation=Annotated[value_type | None, declared],
     )
 
 
@@ -121,16 +121,16 @@ def enqueue(
     """Add jobs. With --file, the other options apply to lines that don't set them."""
     unique = unique_opts(unique_by, unique_state, None if file else on_conflict)
     _check({"unique_opts": cast("UniqueOpts", {"on_conflict": on_conflict})})
-    given = {
+    job_options = {
         name: _parsed(name, value) for name, value in options.items() if value not in (None, [])
     }
-    defaults = cast("JobOptions", {**given, "unique_opts": unique})
+    defaults = cast("JobOptions", {**job_options, "unique_opts": unique})
     _check(defaults)
     if key is not None:
         _select_database(context, key)
     require_choice(context)
     if not file:
-        job = _one(defaults, args)
+        job = _single_job(defaults, args)
         job = job._replace(given=None) if no_task_options else job
         work = partial(_enqueue_one, job=job)
         if times > 1:
@@ -211,22 +211,24 @@ def _check(options: JobOptions) -> None:
         raise ValidationError(message, fields=problem.fields) from None
 
 
-_WHAT: Final = (
+_USAGE_HINT: Final = (
     'for example: --kind send_email --args \'{"to": "ada@example.org"}\', or --file jobs.ndjson'
 )
 
 
-def _one(defaults: JobOptions, args: str | None) -> JobByName:
+def _single_job(defaults: JobOptions, args: str | None) -> JobByName:
     if "kind" not in defaults:
-        raise wrong("--kind", "--kind or --file is required", _WHAT)
+        raise wrong("--kind", "--kind or --file is required", _USAGE_HINT)
     if args is None:
         return one_job({}, defaults)
-    return checked_object(args, "--args", (), lambda given: one_job({"args": given}, defaults))
+    return checked_object(
+        args, "--args", (), lambda arguments: one_job({"args": arguments}, defaults)
+    )
 
 
 _INTERRUPTED: Final = "Interrupted. Nothing was enqueued."
 _IN_DOUBT: Final = "Interrupted. The jobs may have been enqueued; check with: awa job list"
-_HELD: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
+_DUPLICATE_OUTCOMES: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
 
 
 async def _enqueue_one(session: Session, job: JobByName) -> None:
@@ -237,18 +239,21 @@ async def _enqueue_one(session: Session, job: JobByName) -> None:
         warnings = published.warnings + await remarks.NewNames().about(conn, [new.options])
         session.if_interrupted = _IN_DOUBT
         try:
-            done = await enqueue_one(conn, new)
+            inserted = await enqueue_one(conn, new)
         except UniqueConflict as conflict:
             raise of_the_input(conflict) from None
     queue = new.options["queue"]
-    result = {"id": done.job_id, "state": done.state, "queue": queue, "enqueued": 1}
+    result = {"id": inserted.job_id, "state": inserted.state, "queue": queue, "enqueued": 1}
     result = remarks.added(result, warnings)
-    if done.insertion == "inserted":
-        session.out.result(result, f"Enqueued as job {done.job_id}, {done.state} in {queue}.")
+    if inserted.insertion == "inserted":
+        session.out.result(
+            result, f"Enqueued as job {inserted.job_id}, {inserted.state} in {queue}."
+        )
         return
-    result |= {"enqueued": 0, "insertion": done.insertion}
+    result |= {"enqueued": 0, "insertion": inserted.insertion}
     session.out.result(
-        result, f"Job {done.job_id} holds the unique key and {_HELD[done.insertion]}."
+        result,
+        f"Job {inserted.job_id} holds the unique key and {_DUPLICATE_OUTCOMES[inserted.insertion]}.",
     )
 
 
@@ -271,24 +276,27 @@ async def _enqueue_all(
     typos, published, warnings = remarks.NewNames(), PublishedOptions(on_conflict), list(empty)
     with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
         async with session.connection() as conn, conn.transaction():
-            for given in chunks(chain.from_iterable(repeat(jobs, times))):
-                chunk = await published.add_to(conn, given)
+            for input_jobs in chunks(chain.from_iterable(repeat(jobs, times))):
+                chunk = await published.add_to(conn, input_jobs)
                 warnings += await typos.about(conn, [job.options for job in chunk])
-                done = await _insert(conn, chunk, states.total())
-                states.update(job.state or job.insertion for job in done)
+                inserted = await _insert(conn, chunk, states.total())
+                states.update(job.state or job.insertion for job in inserted)
                 bar.at(states.total())
             session.if_interrupted = _IN_DOUBT  # the commit follows
     seconds = time.monotonic() - began
-    held = {insertion: states[insertion] for insertion in _HELD if states[insertion]}
-    enqueued = states.total() - sum(held.values())
+    duplicates = {
+        insertion: states[insertion] for insertion in _DUPLICATE_OUTCOMES if states[insertion]
+    }
+    enqueued = states.total() - sum(duplicates.values())
     per_s = enqueued / seconds
-    held_text = "".join(
-        f", {quantity(number, 'job')} {insertion}" for insertion, number in held.items()
+    duplicates_text = "".join(
+        f", {quantity(number, 'job')} {insertion}" for insertion, number in duplicates.items()
     )
     result = {"enqueued": enqueued, "seconds": seconds, "rate_per_s": per_s, **states}
     session.out.result(
         remarks.added(result, warnings + published.warnings),
-        f"Enqueued {quantity(enqueued, 'job')} in {duration(seconds)} ({rate(per_s)}){held_text}.",
+        f"Enqueued {quantity(enqueued, 'job')} in {duration(seconds)} ({rate(per_s)})"
+        f"{duplicates_text}.",
     )
 
 

@@ -46,16 +46,16 @@ def export(
     if output.lower().endswith((".gz", ".xlsx", ".zip")):
         raise wrong("--output", f"{output} would be plain text", "use .ndjson or .csv, or a pipe")
     form = format_named(format_ or ("csv" if output.lower().endswith(".csv") else "ndjson"))
-    given = with_list(context, read_search(context, search), listed, is_preview=False)
-    if unmatched is not None and not given.has_list:
+    job_filter = with_list(context, read_search(context, search), listed, is_preview=False)
+    if unmatched is not None and not job_filter.has_list:
         raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
 
     async def work(session: Session) -> None:
         databases = session.databases
         async with activity(session.out, "Searching jobs"):
-            jobs = await Export.begin(databases, given, form)
+            jobs = await Export.begin(databases, job_filter, form)
         if unmatched is not None:
-            name = given.args_in["path"] if given.args_in else "job_id"
+            name = job_filter.args_in["path"] if job_filter.args_in else "job_id"
             with written(unmatched, "unmatched") as file:
                 file.write(CSV.head([name]) + CSV.rows([{name: v} for v in jobs.missing], [name]))
         if output == STDIN:
@@ -72,11 +72,13 @@ def export(
                 async for block in jobs.blocks():
                     file.write(block)
                     bar.at(jobs.jobs)
-        is_plain = jobs.jobs and not (given.reads_args or given.tags_none or given.exclude)
+        is_plain = jobs.jobs and not (
+            job_filter.reads_args or job_filter.tags_none or job_filter.exclude
+        )
         warnings = jobs.warnings + (
-            remarks.about_spelling(given)
+            remarks.about_spelling(job_filter)
             if is_plain
-            else await remarks.about(databases, jobs.given)
+            else await remarks.about(databases, jobs.job_filter)
         )
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:

@@ -44,9 +44,11 @@ def jobs_of(
     for line, document in documents:
         try:
             for fields in stored.new_jobs(document):
-                known = fields if isinstance(fields, Copy) else with_known_names(fields, _FIELDS)
-                job = one_job(known, defaults, task_options=task_options)
-                refuse_placeholders(known, job.args_json)
+                normalized = (
+                    fields if isinstance(fields, Copy) else with_known_names(fields, _FIELDS)
+                )
+                job = one_job(normalized, defaults, task_options=task_options)
+                refuse_placeholders(normalized, job.args_json)
                 if on_conflict and "unique_opts" in job.options:
                     job.options["unique_opts"].setdefault("on_conflict", on_conflict)
                 yield job
@@ -68,16 +70,16 @@ def one_job(
         job = one_job(Copy(document, args={}), defaults)  # SQL can enqueue any JSON
         return job._replace(args_json=to_json(with_long_integers(args)))
     # Null means the same as leaving an option out, so it doesn't replace a default.
-    given = {
+    fields = {
         name: value
         for name, value in document.items()
         if name != "args" and (value is not None or name not in _FIELDS)
     }
-    if not isinstance(applies := given.pop("task_options", task_options), bool):
+    if not isinstance(applies := fields.pop("task_options", task_options), bool):
         raise wrong("task_options", f"task_options: expected true or false, got {kind_of(applies)}")
-    if isinstance(unique := given.get("unique_opts"), dict):
-        given["unique_opts"] = with_known_names(unique, UNIQUE_OPTIONS)
-    options = check_options(cast("JobOptions", {**defaults, **given}))
+    if isinstance(unique := fields.get("unique_opts"), dict):
+        fields["unique_opts"] = with_known_names(unique, UNIQUE_OPTIONS)
+    options = check_options(cast("JobOptions", {**defaults, **fields}))
     if "kind" not in options:
         raise wrong(
             "kind", "kind: is required", "set it in this line, or for all lines with --kind"

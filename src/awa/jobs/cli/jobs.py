@@ -86,10 +86,10 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     document["id"] = str(document["id"])
     del document["attempt"], document["max_attempts"]
     document["attempt"] = attempts(job)
-    known = {name: value for name, value in document.items() if value not in (None, {}, ())}
+    fields = {name: value for name, value in document.items() if value not in (None, {}, ())}
     is_omitted = isinstance(args, dict) and "_awa_omitted" in args
     parts: list[RenderableType] = [
-        fields_table(known),
+        fields_table(fields),
         Text("arguments", style="bold"),
         Text("  Too large to show. Add --large-args.") if is_omitted else _json(args),
     ]
@@ -167,20 +167,20 @@ def list_jobs(
     """List jobs, newest first."""
     refuse_repeated(context, "--state", "--kind", "--queue", "--tag")
     options = {"state": state, "kind": kind, "queue": queue, "tag": tag}
-    given = {name: value for name, value in options.items() if value is not None}
+    fields = {name: value for name, value in options.items() if value is not None}
     searched = read_search(context, words).given()
-    if twice := given.keys() & searched.keys():
+    if twice := fields.keys() & searched.keys():
         raise wrong("SEARCH", f"{min(twice)} is in the search and in an option; keep one of them")
-    chosen = with_list(context, JobFilter.parse(searched | given), listed, is_preview=False)
+    chosen = with_list(context, JobFilter.parse(searched | fields), listed, is_preview=False)
     if before_id is not None:
         require_choice(context, allow_all=False)
 
     async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. The search is unfinished."
         async with activity(session.out, "Searching jobs"):
-            wanted = await session.call(operations.resolved, chosen)
+            job_filter = await session.call(operations.resolved, chosen)
             pages = await session.parts(
-                fleet.jobs_for_reader, wanted, limit=limit, before_id=before_id
+                fleet.jobs_for_reader, job_filter, limit=limit, before_id=before_id
             )
         for out, listing in pages:
             _list(context, out, listing, limit)
@@ -245,8 +245,8 @@ async def show(
         if WORKFLOW_KEY in job.metadata:
             session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
     if rule is not None and not session.out.as_json:
-        does = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
-        session.out.warn([f"{rules.in_words(rule)} {does} this job. {rule['why'] or ''}".rstrip()])
+        verb = "holds" if rule["is_held"] or rule["action"] == "hold" else "applies to"
+        session.out.warn([f"{rules.in_words(rule)} {verb} this job. {rule['why'] or ''}".rstrip()])
 
 
 @app.command("cancel")
@@ -271,7 +271,7 @@ def cancel(
     if (job_id is None) is (unique_by is None):
         raise wrong("ID", "pass the job's id, or --unique-by", "awa job cancel 41007")
     opts = unique_opts(unique_by)
-    given = None if args is None else json_value(args, "--args")
+    arguments = None if args is None else json_value(args, "--args")
 
     async def by_id(session: Session) -> None:
         assert job_id is not None
@@ -282,7 +282,7 @@ def cancel(
         session.out.result(result, f"Job {job.id} is {job.state}.")
 
     async def by_key(session: Session) -> None:
-        key = jobs_change.key_of(given, {"kind": kind, "queue": queue, "unique_opts": opts})
+        key = jobs_change.key_of(arguments, {"kind": kind, "queue": queue, "unique_opts": opts})
         for out, job in await session.parts(fleet.cancel_by_unique_key, key):
             out.result(job_document(job), f"Job {job.id} is {job.state}.")
 
@@ -293,10 +293,10 @@ def cancel(
 
 def _either(argument: str | None, option: list[str] | None, name: str) -> str:
     """Return a value that can also be given with the option of `awa bulk`."""
-    given = (option or []) + ([] if argument is None else [argument])
-    if len(given) != 1:
+    values = (option or []) + ([] if argument is None else [argument])
+    if len(values) != 1:
         raise wrong(name, f"expected one value, either after the job's id or with {name}")
-    return given[0]
+    return values[0]
 
 
 @app.command("retry")

@@ -85,8 +85,8 @@ class StoredJobs:
             self._counts["child"] += "_awa_parent" in metadata
             if job["state"] == "completed":
                 metadata = without_checkpoint(metadata)
-            kept = {key: value for key, value in metadata.items() if key not in _HISTORY}
-            new["metadata"] = kept or None
+            copied_metadata = {key: value for key, value in metadata.items() if key not in _HISTORY}
+            new["metadata"] = copied_metadata or None
         return Copy(new, args=job["args"])
 
     def warnings(self) -> list[str]:

@@ -47,8 +47,8 @@ def unique_opts(
 ) -> UniqueOpts | None:
     """Return the unique options, or None if there are none."""
     if not by:
-        for option, given in (("--unique-state", states), ("--on-conflict", on_conflict)):
-            if given:
+        for option, value in (("--unique-state", states), ("--on-conflict", on_conflict)):
+            if value:
                 raise wrong(option, f"{option} requires a unique job", f"add {UNIQUE_BY}")
         return None
     opts: dict[str, Any] = {}

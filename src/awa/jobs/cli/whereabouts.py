@@ -70,18 +70,19 @@ def about_line(job_id: int, where: Row) -> str | None:
     """Return what stops the key of a sequential job, and the next step."""
     line = where.get("line", {})
     if failed := line.get("halted_by"):
-        who = "It" if failed == job_id else f"Job {failed}"
+        subject = "It" if failed == job_id else f"Job {failed}"
         return (
-            f"{who} has failed and halted this concurrency key, so no later job starts.\n"
+            f"{subject} has failed and halted this concurrency key, so no later job starts.\n"
             f"After fixing the cause: awa job retry {failed}\n"
             f"To go on without it: awa job cancel {failed}"
         )
     if stopping := line.get("handler_of"):
         return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
     if retried := line.get("retried"):
-        who = "it" if retried == job_id else f"job {retried}"
+        subject = "it" if retried == job_id else f"job {retried}"
         return (
-            f"Later jobs of this concurrency key wait until {who} has been retried successfully.\n"
+            f"Later jobs of this concurrency key wait until {subject} has been retried "
+            "successfully.\n"
             f"To try it now: awa job retry {retried}\n"
             f"To go on without it: awa job cancel {retried}"
         )

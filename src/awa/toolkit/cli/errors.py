@@ -176,8 +176,8 @@ def _of_usage(error: Any) -> ErrorReport:
 def _nearest(words: str, context: Any) -> str:
     """Suggest the most similar command."""
     unknown = re.fullmatch(r"No such command '(.*)'\.?", words)
-    known = list(getattr(context.command, "commands", ())) if unknown and context else []
-    close = nearest(unknown[1], known) if unknown else None
+    commands = list(getattr(context.command, "commands", ())) if unknown and context else []
+    close = nearest(unknown[1], commands) if unknown else None
     return f" Did you mean {close!r}?" if close else ""
 
 
@@ -215,10 +215,10 @@ def _plain_text(report: ErrorReport) -> str:
 def _write(text: str, *, as_json: bool) -> None:
     """Write to stderr. On a terminal, lines without a command are wrapped."""
     for line in text.split("\n"):
-        shown = line if as_json else respelled(line)
-        if sys.stderr.isatty() and shown == line and not offers_command(line):
-            shown = fill(line, get_terminal_size().columns, break_long_words=False)
-        print(shown, file=sys.stderr)
+        formatted = line if as_json else respelled(line)
+        if sys.stderr.isatty() and formatted == line and not offers_command(line):
+            formatted = fill(line, get_terminal_size().columns, break_long_words=False)
+        print(formatted, file=sys.stderr)
 
 
 def _red(text: str) -> str:

@@ -18,21 +18,25 @@ Cursor = Annotated[str | None, typer.Option(help="The cursor of the next page.")
 
 def with_flags(command: Callable[..., None]) -> Callable[..., None]:
     """Replace each parameter of a command that is a dataclass with an option for each field."""
-    own = inspect.signature(command).parameters
+    declared = inspect.signature(command).parameters
     groups = {
         name: inspect.signature(parameter.annotation).parameters
-        for name, parameter in own.items()
+        for name, parameter in declared.items()
         if isinstance(parameter.annotation, type) and is_dataclass(parameter.annotation)
     }
 
     @wraps(command)
-    def spread(*args: Any, **given: Any) -> None:
+    def spread(*args: Any, **kwargs: Any) -> None:
         for name, fields in groups.items():
-            given[name] = own[name].annotation(**{field: given.pop(field) for field in fields})
-        command(*args, **given)
+            kwargs[name] = declared[name].annotation(
+                **{field: kwargs.pop(field) for field in fields}
+            )
+        command(*args, **kwargs)
 
     parameters = [
-        parameter for name in own for parameter in groups.get(name, {name: own[name]}).values()
+        parameter
+        for name in declared
+        for parameter in groups.get(name, {name: declared[name]}).values()
     ]
     return with_parameters(spread, parameters)
 

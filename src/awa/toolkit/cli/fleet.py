@@ -39,20 +39,20 @@ class FleetOutput:
             out.say(line, style="dim")
 
     def _document(self) -> dict[str, Any]:
-        whole: dict[str, Any] = {"databases": self.documents}
+        combined: dict[str, Any] = {"databases": self.documents}
         for name, document in self.documents.items():
             if "items" in document:
-                items = whole.setdefault("items", [])
+                items = combined.setdefault("items", [])
                 items.extend({"database": name, **row} for row in document.pop("items"))
-        return whole
+        return combined
 
 
 class PartOutput(Output):
     """The output about one database of a fleet. Its sentences begin with the database's name."""
 
-    def __init__(self, whole: FleetOutput, database: str) -> None:
-        super().__init__(as_json=whole.as_json, database=database)
-        self._whole = whole
+    def __init__(self, fleet_out: FleetOutput, database: str) -> None:
+        super().__init__(as_json=fleet_out.as_json, database=database)
+        self._fleet_out = fleet_out
 
     @property
     def label(self) -> str:
@@ -62,7 +62,7 @@ class PartOutput(Output):
         if list(document) == ["progress"]:
             super().json({**document, "database": self.database})
         else:
-            self._whole.documents[str(self.database)] = in_document(document, self._in_database)
+            self._fleet_out.documents[str(self.database)] = in_document(document, self._in_database)
 
     def say(self, words: str, *, style: str | None = None) -> None:
         if words:
@@ -75,15 +75,15 @@ class PartOutput(Output):
     def listing(
         self, rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], *, empty: str
     ) -> None:
-        self._whole.if_empty += empty.splitlines()
+        self._fleet_out.if_empty += empty.splitlines()
         if self.as_json:
             super().listing(rows, columns, empty=empty)
         elif rows:
-            table = self._whole.tables.setdefault(tuple(columns), [])
+            table = self._fleet_out.tables.setdefault(tuple(columns), [])
             table.extend({**row, "database": self.database} for row in rows)
 
     def more(self, option: str, value: object) -> None:
-        self._whole.next_pages.append(f"More: --database {self.database} {option} {value}")
+        self._fleet_out.next_pages.append(f"More: --database {self.database} {option} {value}")
 
 
 def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None:
@@ -92,8 +92,8 @@ def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None
     The rule is that of `Gathered.check`. The output is written already, so the error says which
     databases it covers.
     """
-    done = [name for name in names if name not in errors]
-    failed = Gathered(dict.fromkeys(done), dict(errors)).ignoring(NotFound).errors
+    succeeded = [name for name in names if name not in errors]
+    failed = Gathered(dict.fromkeys(succeeded), dict(errors)).ignoring(NotFound).errors
     if not failed:
         return
     reports = {name: describe(error) for name, error in failed.items()}
@@ -104,8 +104,8 @@ def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None
     for database, report in reports.items():
         affected.setdefault(without_name(report.message, database), []).append(database)
     lines = [f"{', '.join(databases)}: {message}" for message, databases in affected.items()]
-    if done:
-        lines.append(f"The result covers only {', '.join(done)}.")
+    if succeeded:
+        lines.append(f"The result covers only {', '.join(succeeded)}.")
     objects = {name: report.as_error_object()["error"] for name, report in reports.items()}
     details = {"databases": objects}
     hint = first.hint and for_database(first.hint, name)

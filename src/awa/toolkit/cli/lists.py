@@ -72,12 +72,12 @@ class ListFlags:
 
 
 def selection_again(
-    context: typer.Context, given: JobFilter
+    context: typer.Context, job_filter: JobFilter
 ) -> tuple[dict[str, Any] | str, list[str]]:
     """Return the filter (or `@file`) and the options that select the same jobs again, with the
     same limits. A list stays in its file.
     """
-    fields, words = given.to_json(), []
+    fields, words = job_filter.to_json(), []
     for name in ListFlags.__slots__:
         if isinstance(value := context.params.get(name), bool):
             words.append("--accept-near" if value else "--ignore-near")
@@ -97,7 +97,7 @@ def selection_again(
 
 
 def with_list(
-    context: typer.Context, given: JobFilter, flags: ListFlags, *, is_preview: bool = True
+    context: typer.Context, job_filter: JobFilter, flags: ListFlags, *, is_preview: bool = True
 ) -> JobFilter:
     """Return the filter, narrowed to the list that the options name. Raises ValidationError.
 
@@ -105,21 +105,21 @@ def with_list(
     """
     refuse_repeated(context, *(f"--{name.replace('_', '-')}" for name in ListFlags.__slots__))
     if flags.accept_near is not None:
-        if given.near_matches is not None:
+        if job_filter.near_matches is not None:
             raise wrong("--accept-near", "near matches are in the search and in an option")
         near = "accept" if flags.accept_near else "ignore"
-        given = given.model_copy(update={"near_matches": near})
-    if (source := _source(given, flags)) is None:
-        return given
+        job_filter = job_filter.model_copy(update={"near_matches": near})
+    if (source := _source(job_filter, flags)) is None:
+        return job_filter
     file, path = source
-    choices = (flags.column, flags.sheet, flags.totals, given.near_matches)
+    choices = (flags.column, flags.sheet, flags.totals, job_filter.near_matches)
     listed = ListReader(file, path, *choices).read()
     context.meta[_READ] = listed.sentence
     if is_preview:
         Output(as_json=options_of(context).as_json).say(listed.sentence)
     elif not options_of(context).as_json:
         typer.echo(listed.sentence, err=True)
-    return JobFilter.parse(given.given() | listed.filter(path))
+    return JobFilter.parse(job_filter.given() | listed.filter(path))
 
 
 def list_read(context: typer.Context) -> dict[str, str]:
@@ -127,7 +127,7 @@ def list_read(context: typer.Context) -> dict[str, str]:
     return {_READ: context.meta[_READ]} if _READ in context.meta else {}
 
 
-def _source(given: JobFilter, flags: ListFlags) -> tuple[File, str | None] | None:
+def _source(job_filter: JobFilter, flags: ListFlags) -> tuple[File, str | None] | None:
     """Return the file of the list, and the path of its argument unless it has ids."""
     if flags.ids_from is not None and flags.values_from is not None:
         raise wrong("--ids-from", "--ids-from can't be combined with --values-from")
@@ -135,11 +135,11 @@ def _source(given: JobFilter, flags: ListFlags) -> tuple[File, str | None] | Non
         hint = "for example: --values-from orders.csv --arg order_id"
         raise wrong("--arg", "--values-from and --arg must be given together", hint)
     if flags.ids_from is not None:
-        if given.ids is not None or given.ids_in is not None:
+        if job_filter.ids is not None or job_filter.ids_in is not None:
             raise wrong("--ids-from", "--ids-from can't be combined with other ids")
         return File(flags.ids_from, "ids_from"), None
     if flags.values_from is not None:
-        if given.args_in is not None:
+        if job_filter.args_in is not None:
             raise wrong("--values-from", "--values-from can't be combined with another list")
         empty = JobFilter.parse({"args_in": {"path": flags.arg, "values": []}})
         return File(flags.values_from, "values_from"), empty.args_in["path"]

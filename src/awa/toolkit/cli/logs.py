@@ -108,8 +108,9 @@ def format_python_messages(log_format: LogFormat | None) -> None:
 
 def _text_formatter() -> logging.Formatter:
     """Return a formatter that names the process, if it is one of several."""
-    several = current_process().name != SINGLE_PROCESS
-    return _TextFormatter(_TEXT.replace("%(name)s", "%(processName)s %(name)s", int(several)))
+    if current_process().name == SINGLE_PROCESS:
+        return _TextFormatter(_TEXT)
+    return _TextFormatter(_TEXT.replace("%(name)s", "%(processName)s %(name)s"))
 
 
 class _TextFormatter(JobFormatter):
@@ -178,8 +179,8 @@ def _is_new(record: logging.LogRecord) -> bool:
 
 
 def _console_handlers() -> Iterator[logging.Handler]:
-    known = [logging.root, *logging.root.manager.loggerDict.values()]
-    for logger in known:
+    loggers = [logging.root, *logging.root.manager.loggerDict.values()]
+    for logger in loggers:
         if isinstance(logger, logging.Logger):
             yield from filter(_is_console, logger.handlers)
 

@@ -59,7 +59,7 @@ class Options:
 
 def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
     """Return the global options, and the command line without them. `--` ends the search."""
-    given: dict[str, str] = {}
+    values: dict[str, str] = {}
     rest: list[str] = []
     words = iter(arguments)
     for word in words:
@@ -67,21 +67,21 @@ def take_options(arguments: Sequence[str]) -> tuple[Options, list[str]]:
         if word == "--":
             rest += [word, *words]
         elif word in _FLAGS:
-            given[word] = ""
+            values[word] = ""
         elif name in _WITH_VALUE:
             value = value if equals else next(words, "")
             # No database has such a name, so a repeated option is refused instead of ignored.
-            repeated = name == "--database" and given.get(name, value) != value
-            given[name] = f"{given[name]} {value}" if repeated else value
+            repeated = name == "--database" and values.get(name, value) != value
+            values[name] = f"{values[name]} {value}" if repeated else value
         else:  # with a space, the parser doesn't take a search for the option -t
             rest.append(f" {word}" if _NEGATED_TERM.match(word) else word)
-    as_json = "--json" in given or _JSON_LOGS in " ".join(rest).replace("=", " ")
+    as_json = "--json" in values or _JSON_LOGS in " ".join(rest).replace("=", " ")
     return Options(
-        database_url=given.get("--database-url"),
-        database=given.get("--database"),
-        embedded="--embedded" in given,
+        database_url=values.get("--database-url"),
+        database=values.get("--database"),
+        embedded="--embedded" in values,
         as_json=as_json,
-        debug="--debug" in given or bool(os.environ.get(DEBUG_VARIABLE)),
+        debug="--debug" in values or bool(os.environ.get(DEBUG_VARIABLE)),
     ), rest
 
 
@@ -132,9 +132,9 @@ _QUERY_PASSWORD: Final = re.compile(
 )
 
 
-def find_url(given: str | None) -> str:
+def find_url(explicit_url: str | None) -> str:
     """Return the database URL. Raises NoDatabase."""
-    if url := given or _from_environment():
+    if url := explicit_url or _from_environment():
         return checked(url)
     if not (url := _from_context_file()):
         raise no_database()

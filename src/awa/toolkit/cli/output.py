@@ -188,22 +188,22 @@ class Output:
         """Return a text with its commands as the reader has to type them."""
         return respelled(self._in_database(words))
 
-    def _copyable(self, shown: RenderableType) -> RenderableType:
+    def _copyable(self, renderable: RenderableType) -> RenderableType:
         """Complete the commands in lines of text. Tables hold data, so they stay as they are."""
-        match shown:
-            case Text() if offers_command(shown.plain):
-                words = self._as_typed(shown.plain)
-                return Text(words, shown.style, no_wrap=True, overflow="ignore")
-            case Text() if (words := self._as_typed(shown.plain)) != shown.plain:
-                return Text(words, shown.style)
+        match renderable:
+            case Text() if offers_command(renderable.plain):
+                words = self._as_typed(renderable.plain)
+                return Text(words, renderable.style, no_wrap=True, overflow="ignore")
+            case Text() if (words := self._as_typed(renderable.plain)) != renderable.plain:
+                return Text(words, renderable.style)
             case Group():
-                shown.renderables[:] = map(self._copyable, shown.renderables)
+                renderable.renderables[:] = map(self._copyable, renderable.renderables)
             case Padding(renderable=Text() as text) if offers_command(text.plain):
                 # Padding would crop a long line.
-                return self._copyable(Text(indent(text.plain, " " * shown.left), text.style))
+                return self._copyable(Text(indent(text.plain, " " * renderable.left), text.style))
             case Padding():
-                shown.renderable = self._copyable(shown.renderable)
-        return shown
+                renderable.renderable = self._copyable(renderable.renderable)
+        return renderable
 
 
 def rows_table(
@@ -238,16 +238,16 @@ def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: i
     ]
     elastic = [index for index, column in enumerate(columns) if column.elastic]
     rigid = sum(need for index, need in enumerate(needs) if index not in elastic)
-    left = width - rigid - (len(columns) - 1) * GAP_WIDTH
+    free_width = width - rigid - (len(columns) - 1) * GAP_WIDTH
     for index in reversed(elastic):
         if columns[index].minor:
-            available = left - sum(needs[other] for other in elastic if other != index)
+            available = free_width - sum(needs[other] for other in elastic if other != index)
             needs[index] = min(needs[index], max(available, ELASTIC_MIN_WIDTH))
     # Starting with the narrowest, because wider columns can use what it leaves.
     for rank, index in enumerate(sorted(elastic, key=needs.__getitem__)):
-        share = max(left // (len(elastic) - rank), ELASTIC_MIN_WIDTH)
+        share = max(free_width // (len(elastic) - rank), ELASTIC_MIN_WIDTH)
         needs[index] = min(needs[index], share)
-        left -= needs[index]
+        free_width -= needs[index]
     return needs
 
 

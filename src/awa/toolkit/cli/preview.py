@@ -38,10 +38,10 @@ def breakdown_lines(breakdown: Mapping[str, Any]) -> list[RenderableType]:
             continue
         pairs = sorted(values.items(), key=lambda pair: (-pair[1], pair[0]))
         most = len(pairs) if dimension == "database" else BREAKDOWN_VALUES
-        shown = [f"{value}: {count:,}" for value, count in pairs[:most]]
+        labels = [f"{value}: {count:,}" for value, count in pairs[:most]]
         if len(pairs) > most:
-            shown.append(f"and {len(pairs) - BREAKDOWN_VALUES} more")
-        table.add_row(f"by {dimension}", Text(", ".join(shown)))
+            labels.append(f"and {len(pairs) - BREAKDOWN_VALUES} more")
+        table.add_row(f"by {dimension}", Text(", ".join(labels)))
     return [table] if table.row_count else []
 
 
@@ -69,9 +69,9 @@ def _old_and_new(
     jobs: Sequence[dict[str, Any]], columns: Sequence[Column]
 ) -> tuple[list[dict[str, Any]], tuple[Column, ...]]:
     """Show both values in each column that changes, and add such columns if they are missing."""
-    known = {column.key for column in columns}
+    column_keys = {column.key for column in columns}
     added = dict.fromkeys(
-        (name for job in jobs for name in job["changed"] if name not in known), ""
+        (name for job in jobs for name in job["changed"] if name not in column_keys), ""
     )
     rows = [
         job | added | {name: " -> ".join(values) for name, values in job["changed"].items()}
@@ -86,12 +86,12 @@ def _beside_kept(
     """Put the job that is kept below each duplicate. Most values appear only if they differ."""
     pairs = [(_compared(job, "cancel"), _compared(job | job["kept"], "keep")) for job in duplicates]
     differing = {key for job, kept in pairs for key in _IF_DIFFERENT if job[key] != kept[key]}
-    shown = [
+    visible = [
         column
         for column in (_FATE_COLUMN, *columns, *_COMPARED_COLUMNS)
         if column.key not in _IF_DIFFERENT - differing
     ]
-    return [job for pair in pairs for job in pair], tuple(shown)
+    return [job for pair in pairs for job in pair], tuple(visible)
 
 
 def _compared(job: dict[str, Any], fate: str) -> dict[str, Any]:

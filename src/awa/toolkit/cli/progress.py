@@ -87,19 +87,19 @@ class Bar:
             self._next = now + self._every_s
             self._write(done, label or self._label, facts)
 
-    def _draw(self, drawing: Progress, done: int, doing: str) -> None:
+    def _draw(self, drawing: Progress, done: int, label: str) -> None:
         ended = done == self._total
         drawing.update(
             drawing.task_ids[0],
-            description=doing,
+            description=label,
             completed=done,
             total=self._total,
             rate=self._rate.average_per_second() if ended else self._rate.per_second(),
             left=self._rate.left_s(done, self._total),
         )
 
-    def _write(self, done: int, doing: str, facts: dict[str, Any]) -> None:
-        per_s, left = self._rate.per_second(), self._rate.left_s(done, self._total)
+    def _write(self, done: int, label: str, facts: dict[str, Any]) -> None:
+        per_s, remaining_s = self._rate.per_second(), self._rate.left_s(done, self._total)
         if self._out.as_json:
             line = {
                 "label": self._label,
@@ -107,16 +107,18 @@ class Bar:
                 "total": self._total,
                 "unit": self._unit,
                 "rate_per_s": round(per_s, 1),
-                "left_s": None if left is None else round(left),
+                "left_s": None if remaining_s is None else round(remaining_s),
                 **facts,
             }
             self._out.json({"progress": line})
         elif self._total is None and not done:
-            self._out.say(f"  {doing}")
+            self._out.say(f"  {label}")
         else:
             total = "" if self._total is None else f" of {self._total:,}"
-            words = f"  {doing}: {done:,}{total} {self._unit}, {rate(per_s)}"
-            self._out.say(words + ("" if left is None else f", {format_span(left)} left"))
+            words = f"  {label}: {done:,}{total} {self._unit}, {rate(per_s)}"
+            self._out.say(
+                words + ("" if remaining_s is None else f", {format_span(remaining_s)} left")
+            )
 
 
 class _Figures(ProgressColumn):
@@ -132,12 +134,12 @@ class _Figures(ProgressColumn):
         if task.total is None and not task.completed:
             return Text("")
         total = "" if task.total is None else f" of {task.total:,.0f}"
-        left: float | None = task.fields["left"]
+        remaining_s: float | None = task.fields["left"]
         if task.finished:
             elapsed = task.finished_time or task.elapsed or 0.0
             tail = f"in {duration(elapsed)}"
         else:
-            tail = f"{format_span(left)} left" if left is not None else ""
+            tail = f"{format_span(remaining_s)} left" if remaining_s is not None else ""
         return Text(
             f"{task.completed:,.0f}{total} {self._unit} {rate(task.fields['rate']):>9} {tail:>14}"
         )

@@ -57,7 +57,8 @@ def complete_search(incomplete: str) -> list[str]:
         ]
     earlier, space, term = incomplete.rpartition(" ")
     name, colon, _ = term.partition(":")
-    fields = [f"{'-' * term.startswith('-')}{field}:" for field in FIELD_MEANINGS]
+    negation = "-" if term.startswith("-") else ""
+    fields = [f"{negation}{field}:" for field in FIELD_MEANINGS]
     terms = [f"{name}:{value}" for value in _values(name)] if colon else fields
     return [earlier + space + candidate for candidate in terms if candidate.startswith(term)]
 
@@ -111,9 +112,9 @@ def read_search(context: typer.Context, words: list[str] | None) -> JobFilter:
     if len(words) > 1 and any(" " in word.strip() for word in words):
         hint = """put the whole search in single quotes: 'queue:email error:"timed out"'"""
         raise wrong("SEARCH", "the search is partly quoted, so its terms are unclear", hint)
-    found = search.parse(" ".join(words), now=datetime.now(UTC))
-    warnings = found.warnings(zone=None)
+    parsed = search.parse(" ".join(words), now=datetime.now(UTC))
+    warnings = parsed.warnings(zone=None)
     context.call_on_close(partial(about_input.reset, about_input.set(warnings)))
     for warning in () if options_of(context).as_json else warnings:
         typer.secho(warning, err=True, fg="yellow")  # an export may be writing to stdout
-    return found.filter
+    return parsed.filter

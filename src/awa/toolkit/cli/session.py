@@ -106,9 +106,11 @@ class Session(Generic[C]):
         async with self.target() as target:
             result = await service(target, *args, **kwargs)
         if isinstance(result, dict) and "unreachable" in result:
-            self.errors = {name: DatabaseError(why) for name, why in result["unreachable"].items()}
-        for name, why in result.unreachable.items() if isinstance(result, Listed) else ():
-            self.errors.setdefault(name, DatabaseError(why))
+            self.errors = {
+                name: DatabaseError(reason) for name, reason in result["unreachable"].items()
+            }
+        for name, reason in result.unreachable.items() if isinstance(result, Listed) else ():
+            self.errors.setdefault(name, DatabaseError(reason))
         return result
 
     async def parts(
@@ -166,10 +168,10 @@ def run_in_turn(
 def in_session(work: Callable[Concatenate[Session, ...], Awaitable[None]]) -> Callable[..., None]:
     """Make a command of a coroutine function, if nothing must be checked before connecting."""
 
-    def command(context: typer.Context, **given: Any) -> None:
-        run(context, partial(work, **given))
+    def command(context: typer.Context, **kwargs: Any) -> None:
+        run(context, partial(work, **kwargs))
 
-    context, _given = inspect.signature(command).parameters.values()
+    context, _kwargs = inspect.signature(command).parameters.values()
     _session, *options = inspect.signature(work).parameters.values()
     return with_parameters(wraps(work)(command), [context, *options])
 
@@ -260,7 +262,9 @@ async def _checked(session: Session) -> AsyncIterator[list[str]]:
     """Check a fleet's schemas, yield the usable databases, and write their lists at the end."""
     databases = session.databases
     checked = await gather(databases, lambda _, conn: _check_schema(conn))
-    down = {name: retried_later(databases[name], why) for name, why in checked.reasons.items()}
+    down = {
+        name: retried_later(databases[name], reason) for name, reason in checked.reasons.items()
+    }
     session.fleet, session.errors = {**databases, **down}, checked.errors
     session.fleet_out = FleetOutput(as_json=session.out.as_json)
     with _as_role(is_viewer=any(checked.results.values())):  # also while the lists are written

@@ -62,10 +62,10 @@ class Stop:
         """Show the message. From now on, a signal is a second request."""
         self._timer = None
         loop = asyncio.get_running_loop()
-        for each in _SIGNALS:
-            loop.remove_signal_handler(each)
+        for number in _SIGNALS:
+            loop.remove_signal_handler(number)
             if self._end_now is not None:
-                loop.add_signal_handler(each, self._handle_second, each)
+                loop.add_signal_handler(number, self._handle_second, number)
         # Rich exits if the reader of the output is gone, which would cut the shutdown short.
         with contextlib.suppress(BrokenPipeError, SystemExit):
             self._out.say(f"\n{self._words}" if self._out.is_terminal else self._words)

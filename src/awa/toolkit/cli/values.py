@@ -31,12 +31,12 @@ _IDS_HINT: Final = 'to select jobs by their ids, write {"ids": [1, 2]}'
 
 
 def checked_object(
-    text: str, option: str, known: Collection[str], check: Callable[[dict[str, Any]], T]
+    text: str, option: str, field_names: Collection[str], check: Callable[[dict[str, Any]], T]
 ) -> T:
-    """Read a JSON object whose keys are `known`, and check it. Errors name its file."""
-    given = json_object(text, option)
+    """Read a JSON object whose keys are `field_names`, and check it. Errors name its file."""
+    document = json_object(text, option)
     try:
-        return check(with_known_names(given, known))
+        return check(with_known_names(document, field_names))
     except ValidationError as error:
         file = _file_of(text, option)
         raise error if file is None else file.blamed(error) from None
@@ -147,10 +147,10 @@ def queue_spec(text: str) -> dict[str, Any]:
     A name may contain colons. Options follow the last one, if it is followed by the name of an
     option.
     """
-    given, colon, tail = text.rpartition(":")
+    head, colon, tail = text.rpartition(":")
     if not colon or tail.partition("=")[0].strip() not in _QUEUE_OPTIONS:
-        given, tail = text, ""
-    name, equals, width = given.partition("=")
+        head, tail = text, ""
+    name, equals, width = head.partition("=")
     spec: dict[str, Any] = {"queue": name}
     if equals:
         if not width.isdecimal() or int(width) < 1:
@@ -173,9 +173,11 @@ _QUEUE_OPTIONS = {
 
 def _queue_option(text: str, option: str, value: str) -> dict[str, Any]:
     if option not in _QUEUE_OPTIONS:
-        known = ", ".join(_QUEUE_OPTIONS)
+        choices = ", ".join(_QUEUE_OPTIONS)
         message = f"--queue is {text!r}; {option!r} is not an option of a queue"
-        raise wrong("--queue", message, f"expected one of {known}, such as --queue email:weight=3")
+        raise wrong(
+            "--queue", message, f"expected one of {choices}, such as --queue email:weight=3"
+        )
     if option == "deadline" and (length := duration(value)):
         return {_QUEUE_OPTIONS[option]: length.total_seconds()}
     try:

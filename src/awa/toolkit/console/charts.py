@@ -45,10 +45,10 @@ def since_known(series: Sequence[Row], column: str, least: int = 15) -> Sequence
 
 def sparkline(values: Values, *, label: str, colour: str = "c1") -> Markup:
     """Draw a small line without a scale. `label` describes it for screen readers."""
-    known = [value for value in values if value is not None]
-    if not known:
+    numbers = [value for value in values if value is not None]
+    if not numbers:
         return Markup("")
-    top = max(known) or 1
+    top = max(numbers) or 1
     body = _shape(values, top, 28, inset=2)
     return Markup(
         '<span class="spark plot"><svg class="{}" viewBox="0 0 600 28" preserveAspectRatio="none" '
@@ -68,8 +68,8 @@ def area(
     """Draw lines with filled areas over time, a scale from zero, and the values of each column on
     hover. `marks` are events of the timeline.
     """
-    known = [value for line in series for value in line.values if value is not None]
-    top = axis_top(max(known, default=0))
+    numbers = [value for line in series for value in line.values if value is not None]
+    top = axis_top(max(numbers, default=0))
     lines = Markup("").join(
         Markup('<g class="{}">{}</g>').format(line.colour, _shape(line.values, top, HEIGHT))
         for line in series

@@ -58,8 +58,8 @@ def switch_url(request: Request, name: str | None) -> str:
     path = route_path(request.scope)
     lists = [page for _, page, _ in PAGES]
     if request.method == "GET" and path in (*lists, "/operations/new", "/rules/new"):
-        kept = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
-        return database_url(request, name, path + (f"?{urlencode(kept)}" if kept else ""))
+        query = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
+        return database_url(request, name, path + (f"?{urlencode(query)}" if query else ""))
     above = max(
         (page for page in lists if path.startswith(page.removesuffix("s"))), key=len, default="/"
     )
@@ -68,8 +68,8 @@ def switch_url(request: Request, name: str | None) -> str:
 
 def sort_url(request: Request, sort: str) -> str:
     """Return the link to the first page of the current list in another order."""
-    kept = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
-    return f"{request.url.path}?{urlencode({**kept, 'sort': sort})}"
+    query = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
+    return f"{request.url.path}?{urlencode({**query, 'sort': sort})}"
 
 
 def job_url(request: Request, job_id: int, **query: object) -> str:

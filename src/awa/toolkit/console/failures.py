@@ -41,12 +41,12 @@ async def recent_causes(
 
 
 async def example_error(
-    target: Target, given: JobFilter | None, job_ids: Sequence[int] = ()
+    target: Target, job_filter: JobFilter | None, job_ids: Sequence[int] = ()
 ) -> str | None:
     """Return a message to show instead of the filter's fingerprint, if it has one."""
-    if given is None or given.error_fingerprint is None:
+    if job_filter is None or job_filter.error_fingerprint is None:
         return None
-    examples = await each(target, lambda conn: example(conn, given, job_ids))
+    examples = await each(target, lambda conn: example(conn, job_filter, job_ids))
     return next(filter(None, examples.values()), None)
 
 

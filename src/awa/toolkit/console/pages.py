@@ -94,12 +94,12 @@ def error_page(request: Request, error: Exception) -> Response:
     """Return the page for an error, with the message, status and headers of the API."""
     response = errors.response_to(request, error)
     error = orjson.loads(bytes(response.body))["error"]
-    kept = {name: value for name, value in response.headers.items() if name in _ERROR_HEADERS}
+    headers = {name: value for name, value in response.headers.items() if name in _ERROR_HEADERS}
     return render(
         request,
         "error.html",
         status=response.status_code,
-        headers=kept,
+        headers=headers,
         status_code=response.status_code,
         error=error,
         again=again(request),

@@ -132,11 +132,11 @@ def ago(at: datetime | None, now: datetime, *, style: str = "relative") -> Marku
         return formatting.DASH
     exact = exact_instant(at)
     if style == "relative":
-        shown, kind = relative(at, now), ' data-relative=""'
+        text, kind = relative(at, now), ' data-relative=""'
     else:
-        shown, kind = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC", ""
+        text, kind = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC", ""
     return Markup('<time datetime="{}" title="{}"{}>{}</time>').format(
-        at.astimezone(UTC).isoformat(), exact, Markup(kind), shown
+        at.astimezone(UTC).isoformat(), exact, Markup(kind), text
     )
 
 
@@ -146,8 +146,8 @@ def time_of_day(in_s: float) -> Markup | str:
         return "more than a year from now"
     now = datetime.now(UTC)
     at = (now + timedelta(seconds=in_s + 59)).replace(second=0, microsecond=0)
-    shown = formatting.with_zone(at, "%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
-    return Markup('<time datetime="{}">{}</time>').format(at.isoformat(), shown)
+    text = formatting.with_zone(at, "%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
+    return Markup('<time datetime="{}">{}</time>').format(at.isoformat(), text)
 
 
 def relative(at: datetime, now: datetime) -> str:
@@ -163,10 +163,10 @@ def relative(at: datetime, now: datetime) -> str:
 
 def broken(text: str) -> Markup:
     """Allow line breaks in a long name after `/`, `_` and `.`, without changing copied text."""
-    shown = str(escape(text))
+    html = str(escape(text))
     for seam in "/_.":
-        shown = shown.replace(seam, f"{seam}<wbr>")
-    return Markup(shown)
+        html = html.replace(seam, f"{seam}<wbr>")
+    return Markup(html)
 
 
 def sentence(text: str) -> str:
@@ -248,7 +248,7 @@ def render(
     *,
     status: int = 200,
     headers: Mapping[str, str] | None = None,
-    **given: Any,
+    **variables: Any,
 ) -> HTMLResponse:
     """Return the page of a template with its variables.
 
@@ -257,20 +257,20 @@ def render(
     """
     cookie = "" if "part" in request.query_params else request.cookies.get(COOKIE, "")
     notice = unquote(cookie)[:TEXT_MAX_CHARS] or None
-    body = fragment(request, template, done=notice, **given)
+    body = fragment(request, template, done=notice, **variables)
     response = HTMLResponse(body, status, headers={**PAGE_HEADERS, **(headers or {})})
     if notice:
         response.delete_cookie(COOKIE, path=database_url(request, None, "/"))
     return response
 
 
-def fragment(request: Request, template: str, **given: Any) -> str:
+def fragment(request: Request, template: str, **variables: Any) -> str:
     """Render a template to text, for event streams."""
-    given = {
+    variables = {
         name: shown_to(request, value) if isinstance(value, dict | list) else value
-        for name, value in given.items()
+        for name, value in variables.items()
     }
-    return environment().get_template(template).render({**page_context(request), **given})
+    return environment().get_template(template).render({**page_context(request), **variables})
 
 
 @cache
@@ -278,7 +278,7 @@ def environment() -> Environment:
     """Load shared templates by their path, and those of a feature as `feature/name.html`."""
     features = {path.parent.name: FileSystemLoader(path) for path in _PACKAGE.glob("*/templates")}
     shared = FileSystemLoader(Path(__file__).with_name("templates"))
-    made = Environment(
+    jinja = Environment(
         loader=ChoiceLoader([shared, PrefixLoader(features)]),
         autoescape=True,
         undefined=StrictUndefined,
@@ -286,6 +286,6 @@ def environment() -> Environment:
         lstrip_blocks=True,
         auto_reload=False,
     )
-    made.filters.update(FILTERS)
-    made.globals["icon"] = _DRAWN.__getitem__
-    return made
+    jinja.filters.update(FILTERS)
+    jinja.globals["icon"] = _DRAWN.__getitem__
+    return jinja

@@ -27,9 +27,9 @@ def sorted_by(rows: Iterable[Row], sort: str, columns: Iterable[tuple[str, ...]]
     if not path or not any(key.removeprefix("-") == path for _, key, *_ in columns):
         return list(rows)
     pairs = [(_value(row, path), row) for row in rows]
-    known = [pair for pair in pairs if pair[0] is not None]
-    known.sort(key=lambda pair: pair[0], reverse=sort != path)
-    return [row for _, row in known] + [row for value, row in pairs if value is None]
+    sortable = [pair for pair in pairs if pair[0] is not None]
+    sortable.sort(key=lambda pair: pair[0], reverse=sort != path)
+    return [row for _, row in sortable] + [row for value, row in pairs if value is None]
 
 
 def _value(value: Any, path: str) -> Any:

@@ -130,8 +130,8 @@ class ServerContext:
 
 def served(request: Request) -> ServerContext:
     """Return the context of the request's database, or of the fleet if it is about all."""
-    whole, name = site(request), getattr(request.state, "awa_database", None)
-    return whole.members.get(name or "", whole)
+    context, name = site(request), getattr(request.state, "awa_database", None)
+    return context.members.get(name or "", context)
 
 
 def site(request: Request) -> ServerContext:
@@ -219,11 +219,11 @@ async def _while_connected(request: Request, conn: Connection) -> AsyncIterator[
     ended = asyncio.Event()
 
     async def watch() -> bool:
-        gone = False
+        is_disconnected = False
         while not await wait(ended, DISCONNECT_CHECK_S):
-            if gone := await request.is_disconnected():
+            if is_disconnected := await request.is_disconnected():
                 await conn.cancel_safe(timeout=CONNECTION_WAIT_S)
-        return gone
+        return is_disconnected
 
     watcher = asyncio.create_task(watch())
     try:
@@ -276,7 +276,7 @@ def _digest(data: bytes) -> str:
 
 
 def _matches_etag(request: Request, tag: str) -> bool:
-    given = request.headers.get("if-none-match", "")
-    return given.strip() == "*" or tag.removeprefix("W/") in (
-        tag.strip().removeprefix("W/") for tag in given.split(",")
+    header = request.headers.get("if-none-match", "")
+    return header.strip() == "*" or tag.removeprefix("W/") in (
+        tag.strip().removeprefix("W/") for tag in header.split(",")
     )

@@ -129,11 +129,11 @@ def problem(
 ) -> Response:
     """Build an error response."""
     short = partial(shortened, max_chars=TEXT_MAX_CHARS)  # they may repeat what the client has sent
-    shown = [
+    field_errors = [
         {"field": short(problem.field), "message": short(problem.message)}
         for problem in fields[:FIELDS_MAX]
     ]
-    error: dict[str, Any] = {"code": code, "message": short(message), "fields": shown}
+    error: dict[str, Any] = {"code": code, "message": short(message), "fields": field_errors}
     if hint:
         error["hint"] = hint
     if details:

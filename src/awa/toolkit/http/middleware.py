@@ -112,10 +112,10 @@ def _note(scope: Scope, status: int | None, seconds: float, limit: LogLimit) -> 
     name = "-" if caller is ANONYMOUS else caller.actor.name
     remark = f", refused, from {peer_of(HTTPConnection(scope))}" if status in _REFUSED else ""
     if caller is ANONYMOUS or status is None or status >= 400:
-        left = limit.left(f"{name} {status}")
-        if left < 0:
+        lines_left = limit.left(f"{name} {status}")
+        if lines_left < 0:
             return
-        if left == 0:
+        if lines_left == 0:
             remark += "; similar requests aren't logged for up to a minute"
     log.log(
         logging.WARNING if status in _REFUSED else logging.INFO,

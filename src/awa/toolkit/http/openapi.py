@@ -94,12 +94,12 @@ Reason = Annotated[ReasonBody, Body()]
 NO_REASON = ReasonBody()
 
 
-def page_of(name: str, row: dict[str, Any], what: str) -> type[BaseModel]:
+def page_of(name: str, row: dict[str, Any], description: str) -> type[BaseModel]:
     """Return the model of a page whose rows look like an example."""
     page: type[BaseModel] = create_model(
         name,
         __config__=shown({"items": [row], "next_cursor": None}),
-        __doc__=what,
+        __doc__=description,
         __module__=__name__,
         items=(list[dict[str, Any]], ...),
         next_cursor=(str | None, ...),
@@ -159,15 +159,15 @@ def problems(*statuses: int) -> dict[int | str, dict[str, Any]]:
 AUTHORIZED = problems(401, 403, 422, 429, 503)
 
 
-def example(shown: Any) -> dict[int | str, dict[str, Any]]:
+def example(body: Any) -> dict[int | str, dict[str, Any]]:
     """Return an example for the response of a route without a model."""
-    return {200: {"content": {"application/json": {"example": shown}}}}
+    return {200: {"content": {"application/json": {"example": body}}}}
 
 
-def as_text(media_type: str, shown: str, what: str) -> dict[int | str, dict[str, Any]]:
+def as_text(media_type: str, body: str, description: str) -> dict[int | str, dict[str, Any]]:
     """Return the description of a response that isn't JSON, with an example."""
-    content = {media_type: {"schema": {"type": "string"}, "example": shown}}
-    return {200: {"content": content, "description": what}}
+    content = {media_type: {"schema": {"type": "string"}, "example": body}}
+    return {200: {"content": content, "description": description}}
 
 
 def like(row: dict[str, Any], *statuses: int) -> dict[str, Any]:
@@ -204,9 +204,9 @@ def _complete(app: FastAPI, schema: dict[str, Any]) -> None:
     """Restore nulls in examples, which FastAPI removes, and add the errors about bodies."""
     for model in _models(BaseModel):
         extra = model.model_config.get("json_schema_extra")
-        shown = schema["components"]["schemas"].get(model.__name__)
-        if shown is not None and isinstance(extra, dict) and "examples" in extra:
-            shown["examples"] = extra["examples"]
+        model_schema = schema["components"]["schemas"].get(model.__name__)
+        if model_schema is not None and isinstance(extra, dict) and "examples" in extra:
+            model_schema["examples"] = extra["examples"]
     for route in all_routes(app):
         if isinstance(route, APIRoute) and route.include_in_schema:
             for method in route.methods or ():

@@ -37,25 +37,30 @@ def local_path(request: HTTPConnection, path: str) -> str:
     return root_path(request) + path
 
 
-def safe_next(request: HTTPConnection, given: str | None) -> str:
-    """Return the page after a login: `given` if it is a path of this application, or else "/".
+def safe_next(request: HTTPConnection, next_path: str | None) -> str:
+    """Return the page after a login: `next_path` if it is a path of this application, or else "/".
 
     Rejects backslashes, tabs and line breaks, because browsers interpret them, and everything that
     could be another host.
     """
     fallback = local_path(request, "/")
-    if given is None or len(given) > NEXT_MAX_CHARS or not given.isprintable() or "\\" in given:
+    if (
+        next_path is None
+        or len(next_path) > NEXT_MAX_CHARS
+        or not next_path.isprintable()
+        or "\\" in next_path
+    ):
         return fallback
-    if given.startswith("//"):
+    if next_path.startswith("//"):
         return fallback  # another host, which urlsplit doesn't recognize after three slashes
     root = root_path(request)
     try:
-        parts = urlsplit(given)
+        parts = urlsplit(next_path)
     except ValueError:
         return fallback
     if parts.scheme or parts.netloc or not parts.path.startswith(f"{root}/"):
         return fallback
-    return fallback if ".." in parts.path.split("/") else given
+    return fallback if ".." in parts.path.split("/") else next_path
 
 
 class BelowPath:

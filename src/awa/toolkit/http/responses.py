@@ -23,7 +23,7 @@ def page_response(request: Request, page: tuple[Sequence[Any], str | None]) -> R
 
 
 def downloads(
-    router: APIRouter, path: str, what: str, examples: Mapping[Format, str], *errors: int
+    router: APIRouter, path: str, description: str, examples: Mapping[Format, str], *errors: int
 ) -> Callable[[Callable[..., Any]], None]:
     """Serve an endpoint at `path` with the suffix of each format. It calls `format_of`."""
 
@@ -36,7 +36,7 @@ def downloads(
                 summary=f"{path.rpartition('/')[2].capitalize()} as {form.suffix.upper()}",
                 description=f"{getdoc(endpoint)}{_FORMULAS if form is CSV else ''}",
                 response_class=Response,
-                responses=problems(*errors) | as_text(media_type, example, what),
+                responses=problems(*errors) | as_text(media_type, example, description),
             )(endpoint)
 
     return add

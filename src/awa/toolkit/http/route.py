@@ -45,13 +45,13 @@ class GuardedRoute(APIRoute):
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         handle = super().get_route_handler()
         right = right_of(self.endpoint)
-        known = query_names(self)
+        accepted = query_names(self)
         is_of_job = self.endpoint.__annotations__.get("id") == JobId
         model = body_model(self)
 
         async def guarded(request: Request) -> Response:
             await admit(request, right)
-            _refuse_unknown_query(request, known)
+            _refuse_unknown_query(request, accepted)
             if is_of_job and served(request).members:
                 await select_job(request, job_number(request.path_params["id"]))
             if request.method == "GET":
@@ -74,9 +74,9 @@ def _hiding_secrets(endpoint: Callable[..., Any]) -> Callable[..., Any]:
         return endpoint
 
     @wraps(endpoint)
-    async def hiding(**given: Any) -> Any:
-        document = await endpoint(**given)
-        return shown_to(given["request"], document) if "request" in given else document
+    async def hiding(**kwargs: Any) -> Any:
+        document = await endpoint(**kwargs)
+        return shown_to(kwargs["request"], document) if "request" in kwargs else document
 
     vars(hiding)["hides_secrets"] = True
     return hiding
@@ -136,12 +136,14 @@ def _parse(body: bytes, model: type[BaseModel] | None, is_foreign: bool) -> Any:
         raise invalid_fields("request", problems) from None
 
 
-def _refuse_unknown_query(request: Request, known: list[str]) -> None:
+def _refuse_unknown_query(request: Request, accepted: list[str]) -> None:
     pairs = request.query_params.multi_items()
-    seen = [name for name, _ in pairs]
-    unknown = [name for name in dict.fromkeys(seen) if name not in known]
-    problems = [_unknown(name, known) for name in unknown[:PROBLEMS_MAX_COUNT]]
-    problems += [FieldProblem(name, "is given twice") for name in known if seen.count(name) > 1]
+    received = [name for name, _ in pairs]
+    unknown = [name for name in dict.fromkeys(received) if name not in accepted]
+    problems = [_unknown(name, accepted) for name in unknown[:PROBLEMS_MAX_COUNT]]
+    problems += [
+        FieldProblem(name, "is given twice") for name in accepted if received.count(name) > 1
+    ]
     problems += [
         FieldProblem(name, "contains a NUL character") for name, value in pairs if "\0" in value
     ]
@@ -149,10 +151,10 @@ def _refuse_unknown_query(request: Request, known: list[str]) -> None:
         raise invalid_fields("query", problems)
 
 
-def _unknown(name: str, known: list[str]) -> FieldProblem:
-    if not known:
+def _unknown(name: str, accepted: list[str]) -> FieldProblem:
+    if not accepted:
         return FieldProblem(name, "no query parameters are supported")
-    return unknown_field(name, known)
+    return unknown_field(name, accepted)
 
 
 def _require_json(request: Request) -> None:
@@ -176,10 +178,10 @@ def _field_names(model: type[BaseModel]) -> list[str]:
     return names
 
 
-def _refuse_unknown_fields(value: dict[str, Any], known: list[str]) -> None:
-    unknown = [name for name in value if name not in known][:PROBLEMS_MAX_COUNT]
+def _refuse_unknown_fields(value: dict[str, Any], accepted: list[str]) -> None:
+    unknown = [name for name in value if name not in accepted][:PROBLEMS_MAX_COUNT]
     if unknown:
-        raise invalid_fields("request", [unknown_field(name, known) for name in unknown])
+        raise invalid_fields("request", [unknown_field(name, accepted) for name in unknown])
 
 
 def _refuse_countless_values(value: Any) -> None:

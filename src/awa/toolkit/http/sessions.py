@@ -109,8 +109,8 @@ async def _find_stored(context: ServerContext, digest: bytes) -> Row | None:
     """Return the session if a database has it, and none has recorded its logout."""
 
     async def find(conn: Connection) -> list[Row | None]:
-        wanted = digest, _logout_marker(digest)
-        return [await run.row(conn, "http/find_session", {"digest": digest}) for digest in wanted]
+        digests = digest, _logout_marker(digest)
+        return [await run.row(conn, "http/find_session", {"digest": digest}) for digest in digests]
 
     databases = databases_of(context, lambda member: member.reading(Use.SESSION), {})
     sessions, markers = zip(*(await each(databases, find)).values(), strict=True)

@@ -86,7 +86,7 @@ class Shares:
         """Take a place in each share. Raises TooMany if one doesn't become free in time."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + (DOWNLOAD_WAIT_MAX_S if IS_DOWNLOADING.get() else WAIT_MAX_S)
-        with ExitStack() as taken:
+        with ExitStack() as stack:
             for share in shares:
                 places = self._places.setdefault(share, asyncio.Semaphore(max(1, share.places)))
                 if self.waiting[share] >= WAITING_MAX_REQUESTS:
@@ -99,7 +99,7 @@ class Shares:
                     raise _too_many(share) from None
                 finally:
                     self.waiting[share] -= 1
-                taken.callback(self._release, share, loop.time())
+                stack.callback(self._release, share, loop.time())
             yield
 
     def _release(self, share: Share, taken_at: float) -> None:

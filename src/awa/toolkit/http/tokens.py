@@ -199,5 +199,5 @@ def _check_together(tokens: list[Token], source: str) -> None:
             raise _refuse(source, f"{holders[token.digest]!r} and {name!r} share one token")
 
 
-def _refuse(where: str, why: str) -> ValidationError:
-    return ValidationError(f"{where}: {why}", fields=(FieldProblem(where, why),))
+def _refuse(where: str, reason: str) -> ValidationError:
+    return ValidationError(f"{where}: {reason}", fields=(FieldProblem(where, reason),))

@@ -10,8 +10,8 @@ export const on = (target, type, listener, options) => {
 // Listen on the document, so that replaced elements need no new listeners.
 export const onAny = (type, selector, listener) => {
   document.addEventListener(type, (event) => {
-    const found = event.target instanceof Element && event.target.closest(selector);
-    if (found) listener(event, found);
+    const element = event.target instanceof Element && event.target.closest(selector);
+    if (element) listener(event, element);
   });
 };
 

@@ -61,8 +61,8 @@ const startTables = () => {
 
 // On a phone, the current page and tab may be outside of their scrolling rows.
 for (const link of $$(".nav [aria-current], .tabs [aria-current]")) {
-  const [own, row] = [link, link.parentElement].map((one) => one.getBoundingClientRect());
-  link.parentElement.scrollLeft += own.left - row.left - (row.width - own.width) / 2;
+  const [tab, row] = [link, link.parentElement].map((element) => element.getBoundingClientRect());
+  link.parentElement.scrollLeft += tab.left - row.left - (row.width - tab.width) / 2;
 }
 
 startTables();

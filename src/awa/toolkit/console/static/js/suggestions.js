@@ -77,8 +77,8 @@ export const startSuggestions = () => {
     const choices = await choicesOf(term.field);
     if (term !== latest || choices.some(([text]) => text === term.typed)) return;
     const place = ([text]) => text.toLowerCase().indexOf(term.typed.toLowerCase());
-    const found = choices.filter((choice) => (term.field ? place(choice) >= 0 : !place(choice)));
-    show(found.sort((a, b) => Math.sign(place(a)) - Math.sign(place(b))));
+    const matches = choices.filter((choice) => (term.field ? place(choice) >= 0 : !place(choice)));
+    show(matches.sort((a, b) => Math.sign(place(a)) - Math.sign(place(b))));
   };
   const choose = (option) => {
     const { field, typed } = latest;
