@@ -54,6 +54,16 @@ async def test_paused_queue_shows_the_token_name(new_api: NewApi, world: World) 
     error_of(await operator.post("/api/queues/nothing/resume"), 404, "not_found")
 
 
+async def test_resume_distinguishes_a_never_paused_queue_from_an_unknown_queue(
+    api: httpx.AsyncClient, world: World
+) -> None:
+    unknown = error_of(await api.post("/api/queues/mail/resume"), 404, "not_found")
+    assert unknown["message"] == "there is no queue 'mail'"
+    await world.enqueue(1, "mail")
+    never_paused = error_of(await api.post("/api/queues/mail/resume"), 404, "not_found")
+    assert "the queue 'mail' has never been paused" in never_paused["message"]
+
+
 async def test_drain_returns_the_number_of_cancelled_jobs(
     api: httpx.AsyncClient, world: World
 ) -> None:

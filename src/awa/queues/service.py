@@ -18,7 +18,7 @@ from awa.core.checks import (
 from awa.core.db import run
 from awa.core.db.reasons import because
 from awa.core.db.run import Connection, Row
-from awa.core.errors import ValidationError, invalid_field
+from awa.core.errors import NotFound, ValidationError, invalid_field
 from awa.core.options import UNCHANGED, Unchanged
 from awa.core.query.advising import remarks
 from awa.core.rows import Result
@@ -147,7 +147,11 @@ async def resume(
     """Resume a queue. Raises NotFound if it was never paused or configured."""
     async with because(conn, reason):
         row = await run.row(conn, "queues/resume_queue", {"queue": check_queue(queue)})
-        return _settings(await existing(conn, queue, row, hint))
+        if row is None:
+            await require(conn, queue, hint=hint)
+            message = f"the queue {queue!r} has never been paused, so there is nothing to resume"
+            raise NotFound(message, hint=hint)
+        return _settings(row)
 
 
 @takes_target(merge.row)
@@ -197,7 +201,7 @@ async def held_by(conn: Connection, queue: QueueState) -> str | None:
     return None
 
 
-async def require(conn: Connection, queue: str, *, hint: str = LIST_HINT) -> None:
+async def require(conn: Connection, queue: str, *, hint: str | None = LIST_HINT) -> None:
     """Raise NotFound unless the queue has settings or ever had jobs."""
     exists = await run.value(conn, "queues/queue_exists", {"queue": check_queue(queue)})
     await existing(conn, queue, exists, hint)
