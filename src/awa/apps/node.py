@@ -177,7 +177,7 @@ RunMethods.node_factory = Node
 
 
 def _with_fewer_heartbeats(settings: Settings) -> Settings:
-    """Return the settings of a runtime without jobs, which may omit every second heartbeat."""
+    """Return the settings of a process without jobs, which may omit every second heartbeat."""
     interval_s = 2 * settings.heartbeat_interval_s
     has_margin = interval_s <= min(settings.runtime_stale_s / 3, SLOW_HEARTBEAT_MAX_S)
     return replace(settings, heartbeat_interval_s=interval_s) if has_margin else settings

@@ -41,7 +41,7 @@ class Membership:
         fcntl.flock(self._file, fcntl.LOCK_SH)
 
     def leave(self) -> bool:
-        """Cease to be a user. Returns whether this was the last one. Requires the folder lock."""
+        """Release the shared lock, and return whether no user is left. Requires the folder lock."""
         if self._file is None:
             return False
         file, self._file = self._file, None
@@ -70,10 +70,11 @@ def _wait_for(file: int, data_dir: Path, timeout_s: float) -> None:
     give_up_at = time.monotonic() + timeout_s
     while not _try_exclusive(file):
         if time.monotonic() >= give_up_at:
-            holder = os.pread(file, 20, 0).decode().strip() or "another process"
+            pid = os.pread(file, 20, 0).decode().strip()
+            holder = f"process {pid}" if pid else "another process"
             raise AwaError(
-                f"process {holder} has been starting or stopping {data_dir} for {timeout_s:g} s",
-                hint=f"wait for it, or end process {holder}",
+                f"{holder} has been starting or stopping {data_dir} for {timeout_s:g} s",
+                hint=f"wait for it, or end process {pid}" if pid else "wait for it",
             )
         time.sleep(LOCK_POLL_S)
 

@@ -114,7 +114,7 @@ class Server:
         )
 
     def stop(self, mode: StopMode = "fast", timeout_s: float = STOP_TIMEOUT_S) -> None:
-        """Cease to use the server. The last user stops it."""
+        """Release the server, and stop it if no other process uses it."""
         with folder_lock(self._folder.path, LOCK_TIMEOUT_S):
             if self._membership.leave():
                 shut_down(self._folder, mode, timeout_s)

@@ -130,7 +130,7 @@ async def cancel_job(
             conn, job_id, "cancelled", actor, waiting, claimed=claimed, ended=ended, reason=reason
         )
     if warn and released:
-        warn([f"This releases {quantity(released)} waiting behind it, to run without it."])
+        warn([f"This releases {quantity(released)}, which will run without the cancelled job."])
     is_unwarned = warn is None and SEQUENTIAL_KEY in job.metadata
     if is_unwarned and await run.value(conn, "jobs/leaves_gap", {"id": job_id}):
         remarks.log([f"Later jobs with the key of job {job_id} will run without it."])
@@ -287,7 +287,7 @@ def _relocated(outcomes: list[engine.Relocated]) -> bool:
             )
         if outcome.outcome == "workflow_waiting":
             raise Conflict(
-                f"job {outcome.job_id} is a workflow that waits, and can't be rescheduled",
+                f"job {outcome.job_id} is a waiting workflow and can't be rescheduled",
                 hint="it continues when its children end, its signal arrives or its timer expires",
                 details={"reason": outcome.outcome},
             )
@@ -316,8 +316,8 @@ def key_of(
 ) -> NewJob:
     """Return a job with the unique key that these arguments and options produce.
 
-    An explicit `key` needs no arguments. Without unique options, those of the task apply. If it has
-    none, the key consists of the kind and the arguments. Raises ValidationError.
+    An explicit `key` needs no arguments. The uniqueness options default to the task's options,
+    or else to uniqueness by kind and arguments. Raises ValidationError.
     """
     if key is not None:
         if options.get("unique_opts") is not None:

@@ -44,7 +44,7 @@ class Progress:
 async def next_page(
     target: Target, job_filter: JobFilter, cursor: str, ids: list[int], *, mask: Mask
 ) -> Page:
-    """Search on from the cursor. Return the page with the jobs of `ids`, and then the new ones."""
+    """Continue the search at the cursor. The page has the jobs in `ids`, then the new matches."""
     older = await fleet.list_jobs(
         target, job_filter, limit=PAGE_ROWS - len(ids), cursor=cursor, mask=mask
     )
@@ -77,7 +77,7 @@ def known_counts(job_filter: JobFilter, page: Page) -> dict[str, Count] | None:
 
 
 def corrected(counts: dict[str, Count], job_filter: JobFilter, page: Page) -> dict[str, Count]:
-    """Return the counts by state, with what a first page has shown about the inexact ones."""
+    """Return the counts by state, with estimates corrected by the jobs on the first page."""
     listed = Counter(job["state"] for job in page.rows)
     better = dict(counts)
     for state in map(str, [job_filter.state] if job_filter.state else STATES):

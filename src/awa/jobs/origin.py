@@ -59,7 +59,7 @@ def describe(origin: Origin) -> list[str]:
         sentences.append(f"Its last attempt ran on the release {release}.")
     if parents := origin["parents"]:
         chain = (f"job {parent['id']} ({parent['kind'] or 'not found here'})" for parent in parents)
-        sentences.append(f"It was enqueued by {', and that by '.join(chain)}.")
+        sentences.append(f"It was enqueued by {', which was enqueued by '.join(chain)}.")
     if until := origin["kept_until"]:
         sentences.append(f"It is kept at least until {with_zone(until.astimezone())}.")
     if origin["logs_url"]:

@@ -1,7 +1,7 @@
-"""The history of a job, read from what the engine keeps: its places in lanes, its attempts, errors
-and operations.
+"""The history of a job, read from what the engine keeps: its lane entries, attempts, errors and
+operations.
 
-Old places are deleted with their ring slot, so the middle of a long history may be missing.
+Old entries are deleted with their ring slot, so the middle of a long history may be missing.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -40,7 +40,7 @@ _REMOVALS: Final[Mapping[str, tuple[str, str]]] = {
 }
 _ITEM_TEXTS: Final[Mapping[str, str]] = {
     "skipped": "Skipped by an operation",
-    "errored": "Not changed, because of an error, by an operation",
+    "errored": "Left unchanged after an error in an operation",
     "pending": "Will be changed by an operation",
 }
 
@@ -184,7 +184,7 @@ def _of_lane_entry(
 
 
 def _old_errors(job: Row, errors: Mapping[Any, Any], listed_attempts: set[Any]) -> Iterator[Event]:
-    """Return failed attempts whose place was deleted, from the job's errors."""
+    """Return failed attempts whose lane entry was deleted, from the job's errors."""
     for attempt, error in errors.items():
         at = _moment(error.get("at"))
         if attempt in listed_attempts or at is None or error.get("kind") == "Cancelled":
@@ -229,7 +229,7 @@ def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
 
 
 def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
-    """Return the end of the job, if its place doesn't show it."""
+    """Return the end of the job, if its lane entry doesn't show it."""
     state = job["state"]
     if job["finalized_at"] is None or any(event["what"] == state for event in history):
         return
@@ -294,4 +294,4 @@ def _moment(value: Any) -> datetime | None:
 def _worker_name(host: str | None, pid: int | None, runtime_id: UUID | None) -> str:
     if host is not None:
         return f"{host} (pid {pid})"
-    return f"runtime {runtime_id}" if runtime_id else "an unknown runtime"
+    return f"worker process {runtime_id}" if runtime_id else "an unknown worker process"

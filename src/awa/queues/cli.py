@@ -36,7 +36,7 @@ QueueName = Annotated[
         callback=_check_name,
     ),
 ]
-Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
+Reason = Annotated[str | None, typer.Option(help="The reason, shown in the timeline.")]
 
 _COLUMNS: Final = (
     Column("queue", "QUEUE", plain=True, elastic=True),
@@ -145,7 +145,9 @@ async def pause(
     by: Annotated[
         str | None, typer.Option("--by", help="Who paused it. Default: the database user.")
     ] = None,
-    reason: Annotated[str | None, typer.Option(help="Why, shown with its waiting jobs.")] = None,
+    reason: Annotated[
+        str | None, typer.Option(help="The reason, shown with the waiting jobs.")
+    ] = None,
 ) -> None:
     """Pause a queue, which may be new. Running jobs finish, and new jobs wait."""
     for out, row in await session.parts(service.pause, queue, by, reason):
@@ -157,7 +159,7 @@ async def pause(
 async def resume(session: Session, queue: QueueName, reason: Reason = None) -> None:
     """Resume a paused queue."""
     for out, row in await session.parts(service.resume, queue, reason=reason):
-        out.result(row, f"The queue {queue} is not paused.")
+        out.result(row, f"The queue {queue} is resumed.")
 
 
 @app.command("limit")
@@ -241,7 +243,7 @@ async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool)
     result = await service.drain(bulk, queue, reason, asked_at)
     remarks.log(result.warnings)
     words = f"Cancelled {quantity(result.changed, 'waiting job')} of the queue {queue}."
-    newer = " Jobs that arrived after the question are left out." if asked_at else ""
+    newer = " Jobs that arrived after the confirmation prompt were kept." if asked_at else ""
     session.out.result({"queue": queue, "cancelled": result.changed}, words + newer)
 
 

@@ -176,14 +176,14 @@ class Backlog:
     by_priority: dict[int, Count] = field(default_factory=dict)
     oldest: datetime | None = None
     parked: Count = ZERO
-    """Those that wait for their concurrency key."""
+    """The jobs that wait for their concurrency key."""
     blocked: Count = ZERO
-    """The parked ones whose sequential key waits because of a failure. Not part of `oldest`."""
+    """The parked jobs whose sequential key waits because of a failure. Not part of `oldest`."""
     oldest_in_lanes: datetime | None = None
     held: Count = ZERO
-    """Those that rules hold. They don't count for `oldest`."""
+    """The jobs that rules hold. Not part of `oldest`."""
     turns: int = 0
-    """Those that wait for their turn under a fair rule. They only lack a slot, so aren't `held`."""
+    """The jobs that a fair rule delays. They only need a slot, so they don't count as `held`."""
 
     @property
     def total(self) -> Count:

@@ -173,7 +173,7 @@ class ClientBase:
         return self._connector.connection()
 
     def _warn_if_started(self, declaration: str) -> None:
-        """Log that the running worker has already read what is being declared."""
+        """Warn that a declaration comes too late for the running worker."""
         if self._connector.worker_loop is not None:
             log.warning(
                 "%s has no effect until the next start; declare it before start()", declaration

@@ -148,7 +148,7 @@ class Connector:
 
     @property
     def pool(self) -> Pool:
-        """The pool of the running event loop. Outside of one, that of the first or next loop."""
+        """The pool of the running event loop. Outside a loop, the first or next loop's pool."""
         if running_loop() is not None:
             return self._here().pool
         for _, state in self._of_this_process():
@@ -180,7 +180,7 @@ class Connector:
 
     @property
     def has_listen_url(self) -> bool:
-        """True if notifications arrive through another URL than that of the pool."""
+        """True if notifications arrive through a different URL than the pool uses."""
         return self._listen_url is not None
 
     def per_loop(self, create: Callable[..., T], *args: Any) -> T:

@@ -104,7 +104,7 @@ async def test_old_failures_are_explained_only_while_there_are_no_recent_ones(co
     assert (await client.explain_failures())["failures"] == 20
     both = await client.explain_failures(since="6h")
     assert both["failures"] == 50
-    assert "No success is as old as 30 of the failures" in both["summary"]
+    assert "30 of the failures happened before the oldest success" in both["summary"]
 
 
 async def test_sample_is_limited_and_says_so(conn, client, monkeypatch):

@@ -130,7 +130,7 @@ def _show_growth(out: Output, growth: Growth) -> None:
     elif not growth.effects:
         out.say(f"Adding {names} affects no open jobs with keys, no schedules and no limits.")
     else:
-        out.say(f"Adding {names} affects keys, schedules or limits, which hold per database.\n")
+        out.say(f"Adding {names} affects keys, schedules or limits, which apply per database.\n")
     for effect in growth.effects:
         out.say(effect["title"], style="yellow")
         out.say(f"{effect['next_step']}\n")

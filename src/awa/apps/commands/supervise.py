@@ -39,7 +39,7 @@ _PROGRAM: Final = (sys.executable, "-P", "-m", "awa")
 
 
 def fork_processes(options: Options, count: int) -> Options:
-    """Fork the first worker processes. Returns the options of the process that it returns in."""
+    """Fork the first worker processes. The parent and each fork return their own options."""
     is_program = Path(sys.argv[0]).name in {"awa", "__main__.py"}
     if not is_program or tuple(take_options(sys.argv[1:])[1]) != options.arguments:
         return options  # forks would also continue the code of whoever has called the command

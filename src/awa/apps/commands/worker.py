@@ -357,7 +357,7 @@ def _roles(text: str) -> list[str]:
     for role in roles:
         if role not in ROLES:
             raise ValidationError(
-                f"--roles names {role!r}", hint=f"expected one of {', '.join(ROLES)}"
+                f"--roles has the unknown role {role!r}", hint=f"expected one of {', '.join(ROLES)}"
             )
     if not roles:
         raise ValidationError("--roles is empty", hint=f"expected one of {', '.join(ROLES)}")

@@ -60,8 +60,9 @@ def check(
     if not healthy:
         raise WorkerUnhealthy("no worker is running on this host")
     names = ", ".join(map(str, healthy))
+    noun = "process" if len(healthy) == 1 else "processes"
     Output(as_json=options_of(context).as_json).result(
-        {"healthy": healthy}, f"Healthy (process {names})."
+        {"healthy": healthy}, f"Healthy ({noun} {names})."
     )
 
 

@@ -1,4 +1,4 @@
-"""The part of a process of `awa worker run` in dealing with crashes."""
+"""Crash handling inside a worker process of `awa worker run`."""
 
 from __future__ import annotations
 

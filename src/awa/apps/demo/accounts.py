@@ -95,8 +95,10 @@ def checks(final: DemoTotals) -> list[tuple[str, bool]]:
     stayed, held = totals["in_slow_queue"], final.held_when_killed
     return [
         (
-            f"{final.enqueued:,} jobs: {completed:,} completed, {failed:,} failed as forged, "
-            "none lost",
+            (
+                f"{final.enqueued:,} jobs: {completed:,} completed, {failed:,} failed as forged, "
+                "none lost"
+            ),
             completed + failed == final.enqueued == totals["jobs"] and not totals["elsewhere"],
         ),
         (

@@ -168,14 +168,14 @@ class Night:
                 for notice in self.notices
             )
 
-        await self._until(f"the notice that {code} {value} has {event}", has_arrived)
+        await self._until(f"the notice finding.{event} about {code} {value}".rstrip(), has_arrived)
 
     async def _until(self, description: str, condition: Callable[[], Awaitable[bool]]) -> None:
         until_s = monotonic() + SCENE_MAX_S
         while not await condition():
             self._children.check()
             if monotonic() > until_s:
-                raise AwaError(f"waited {SCENE_MAX_S:g} s in vain for {description}")
+                raise AwaError(f"timed out after {SCENE_MAX_S:g} s while waiting for {description}")
             await asyncio.sleep(TICK_S)
 
     async def _respond(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

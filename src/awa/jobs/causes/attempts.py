@@ -25,10 +25,10 @@ from awa.jobs.causes.contrast import Attempt, Trait
 
 FAILURES_MAX_ROWS: Final = 1_000
 SUCCESSES_MAX_ROWS: Final = 2_000
-# With more jobs than these, the sample has enough of them.
+# Above these numbers of jobs, a sample contains enough attempts.
 EXACT_MAX_FAILURES: Final = 10_000
 EXACT_MAX_SUCCESSES: Final = 50_000
-# Of a query's time limit. The failures and the successes each get this share.
+# The failures and the successes each get this share of a query's time limit.
 EXACT_TIME_SHARE: Final = 0.3
 ARGS_MAX_BYTES: Final = 4 * 1024 * 1024
 ONE_ARGS_MAX_BYTES: Final = 64 * 1024
@@ -59,7 +59,7 @@ class Period:
 
 @dataclass(frozen=True, slots=True)
 class Drawn:
-    """Some attempts, and the number and the newest time of all that they were drawn from."""
+    """A sample of attempts, with the size and the latest time of its population."""
 
     rows: list[Row]
     jobs: Count

@@ -27,7 +27,7 @@ TESTED_MAX_TRAITS: Final = 10
 # Attempts ran at about the same time if no more successes than this are between them.
 PERIOD_SUCCESSES: Final = 30
 
-# Of traits that fit equally well, the earlier sort is named.
+# If several traits fit equally well, this order decides which one is reported.
 _SORTS: Final = ("tags", "arg", "release", "kind", "queue")
 PLACES: Final = ("kind", "queue")
 _CHERNOFF_EXPONENTS: Final = (0.25, 0.5, 0.75, 1, 1.5, 2, 3, 5, 10, 30)
@@ -172,7 +172,7 @@ class _Sample:
             if more is None:
                 break
             traits.append(more[0])
-        for trait in list(traits):  # a region says nothing beside a tenant in it
+        for trait in list(traits):  # drop a trait that others imply, such as a tenant's region
             others = [other for other in traits if other != trait]
             if others and self.with_all(others) == self.with_all(traits):
                 traits = others

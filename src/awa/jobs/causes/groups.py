@@ -35,9 +35,9 @@ from awa.toolkit.fleet import Target
 
 GROUPS_MAX_COUNT: Final = 200_000
 VALUE_MAX_CHARS: Final = 2_000
-# From each database. The values of further groups are cut to the length that a table shows.
+# The limit per database. Beyond it, values are truncated to the length that a table shows.
 VALUES_MAX_BYTES: Final = 8 * 1024 * 1024
-# So many jobs are counted exactly if their value needn't be parsed or looked up.
+# Up to this many jobs are counted exactly if their value needn't be parsed or looked up.
 CHEAP_MAX_JOBS: Final = 3_000_000
 # Somebody has asked for these numbers, so they may take longer than other queries.
 EXACT_TIME_SHARE: Final = 2.5
@@ -217,7 +217,7 @@ async def _hide_secrets(
 
 
 def count_of(groups: Groups, group: Group | None = None) -> Count:
-    """Return the jobs of a group, or else of all, with their bound."""
+    """Return the job count of a group, or the total if no group is given."""
     return Count((group or groups)["jobs"], groups["bound"])
 
 

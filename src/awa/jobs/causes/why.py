@@ -95,7 +95,8 @@ async def explain(
 ) -> Explanation:
     """Compare the failed attempts of the matching jobs with successful ones. Raises TooSlow.
 
-    Without `since`, the attempts are those of the last hour, or else those around the last failure.
+    Without `since`, the period is the last hour. If nothing failed in that hour, the period is the
+    time around the last failure.
     """
     job_filter = await operations.resolved(target, job_filter)
     period, failed = await _recent_failures(target, job_filter, since)
@@ -203,7 +204,9 @@ def _summary(period: Period, failures: int, successes: int, jobs: Count) -> str:
     )
     when = f"from {since} to {until}" if until else f"since {since}"
     if not failures:
-        return f"No attempt {'' if jobs.exact else 'in a sample of these jobs '}has failed {when}."
+        if jobs.exact:
+            return f"No attempt has failed {when}."
+        return f"No attempt in a sample of these jobs has failed {when}."
     is_whole = jobs == Count(failures)
     of_all = "" if is_whole else f" (a sample of {counted(jobs)})"
     return (
@@ -219,7 +222,10 @@ def _remarks(drawn: Mapping[str, Drawn], sample: Sequence[Attempt]) -> Iterator[
     # Failed jobs are kept longer than completed ones.
     first_s = min((attempt.at_s for attempt in sample if not attempt.has_failed), default=0.0)
     if early := sum(attempt.at_s < first_s - RECENT.total_seconds() for attempt in sample):
-        yield f"No success is as old as {early:,} of the failures, so the comparison may mislead."
+        yield (
+            f"{early:,} of the failures happened before the oldest success, so the comparison "
+            "may mislead."
+        )
 
 
 def _verdict(sample: Sequence[Attempt], failures: int) -> str:

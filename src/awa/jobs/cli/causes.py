@@ -67,7 +67,7 @@ def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
         out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
     search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
     if cause["variants"]:
-        out.say("  These errors differ, and may need different treatment:", style="yellow")
+        out.say("  The messages differ, and may need different fixes:", style="yellow")
     for variant in cause["variants"]:
         out.say(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
         if variant["contains"]:

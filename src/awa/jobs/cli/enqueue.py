@@ -228,7 +228,7 @@ def _single_job(defaults: JobOptions, args: str | None) -> JobByName:
 
 _INTERRUPTED: Final = "Interrupted. Nothing was enqueued."
 _IN_DOUBT: Final = "Interrupted. The jobs may have been enqueued; check with: awa job list"
-_DUPLICATE_OUTCOMES: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
+_DUPLICATE_TEXTS: Final = {"ignored": "stays as it is", "replaced": "was replaced"}
 
 
 async def _enqueue_one(session: Session, job: JobByName) -> None:
@@ -253,7 +253,7 @@ async def _enqueue_one(session: Session, job: JobByName) -> None:
     result |= {"enqueued": 0, "insertion": inserted.insertion}
     session.out.result(
         result,
-        f"Job {inserted.job_id} holds the unique key and {_DUPLICATE_OUTCOMES[inserted.insertion]}.",
+        f"Job {inserted.job_id} holds the unique key and {_DUPLICATE_TEXTS[inserted.insertion]}.",
     )
 
 
@@ -285,7 +285,7 @@ async def _enqueue_all(
             session.if_interrupted = _IN_DOUBT  # the commit follows
     seconds = time.monotonic() - began
     duplicates = {
-        insertion: states[insertion] for insertion in _DUPLICATE_OUTCOMES if states[insertion]
+        insertion: states[insertion] for insertion in _DUPLICATE_TEXTS if states[insertion]
     }
     enqueued = states.total() - sum(duplicates.values())
     per_s = enqueued / seconds

@@ -24,7 +24,7 @@ from awa.core.query.hiding.masking import hidden_in_output
 from awa.core.query.hiding.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
-from awa.core.units.formatting import attempts, brief, with_zone
+from awa.core.units.formatting import attempts, brief, quantity, with_zone
 from awa.jobs import change as jobs_change
 from awa.jobs import fleet
 from awa.jobs.causes.cli import count
@@ -113,7 +113,10 @@ def _json(value: Any) -> RenderableType:
     lines = to_text(value, indent=True).splitlines()
     if len(lines) > ARGS_SHOWN_LINES:
         left_out = len(lines) - ARGS_SHOWN_LINES
-        lines = [*lines[:ARGS_SHOWN_LINES], f"… {left_out:,} more lines (--json shows all)"]
+        lines = [
+            *lines[:ARGS_SHOWN_LINES],
+            f"… {quantity(left_out, 'more line')} (--json shows all)",
+        ]
     code = Syntax(
         "\n".join(lines), "json", theme="ansi_dark", background_color="default", word_wrap=True
     )
@@ -219,7 +222,7 @@ async def show(
         bool, typer.Option("--large-args", help="Also read arguments above 256 KiB.")
     ] = False,
     stack: Annotated[
-        bool, typer.Option("--stack", help="Ask its worker at which line a running job is.")
+        bool, typer.Option("--stack", help="Show the current stack of a running job.")
     ] = False,
 ) -> None:
     """Show a job with all details."""

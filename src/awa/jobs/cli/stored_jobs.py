@@ -35,12 +35,13 @@ _KEYS: Final = ("ordering_key", "unique_opts")
 _OMITTED: Final = "_awa_omitted"
 _SUSPECT: Final = [text.encode() for text in (MASKED, CUT, _OMITTED)]
 _REMARKS: Final = {
-    "ended": "Copies of jobs that had ended run again: {}.",
-    "started": "Copies of jobs that had started run from the beginning: {}.",
-    "workflow": "Journals aren't copied, so copies of workflows run all their steps again: {}.",
-    "child": "Copies of children belong to no workflow: {}.",
+    "ended": "The input has {} that had already ended. Each copy runs again.",
+    "started": "The input has {} that had already started. Each copy runs from the beginning.",
+    "workflow": "Journals aren't copied, so copies of workflows run all their steps again. "
+    "This affects {}.",
+    "child": "Copies of children belong to no workflow. This affects {}.",
     "keyless": "Only awa job export writes unique, ordering and concurrency keys, so these copies "
-    "have none: {}.",
+    "have none. This affects {}.",
     "page": "The list has more pages, so there are more jobs than these. Use awa job export.",
 }
 

@@ -9,7 +9,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.settings import Settings
-from awa.core.units.formatting import counted, format_span
+from awa.core.units.formatting import counted, format_span, plural
 from awa.jobs import origin, whereabouts
 from awa.toolkit.cli.output import Output
 
@@ -97,8 +97,9 @@ def _wait(wait: Row) -> str:
         return f"The queue {queue['queue']} is paused."
     if not queue["workers"]:
         return f"No worker serves the queue {queue['queue']}."
-    if wait["holders"]:
-        return f"Its concurrency key is held by the jobs {', '.join(map(str, wait['holders']))}."
+    if holders := wait["holders"]:
+        noun = plural("job", len(holders))
+        return f"Its concurrency key is held by the {noun} {', '.join(map(str, holders))}."
     ahead = f"Jobs ahead of it: {counted(wait['ahead'])}." if wait["ahead"] else "It is waiting."
     if wait["starts_in_s"] is None:
         return ahead

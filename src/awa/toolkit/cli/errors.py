@@ -38,9 +38,9 @@ INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
 """The reader of the output has ended (`awa job list | head -1`): 128 + SIGPIPE."""
 
-# The first match decides, so subclasses come before their parents.
 # `typer.TyperException`, which older versions of typer have as click's exception.
 _USAGE_ERROR: Final = [base for base in typer.BadParameter.mro() if hasattr(base, "exit_code")][-1]
+# The first match decides, so subclasses come before their parents.
 _BY_ERROR: Final[tuple[tuple[type[errors.AwaError], int], ...]] = (
     (errors.ValidationError, WRONG_INPUT),
     (errors.UnknownJobKind, WRONG_INPUT),
@@ -65,7 +65,7 @@ class Interrupted(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ErrorReport:
-    """An error as it is shown. `code` is that of the HTTP API, `status` the exit code."""
+    """An error as it is shown. `code` is the API's error code, and `status` is the exit code."""
 
     code: str
     message: str

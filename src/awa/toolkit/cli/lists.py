@@ -65,8 +65,8 @@ class ListFlags:
         bool | None,
         _option(
             "--accept-near/--ignore-near",
-            help="Select, or leave out, the jobs whose value differs from one without a job only "
-            "in case or punctuation.",
+            help="Select or leave out near matches: jobs whose value differs only in case or "
+            "punctuation from a listed value that matches no job.",
         ),
     ] = None
 

@@ -68,7 +68,7 @@ RETRY_DATABASE_S: Final = 15.0
 class Session(Generic[C]):
     """One run of a command."""
 
-    client: C  # in a fleet, that of only one database
+    client: C  # in a fleet, the client of a single database
     out: Output
     if_interrupted: str = "Interrupted."
     fleet: Databases | None = None  # all databases, unless --database names one

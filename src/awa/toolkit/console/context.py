@@ -166,7 +166,7 @@ def page_context(request: Request) -> dict[str, Any]:
 def why_no_changes(request: Request, actor: Actor | None) -> str | None:
     """Explain in a sentence why the actor can't change anything.
 
-    None if it can, or if there is none.
+    Returns None if changes are allowed, or if there is no actor.
     """
     access = served(request).access
     if actor is None:

@@ -75,7 +75,7 @@ def shares_for(use: Use, actor: Actor | None, pool_size: int) -> list[Share]:
 
 
 class Shares:
-    """The places that are taken. Requests get free ones in the order of their arrival."""
+    """A semaphore for each share. Requests are admitted in the order of their arrival."""
 
     def __init__(self) -> None:
         self._places: dict[Share, asyncio.Semaphore] = {}
@@ -83,7 +83,7 @@ class Shares:
 
     @asynccontextmanager
     async def taking(self, shares: Sequence[Share]) -> AsyncIterator[None]:
-        """Take a place in each share. Raises TooMany if one doesn't become free in time."""
+        """Acquire a permit of each share. Raises TooMany if a share stays full for too long."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + (DOWNLOAD_WAIT_MAX_S if IS_DOWNLOADING.get() else WAIT_MAX_S)
         with ExitStack() as stack:
