@@ -22,9 +22,9 @@ _COMMON: Final = (
 )
 
 
-def summary(wanted: search.Search, matching: Count | None, error: str | None) -> str:
+def summary(query: search.Search, matching: Count | None, error: str | None) -> str:
     """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
-    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(wanted.filter, error)))
+    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(query.filter, error)))
     many = formatting.counted(matching, "job") if matching else "jobs"
     if matching and not matching.jobs:
         many = "jobs" if matching.bound == "at_least" else "no jobs"
@@ -54,18 +54,18 @@ def applying(
         eligible = states & batch.KINDS[name].eligible
         # Running jobs are only cancelled on request.
         changed = eligible - {"running"} or eligible
-        some = total(count for state, count in counts.items() if state in changed)
+        affected = total(count for state, count in counts.items() if state in changed)
         if changed == states:
             words[name] = matches(matching)
-        elif changed and matching and matching.exact and some.jobs:
-            words[name] = f"{some.jobs:,} of {matching.jobs:,} matches"
+        elif changed and matching and matching.exact and affected.jobs:
+            words[name] = f"{affected.jobs:,} of {matching.jobs:,} matches"
         elif changed:
             words[name] = "all eligible matches"
     return words
 
 
 def tabs(
-    request: Request, wanted: search.Search, counts: dict[str, Count] | None
+    request: Request, query: search.Search, counts: dict[str, Count] | None
 ) -> list[dict[str, Any]]:
     """Return a tab for all jobs, and one for each state."""
     every = None if counts is None else total(counts.values())
@@ -73,19 +73,19 @@ def tabs(
         {
             "label": state_in_words(state or "all").capitalize(),
             "href": jobs_url(
-                request, wanted.having("state", state and search_words.word("state", state.value))
+                request, query.having("state", state and search_words.word("state", state.value))
             ),
             "count": every if state is None else (counts or {}).get(state),
-            "current": wanted.filter.state is state,
+            "current": query.filter.state is state,
         }
         for state in (None, *STATES)
     ]
 
 
-def chips(request: Request, wanted: search.Search) -> list[tuple[search.Chip, str]]:
+def chips(request: Request, query: search.Search) -> list[tuple[search.Chip, str]]:
     """Return each condition with the link that removes it."""
     return [
-        (chip, jobs_url(request, wanted.without(index)))
-        for index, chip in enumerate(wanted.chips)
+        (chip, jobs_url(request, query.without(index)))
+        for index, chip in enumerate(query.chips)
         if chip.name != "state"
     ]

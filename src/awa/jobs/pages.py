@@ -60,8 +60,8 @@ class SearchInput:
     @property
     def names_existing_jobs(self) -> bool:
         """True if it selects or excludes jobs by id or by operation, which a rule can't do."""
-        given = self.search.filter if self.search else JobFilter()
-        return any(map(is_by_id, (given, *given.exclusions)))
+        job_filter = self.search.filter if self.search else JobFilter()
+        return any(map(is_by_id, (job_filter, *job_filter.exclusions)))
 
 
 def read_search(text: str) -> SearchInput:
@@ -99,19 +99,19 @@ class _Results:
     progress: continuing.Progress | None = None
     panels: Panels = field(default_factory=Panels)
 
-    def matching(self, wanted: search.Search) -> Count | None:
+    def matching(self, query: search.Search) -> Count | None:
         """The number of jobs that match the search, including its state."""
         if self.by_state is None:
             return None
-        state = wanted.filter.state
+        state = query.filter.state
         return total(self.by_state.values()) if state is None else self.by_state.get(state)
 
-    def applying(self, wanted: search.Search) -> dict[str, str]:
+    def applying(self, query: search.Search) -> dict[str, str]:
         """The operation kinds to offer, and the matches that each would change."""
-        only = wanted.filter.state
+        only = query.filter.state
         counts = {state: n for state, n in (self.by_state or {}).items() if only in (None, state)}
         listed = {job["state"] for job in self.rows or ()}
-        return headings.applying(listed, counts, self.matching(wanted))
+        return headings.applying(listed, counts, self.matching(query))
 
 
 @router.get("/jobs")
@@ -139,21 +139,23 @@ async def jobs_page(
             problem = {"message": str(refusal), "suggestion": None}
             refused = SearchInput(entered.text, None, (problem,))
             return _page(request, refused, _Results(), cursor, status=422)
-        wanted, page = replace(entered.search, filter=settled.filter), None
+        query, page = replace(entered.search, filter=settled.filter), None
         if step := continuing.STEP.decode(part):
-            below, shown = step
+            below, listed_ids = step
             page = await continuing.next_page(
-                target, wanted.filter, below, shown, mask=mask_of(request)
+                target, query.filter, below, listed_ids, mask=mask_of(request)
             )
-            if unreachable(request) and not set(shown).issubset(page.found.ids):
+            if unreachable(request) and not set(listed_ids).issubset(page.found.ids):
                 raise DatabaseError("a database with jobs on this page can't be reached")
-            if page.found.ids == shown and (progress := await continuing.progress(target, page)):
+            if page.found.ids == listed_ids and (
+                progress := await continuing.progress(target, page)
+            ):
                 return render(request, "jobs/search_progress.html", progress=progress)
-        results = await _find(request, target, wanted, cursor, page, exact=bool(exact))
+        results = await _find(request, target, query, cursor, page, exact=bool(exact))
         warnings = [*results.warnings, *settled.remarks]
         if cursor is None and results.rows is not None and results.progress is None:
-            found = read.Page(results.rows, results.next_cursor).found
-            warnings += await near_matches.about_page(target, entered.search.filter, found)
+            matches = read.Page(results.rows, results.next_cursor).found
+            warnings += await near_matches.about_page(target, entered.search.filter, matches)
     panels = await panels_of(request, entered.search, results.rows or ())
     results = replace(results, warnings=warnings, panels=panels)
     return _page(request, entered, results, cursor, status=503 if results.rows is None else 200)
@@ -194,82 +196,82 @@ async def change(request: Request, q: str = "", scope: str = "", op_kind: str = 
 async def _find(
     request: Request,
     target: Target,
-    wanted: search.Search,
+    query: search.Search,
     cursor: str | None,
     page: read.Page | None,
     *,
     exact: bool,
 ) -> _Results:
     """Search and count the jobs. A continued search has its `page` already."""
-    by_state = continuing.known_counts(wanted.filter, page) if page and cursor is None else None
+    by_state = continuing.known_counts(query.filter, page) if page and cursor is None else None
     slow, similar, sort = None, [], sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
     try:
-        page = page or await fleet.list_jobs(target, wanted.filter, sort=sort, **paging)
-        if wanted.filter.state == "running":
+        page = page or await fleet.list_jobs(target, query.filter, sort=sort, **paging)
+        if query.filter.state == "running":
             await fleet.add_workers(target, page.rows)
         await workflows.add_waits(target, page.rows)
         if not page.rows and cursor is None:
-            similar = await fleet.similar_searches(target, wanted)
+            similar = await fleet.similar_searches(target, query)
     except TooSlow as refusal:
         slow = refusal
     try:
         waiting = page.waiting if page else None
         by_state = by_state or await fleet.counts_by_state(
-            target, wanted.filter, waiting=waiting, exact=exact
+            target, query.filter, waiting=waiting, exact=exact
         )
     except TooSlow as refusal:
         slow = slow or refusal
     if page is None:
         return _Results(by_state=by_state, slow=slow)
     if by_state and cursor is None:
-        by_state = continuing.corrected(by_state, wanted.filter, page)
+        by_state = continuing.corrected(by_state, query.filter, page)
     results = _Results(page.rows, page.next_cursor, by_state, slow, similar)
-    if page.is_unfinished(PAGE_ROWS) and results.matching(wanted) == Count(len(page.rows)):
+    if page.is_unfinished(PAGE_ROWS) and results.matching(query) == Count(len(page.rows)):
         results = replace(results, next_cursor=None)  # the count shows that there are no others
     else:
         results = replace(results, progress=await continuing.progress(target, page))
-    return await _explained(request, target, wanted.filter, results, is_first=cursor is None)
+    return await _explained(request, target, query.filter, results, is_first=cursor is None)
 
 
 async def _explained(
-    request: Request, target: Target, given: JobFilter, results: _Results, *, is_first: bool
+    request: Request, target: Target, job_filter: JobFilter, results: _Results, *, is_first: bool
 ) -> _Results:
     """Add the error of a cause, and the reasons why a first page may lack jobs."""
     rows, gaps = results.rows or [], unreachable(request)
-    error = await example_error(target, given, [job["id"] for job in rows[:1]])
-    warnings = remarks.about_spelling(given)
-    if is_first and (not rows or given.ids):
-        warnings = await remarks.about(target, given, without=gaps)
+    error = await example_error(target, job_filter, [job["id"] for job in rows[:1]])
+    warnings = remarks.about_spelling(job_filter)
+    if is_first and (not rows or job_filter.ids):
+        warnings = await remarks.about(target, job_filter, without=gaps)
     is_empty = is_first and not rows and results.progress is None
-    hints = await history.hints(target, given, without=gaps) if is_empty else []
+    hints = await history.hints(target, job_filter, without=gaps) if is_empty else []
     return replace(results, error=error, warnings=warnings, hints=hints)
 
 
 def _page(
     request: Request, entered: SearchInput, results: _Results, cursor: str | None, *, status: int
 ) -> Response:
-    wanted = entered.search
-    matching = results.matching(wanted) if wanted else None
+    query = entered.search
+    matching = results.matching(query) if query else None
     return render(
         request,
         "jobs/jobs.html",
         status=status,
         entered=entered,
-        found=results,
+        results=results,
         panels=results.panels,
         cursor=cursor,
         matching=matching,
-        too_few=wanted and too_few_to_estimate(results.by_state or {}, wanted.filter.state),
-        summary=headings.summary(wanted, matching, results.error) if wanted else "",
+        too_few=query and too_few_to_estimate(results.by_state or {}, query.filter.state),
+        summary=headings.summary(query, matching, results.error) if query else "",
         matches=headings.matches(matching),
-        tabs=headings.tabs(request, wanted, results.by_state) if wanted else (),
-        chips=headings.chips(request, wanted) if wanted else (),
-        sentence=search_text.sentence(wanted.filter, results.error) if wanted else "",
-        columns=table.columns(wanted.filter.state if wanted else None),
+        tabs=headings.tabs(request, query, results.by_state) if query else (),
+        chips=headings.chips(request, query) if query else (),
+        sentence=search_text.sentence(query.filter, results.error) if query else "",
+        columns=table.columns(query.filter.state if query else None),
         node_of=node_of,
         parent_of=workflows.parent_of,
-        applying=results.applying(wanted) if wanted else {},
+        applying=results.applying(query) if query else {},
         help_words=search_words.WORDS,
     )
 
@@ -316,9 +318,9 @@ async def cancel(request: Request, conn: Connection, job_id: int, form: Form) ->
     warnings: list[str] = []
     actor = actor_of(request).name
     job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
-    done = f"Job {job_id} is cancelled. To run it after all, retry it."
-    asked = f"Job {job_id} is running. Its handler has been asked to stop."
-    return "\n".join([done if job.state == "cancelled" else asked, *warnings])
+    cancelled = f"Job {job_id} is cancelled. To run it after all, retry it."
+    stopping = f"Job {job_id} is running. Its handler has been asked to stop."
+    return "\n".join([cancelled if job.state == "cancelled" else stopping, *warnings])
 
 
 @_action("retry")
@@ -341,9 +343,9 @@ async def respond(request: Request, conn: Connection, job_id: int, form: Form) -
     """Respond to the callback that the job waits for."""
     action, text = form.one("response"), form.get("payload").strip() or None
     fields: Row = {"error": text} if action in {"fail", "retry"} else {"payload": _payload(form)}
-    callback_id, who = request.path_params["callback_id"], actor_of(request).name
-    came = await callbacks.respond(conn, callback_id, action, by=who, **fields)
-    return f"The callback is resolved. Job {job_id} is now {came['state']}."
+    callback_id, actor = request.path_params["callback_id"], actor_of(request).name
+    outcome = await callbacks.respond(conn, callback_id, action, by=actor, **fields)
+    return f"The callback is resolved. Job {job_id} is now {outcome['state']}."
 
 
 @_action("signals")

@@ -72,31 +72,31 @@ async def resume(request: Request) -> Response:
 @router.post("/queue/drain")
 @needs(Right.CHANGE)
 async def drain(request: Request) -> Response:
-    """Cancel the jobs that were shown, if older ones haven't joined them and the confirmation is
-    right.
-    """
+    """Cancel the jobs that the user confirmed, unless their number has grown too much."""
     form = await read_form(request)
     name = check_queue(form.one("queue"))
-    seen = int(form.one("seen")) if form.one("seen").isdecimal() else 0
+    confirmed_jobs = int(form.one("seen")) if form.one("seen").isdecimal() else 0
     before = check_run_at(form.get("before"), field="before") if form.get("before") else None
-    shown: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
-    shown |= {"created_at_lt": before} if before else {}
+    fields: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
+    fields |= {"created_at_lt": before} if before else {}
     async with reading(request) as conn:
-        now = (await query.count(conn, JobFilter.parse(shown))).jobs
-    if now - seen > max(DRIFT_LEAST_JOBS, DRIFT_SHARE * seen):
+        now = (await query.count(conn, JobFilter.parse(fields))).jobs
+    if now - confirmed_jobs > max(DRIFT_LEAST_JOBS, DRIFT_SHARE * confirmed_jobs):
         changed = (
-            f"The queue now has {formatting.quantity(now)} instead of {seen:,}. Nothing was "
-            "changed. Check the new number."
+            f"The queue now has {formatting.quantity(now)} instead of {confirmed_jobs:,}. "
+            "Nothing was changed. Check the new number."
         )
         return await _drain_page(request, name, status=409, refusal=changed)
-    if not is_confirmed(form, seen):
-        return await _drain_page(request, name, status=422, problem=f"Type {seen:,} to continue")
-    done = await drain_queue(request, name, form.get("reason").strip() or None, before)
-    if done.more:
-        return go_to(request, operation_url(request, done.operation["id"]))
-    were = "was" if done.changed == 1 else "were"
-    jobs = f"{formatting.quantity(done.changed)} of the queue {name} {were}"
-    newer = " Jobs that arrived after the question are left out." if before else ""
+    if not is_confirmed(form, confirmed_jobs):
+        return await _drain_page(
+            request, name, status=422, problem=f"Type {confirmed_jobs:,} to continue"
+        )
+    result = await drain_queue(request, name, form.get("reason").strip() or None, before)
+    if result.more:
+        return go_to(request, operation_url(request, result.operation["id"]))
+    were = "was" if result.changed == 1 else "were"
+    jobs = f"{formatting.quantity(result.changed)} of the queue {name} {were}"
+    newer = " Jobs that arrived after the confirmation prompt were kept." if before else ""
     return _return_to_page(
         request, name, f"{jobs} cancelled.{newer} You can undo this under Bulk operations."
     )

@@ -288,9 +288,9 @@ class Fleet(AsyncClient):
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert_many(jobs, **options)
         jobs, checked = list(jobs), check_options(options)
-        alike = prepare_alike(jobs, checked, self.tasks)
-        each = [] if alike else prepare_many(jobs, checked, self.tasks)
-        used = alike[0] if alike else {name for job in each for name in job.options}
+        uniform = prepare_alike(jobs, checked, self.tasks)
+        prepared = [] if uniform else prepare_many(jobs, checked, self.tasks)
+        used = uniform[0] if uniform else {name for job in prepared for name in job.options}
         return await self._members.anywhere(
             used, lambda member: member.insert_many(jobs, **options)
         )
@@ -436,35 +436,38 @@ class Fleet(AsyncClient):
         outcome = await for_each(self.databases, self._health_of)
         log_gaps(self._databases, outcome)
         down = {
-            name: {"healthy": False, "problems": [str(why)]} for name, why in outcome.errors.items()
+            name: {"healthy": False, "problems": [str(error)]}
+            for name, error in outcome.errors.items()
         }
-        each: dict[str, Any] = dict.fromkeys(self.databases) | down | outcome.results
+        reports: dict[str, Any] = dict.fromkeys(self.databases) | down | outcome.results
         problems = [
             f"{name}: {without_name(problem, name)}"
-            for name, seen in each.items()
-            for problem in seen["problems"]
-        ] + nodes.problems({name: seen for name, seen in each.items() if "node" in seen}, each)
-        pending = values(each.values(), "pending_migrations")
+            for name, report in reports.items()
+            for problem in report["problems"]
+        ] + nodes.problems(
+            {name: report for name, report in reports.items() if "node" in report}, reports
+        )
+        pending = values(reports.values(), "pending_migrations")
         return {
             "healthy": not problems,
             "problems": problems,
             "pending_migrations": sorted({name for names in pending for name in names}),
-            "server_version": min(values(each.values(), "server_version"), default=None),
+            "server_version": min(values(reports.values(), "server_version"), default=None),
             # A process registers in each database, so a sum would count it several times.
-            "workers": max(values(each.values(), "workers"), default=0),
-            "maintenance": max(values(each.values(), "maintenance"), default=0),
-            "database_ms": max(values(each.values(), "database_ms"), default=0),
-            "databases": each,
+            "workers": max(values(reports.values(), "workers"), default=0),
+            "maintenance": max(values(reports.values(), "maintenance"), default=0),
+            "database_ms": max(values(reports.values(), "database_ms"), default=0),
+            "databases": reports,
             "unreachable": outcome.unreachable,
         }
 
     async def _health_of(self, name: str) -> dict[str, Any]:
         member = await self._members.responding(name)
-        seen: dict[str, Any] = dict(await member.health_check())
-        if seen.get("pending_migrations") == []:
+        report: dict[str, Any] = dict(await member.health_check())
+        if report.get("pending_migrations") == []:
             async with member.connection() as conn:
-                seen |= await nodes.identity(conn)
-        return seen
+                report |= await nodes.identity(conn)
+        return report
 
     @cached_property
     def _members(self) -> FleetMembers:  # type: ignore[override]

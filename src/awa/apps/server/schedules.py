@@ -26,7 +26,9 @@ class NewSchedule(NewJob):
     cron_expr: StrictStr = Field(description="An expression, or an interval such as @every 90m.")
     timezone: StrictStr = "UTC"
     missed: StrictStr = Field("coalesce", description="coalesce or catch_up")
-    jitter: StrictInt = Field(0, description="It runs later by a stable part of these seconds.")
+    jitter: StrictInt = Field(
+        0, description="Delay each tick by a fixed offset of up to this many seconds."
+    )
     start: StrictStr | None = Field(None, description="The earliest tick. Intervals count from it.")
     end: StrictStr | None = Field(None, description="There is no tick after this time.")
 
