@@ -47,25 +47,25 @@ async def submitted_with(target: Target, key: str) -> UUID | None:
     return next(filter(None, operation_ids.values()), None)
 
 
-async def store_list(target: Target, given: JobFilter, path: str, values: Any) -> str:
+async def store_list(target: Target, job_filter: JobFilter, path: str, values: Any) -> str:
     """Store the list of a filter in each database, and return its name, which all share."""
 
     async def store(conn: Connection) -> str:
-        refuse_hidden_fields(given)
+        refuse_hidden_fields(job_filter)
         params: Row = {"path": path, "values": Jsonb(values)}
         return str(await run.value(conn, "awa.store_list", params))
 
     return next(iter((await each(target, store)).values()))
 
 
-async def count(target: Target, given: JobFilter) -> Count:
+async def count(target: Target, job_filter: JobFilter) -> Count:
     """Count the matching jobs."""
-    return total((await each(target, lambda conn: query.count(conn, given))).values())
+    return total((await each(target, lambda conn: query.count(conn, job_filter))).values())
 
 
-async def counts_by_state(target: Target, given: JobFilter) -> dict[str, Count]:
+async def counts_by_state(target: Target, job_filter: JobFilter) -> dict[str, Count]:
     """Count the matching jobs by state."""
-    counts = await each(target, lambda conn: query.counts_by_state(conn, given))
+    counts = await each(target, lambda conn: query.counts_by_state(conn, job_filter))
     return totals_by_key(counts.values())
 
 
@@ -81,9 +81,9 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
         warnings += await remarks.about_target(conn, queue, needs_worker=True)
     hold = await batch_control.present_hold(conn)
     if hold["held"]:
-        why = f" (“{hold['reason']}”)" if hold["reason"] else ""
+        reason = f" (“{hold['reason']}”)" if hold["reason"] else ""
         warnings.append(
-            f"{hold['held_by']} froze all operations{why}. This one will wait until they are "
+            f"{hold['held_by']} froze all operations{reason}. This one will wait until they are "
             "unfrozen."
         )
     if await runtimes.leader(conn) is None:

@@ -71,23 +71,23 @@ def _for_each_part(
     """Return a service that applies an action to each part. It raises Conflict if all refuse."""
 
     async def call(
-        databases: Databases, wanted: UUID, /, *args: P.args, **options: P.kwargs
+        databases: Databases, operation_id: UUID, /, *args: P.args, **options: P.kwargs
     ) -> Operation:
         refusals: dict[str, Conflict] = {}
 
         async def apply(name: str, conn: Connection) -> Row | None:
             if not is_member(name):
-                return dict(await action(conn, wanted, *args, **options))
+                return dict(await action(conn, operation_id, *args, **options))
             try:
-                await action(conn, wanted, *args, **options)
+                await action(conn, operation_id, *args, **options)
             except NotFound:
                 return None
             except Conflict as refusal:
                 refusals[name] = refusal
-            return await read_part(wanted, name, conn)
+            return await read_part(operation_id, name, conn)
 
         gathered = await gather(databases, apply)
-        operation = whole(gathered, wanted)
+        operation = whole(gathered, operation_id)
         rows = parts_of(operation)
         if refusals.keys() >= rows.keys():
             if operation["unreachable"].keys() - operation["missing"]:
@@ -106,21 +106,23 @@ reject: Final = _for_each_part(answers.reject)
 counted: Final = _for_each_part(answers.counted)
 
 
-async def resume(target: Target, given: UUID | str, **who: Unpack[control.Author]) -> Operation:
+async def resume(
+    target: Target, id_or_prefix: UUID | str, **author: Unpack[control.Author]
+) -> Operation:
     """Resume a paused operation, and warn if it still has to wait."""
-    resumed = await _for_each_part(control.resume)(target, given, **who)
+    resumed = await _for_each_part(control.resume)(target, id_or_prefix, **author)
     return await delays.added_to(target, resumed)
 
 
 @by_short_id
 async def approve(
-    databases: Databases, operation_id: UUID, **who: Unpack[control.Author]
+    databases: Databases, operation_id: UUID, **author: Unpack[control.Author]
 ) -> Operation:
     """Approve all waiting parts. If one of them refuses or can't be reached, none is approved."""
-    answer = partial(answers.approve, operation_id=operation_id, **who)
+    approve_part = partial(answers.approve, operation_id=operation_id, **author)
     if not is_fleet(databases):
         async with sole(databases) as conn:
-            return await delays.added_to(conn, await answer(conn))
+            return await delays.added_to(conn, await approve_part(conn))
     operation = await get(databases, operation_id)
     if unknown := sorted(operation["unreachable"].keys() - operation["missing"]):
         raise DatabaseError(
@@ -129,16 +131,16 @@ async def approve(
         )
     rows = operation["databases"]
     # Parts that were approved earlier stay so. A rejection of one part counts for all.
-    asked = [n for n in rows if (rows[n]["approval"] or {}).get("state") not in _MAY_RUN]
-    waiting = only(databases, asked or rows)
+    unapproved = [n for n in rows if (rows[n]["approval"] or {}).get("state") not in _MAY_RUN]
+    waiting = only(databases, unapproved or rows)
 
     async def rehearse(_: str, conn: Connection) -> None:
         async with conn.transaction(force_rollback=True):
-            await answer(conn)
+            await approve_part(conn)
 
     (await gather(waiting, rehearse)).check_all("nothing was approved; try again")
-    done = await gather(waiting, lambda _, conn: answer(conn))
-    done.check_all("the other parts are approved; repeat the approval")
+    approved = await gather(waiting, lambda _, conn: approve_part(conn))
+    approved.check_all("the other parts are approved; repeat the approval")
     return await delays.added_to(databases, await get(databases, operation_id))
 
 
@@ -160,8 +162,8 @@ async def operations_page(
     listed = await gather(databases, lambda _, conn: page_of(conn))
     pages = listed.check().results
     keys = {(row["submitted_at"], row["id"]) for rows, _ in pages.values() for row in rows}
-    shown = sorted(keys, reverse=True)[:limit]
-    by_id: dict[UUID, dict[str, Row]] = {operation_id: {} for _, operation_id in shown}
+    page_keys = sorted(keys, reverse=True)[:limit]
+    by_id: dict[UUID, dict[str, Row]] = {operation_id: {} for _, operation_id in page_keys}
     gathered = await gather(
         only(databases, pages),
         lambda _, conn: run.rows(conn, "records/parts", {"ids": list(by_id)}),
@@ -171,11 +173,13 @@ async def operations_page(
             del row["chunks"]
             by_id[row["id"]][name] = row
     unreachable = listed.unreachable | gathered.unreachable
-    operations = [operation_of(own, unreachable, set(databases)) for own in by_id.values() if own]
+    operations = [
+        operation_of(by_name, unreachable, set(databases)) for by_name in by_id.values() if by_name
+    ]
     has_more = len(keys) > limit or any(more for _, more in pages.values())
     return (
         merge.Listed([row for row in operations if state in (None, row["state"])], unreachable),
-        BY_TIME.encode(shown[-1]) if has_more else None,
+        BY_TIME.encode(page_keys[-1]) if has_more else None,
     )
 
 
@@ -198,7 +202,7 @@ async def items_page(
 
     async def page(name: str, conn: Connection) -> tuple[list[Item], str | None]:
         # Ids from before the databases joined the fleet can repeat.
-        after = last_id - (name > last_name)
+        after = last_id - 1 if name > last_name else last_id
         return await items_of(conn, limit=limit, cursor=BY_JOB.encode(after) if after > 0 else None)
 
     gathered = (await gather(databases, page)).check(NotFound, outage_hint(operation_id))
@@ -216,8 +220,8 @@ async def with_calls(target: Target, items: Sequence[Item]) -> list[Row]:
 
     databases = as_databases(target)
     names = [item.get("database", next(iter(databases))) for item in items]
-    found = (await gather(only(databases, set(names)), read_calls)).check().results
-    calls = {(name, job["job_id"]): job for name, jobs in found.items() for job in jobs}
+    by_database = (await gather(only(databases, set(names)), read_calls)).check().results
+    calls = {(name, job["job_id"]): job for name, jobs in by_database.items() for job in jobs}
     return [
         {**item, "kind": None, "args": None, **calls.get((name, item["job_id"]), {})}
         for name, item in zip(names, items, strict=True)
@@ -270,20 +274,20 @@ async def unmatched(databases: Databases, operation_id: UUID) -> Unmatched:
 async def present_hold(target: Target) -> Hold:
     """Return the hold of the first database that has one."""
     gathered = (await gather(target, lambda _, conn: control.present_hold(conn))).check()
-    held = {name: row for name, row in gathered.results.items() if row["held"]}
-    of_fleet = next(iter(held.values()), control.RELEASED) | {
-        "only_in": list(held) if len(held) < len(as_databases(target)) else [],
+    holds = {name: row for name, row in gathered.results.items() if row["held"]}
+    of_fleet = next(iter(holds.values()), control.RELEASED) | {
+        "only_in": list(holds) if len(holds) < len(as_databases(target)) else [],
         "unreachable": gathered.unreachable,
     }
     return gathered.merged(lambda _: of_fleet)
 
 
-async def _switch(action: Callable[..., Awaitable[Hold]], target: Target, **who: Any) -> Hold:
+async def _switch(action: Callable[..., Awaitable[Hold]], target: Target, **author: Any) -> Hold:
     if not is_fleet(target):
         async with sole(target) as conn:
-            return await action(conn, **who)
+            return await action(conn, **author)
     # A Conflict means that a database has the requested state already.
-    gathered = (await gather(target, lambda _, conn: action(conn, **who))).check(Conflict)
+    gathered = (await gather(target, lambda _, conn: action(conn, **author))).check(Conflict)
     return {**await present_hold(target), "unreachable": gathered.unreachable}
 
 
@@ -323,20 +327,22 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     stored = await _stored_request(databases, operation)
     limits |= {"is_subset": True, "max_jobs": parts.jobs_left(operation)}
     if operation["undo_of"] is not None:
-        seen = await preview_restored(missing, operation["undo_of"], **_which(stored), **limits)
+        preview = await preview_restored(
+            missing, operation["undo_of"], **_undo_selection(stored), **limits
+        )
     elif operation["continues"] is not None:
-        seen = await (await Rest.of(target, operation["continues"])).preview(missing, **limits)
+        preview = await (await Rest.of(target, operation["continues"])).preview(missing, **limits)
     else:
-        seen = await preview_jobs(missing, **stored, **limits)
+        preview = await preview_jobs(missing, **stored, **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
-    seen["filter"] = operation["filter"]
-    for part in seen["databases"].values():
+    preview["filter"] = operation["filter"]
+    for part in preview["databases"].values():
         part["filter"] = operation["filter"]
-    return with_limit(seen, parts.jobs_left(operation))
+    return with_limit(preview, parts.jobs_left(operation))
 
 
 async def submit_missing(
-    target: Target, operation_id: UUID | str, **given: Unpack[Options]
+    target: Target, operation_id: UUID | str, **overrides: Unpack[Options]
 ) -> Operation:
     """Submit the missing parts of an operation, and return it. They cover the jobs that match now.
 
@@ -348,25 +354,27 @@ async def submit_missing(
         return operation
     _refuse_stopped(operation)
     options: Any = {name: value for name, value in operation.items() if name in _COPIED}
-    options |= given | {"allow_all": True}
+    options |= overrides | {"allow_all": True}
     if trial := operation["trial"]:
         options["trial"] = {"min_success": trial["min_success"]}
     stored = await _stored_request(databases, operation)
     if (undone := operation["undo_of"]) is not None:
-        prepare = partial(undo_submission, operation_id=undone, options=options, **_which(stored))
+        prepare = partial(
+            undo_submission, operation_id=undone, options=options, **_undo_selection(stored)
+        )
     elif operation["continues"] is not None:
         rest = await Rest.of(target, operation["continues"])
         prepare = partial(rest.submission, options=options)
     else:
         prepare = partial(submission_of, **stored, options=options)
     rounds = Rounds(databases, operation["id"], prepare)
-    checked = await rounds.check(only(databases, operation["missing"]), given.get("plan_token"))
+    checked = await rounds.check(only(databases, operation["missing"]), overrides.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):
         checked.check_all()
     return await delays.added_to(databases, await rounds.complete(operation, checked))
 
 
-def _which(undo: Row) -> Row:
+def _undo_selection(undo: Row) -> Row:
     """Return the arguments that select the jobs of a stored undo."""
     return {"filter": search_of(undo["filter"]), "also_ran": "also_ran" in undo["spec"]}
 

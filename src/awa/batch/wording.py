@@ -98,11 +98,15 @@ def report(operation: Operation) -> str:
     jobs = number_of_jobs(changed)
     if operation["pending"]:
         jobs = f"{changed:,} of {number_of_jobs(operation['total_matched'])}"
-    done = f"{verb} {jobs} {spec.target()}".rstrip()
+    sentence = f"{verb} {jobs} {spec.target()}".rstrip()
     if operation["state"] != "completed" or began is None or ended is None:
-        return f"{done} before it {'failed' if operation['state'] == 'failed' else 'was stopped'}."
+        return (
+            f"{sentence} before it {'failed' if operation['state'] == 'failed' else 'was stopped'}."
+        )
     seconds = (ended - began).total_seconds()
-    return f"{done} in {f'{max(seconds, 0.1):.1f} s' if seconds < 10 else format_span(seconds)}."
+    return (
+        f"{sentence} in {f'{max(seconds, 0.1):.1f} s' if seconds < 10 else format_span(seconds)}."
+    )
 
 
 def not_changed(operation: Operation) -> list[str]:
@@ -110,16 +114,24 @@ def not_changed(operation: Operation) -> list[str]:
     sentences = []
     for outcome, verb in (("skipped", "Skipped"), ("errored", "Couldn't change")):
         if reasons := operation.get("totals", {}).get(outcome):
-            why = (
-                reason_in_words(reason or "failed") + f" ({jobs:,})" * (len(reasons) > 1)
-                for reason, jobs in sorted(reasons.items())
-            )
-            sentences.append(f"{verb} {number_of_jobs(sum(reasons.values()))}: {', '.join(why)}.")
-    if gone := operation.get("left_before_scan"):
+            total = number_of_jobs(sum(reasons.values()))
+            sentences.append(f"{verb} {total}: {_reasons_in_words(reasons)}.")
+    if missed := operation.get("left_before_scan"):
         sentences.append(
-            f"{number_of_jobs(gone)} of the preview had already started, ended or changed."
+            f"{number_of_jobs(missed)} of the preview had already started, ended or changed."
         )
     return sentences
+
+
+def _reasons_in_words(jobs_by_reason: Mapping[str, int]) -> str:
+    """List the reasons for an outcome, with their job counts if there are several reasons."""
+    descriptions = []
+    for reason, jobs in sorted(jobs_by_reason.items()):
+        description = reason_in_words(reason or "failed")
+        if len(jobs_by_reason) > 1:
+            description += f" ({jobs:,})"
+        descriptions.append(description)
+    return ", ".join(descriptions)
 
 
 def result(op_kind: str, spec: Any) -> str:
@@ -146,32 +158,32 @@ def prediction(op_kind: str, spec: Mapping[str, Any]) -> str:
 
 def effects(spec: Kind, jobs: int) -> list[str]:
     """Return the consequences that an operator should know before submitting."""
-    known = []
+    sentences = []
     queue, priority = getattr(spec, "queue", None), getattr(spec, "priority", None)
     if queue is not None:
-        known.append(
+        sentences.append(
             f"Only workers of {queue} will run these jobs. The jobs keep their order and wait "
             "behind existing jobs of the same priority."
         )
     if priority is not None:
-        known.append(
+        sentences.append(
             "Workers run priority 1 first and priority 4 last. Jobs that priority ageing has "
             "raised still get a fifth of the starts."
         )
     if spec.expects_conflicts:
-        known.append(
+        sentences.append(
             "A job whose unique key another job holds is not changed. The preview includes such "
             "jobs in its count."
         )
     if JobState.AVAILABLE in spec.states and JobState.RUNNING not in spec.states:
-        known.append("Jobs that a worker claims first are skipped.")
-    known.append("Jobs enqueued after the start of the operation are not changed.")
+        sentences.append("Jobs that a worker claims first are skipped.")
+    sentences.append("Jobs enqueued after the start of the operation are not changed.")
     if jobs > 1:
-        known.append(
+        sentences.append(
             "The jobs are changed in small chunks while workers continue. You can stop the "
             "operation at any time; jobs already changed stay changed."
         )
-    return known
+    return sentences
 
 
 def unchanged(op_kind: str | None, spec: Mapping[str, Any], jobs: int) -> str:
@@ -212,13 +224,13 @@ def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: 
     """Return the sentence that names the options of a continuation."""
     rate, trial = options.get("max_rows_per_second"), options.get("trial")
     where = " in each database" if in_fleet else ""
-    kept = [
+    settings = [
         f"at most {number_of_jobs(rate)} per second{where}" if rate else "no rate limit",
         trial and f"a trial of {number_of_jobs(int(trial['jobs']))}",
         options.get("hold_jobs") and "a hold on its jobs",
         options.get("reason") and f"the reason “{options['reason']}”",
     ]
-    *first, last = filter(None, kept)
+    *first, last = filter(None, settings)
     listed = f"{', '.join(first)} and {last}" if first else last
     return f"This continues operation {str(operation_id)[:8]}, with {listed}."
 

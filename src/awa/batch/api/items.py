@@ -90,28 +90,28 @@ class ProgressEvents:
         self._sent_id = _number(last_event_id)
         self._sent: dict[str, Any] | None = None
 
-    def __call__(self, seen: Progress) -> Iterable[Event]:
+    def __call__(self, latest: Progress) -> Iterable[Event]:
         """Return the events that the client hasn't received."""
-        for event in seen.events:
+        for event in latest.events:
             if event["id"] > self._sent_id:
                 self._sent_id = event["id"]
                 yield Event("transition", event, str(self._sent_id))
-        operation = seen.as_document()
+        operation = latest.as_document()
         if operation is None:
-            gone = {"id": str(self._operation_id)}
-            yield Event("gone", gone, f"{self._sent_id}{_DONE}", last=True)
+            deleted = {"id": str(self._operation_id)}
+            yield Event("gone", deleted, f"{self._sent_id}{_DONE}", last=True)
             return
         if operation != self._sent:
             self._sent = operation
             yield Event("progress", operation, str(self._sent_id))
-        if seen.is_over:
+        if latest.is_over:
             yield Event("done", operation, f"{self._sent_id}{_DONE}", last=True)
 
 
 def _number(last_event_id: str | None) -> int:
     """Return the id of the last received event, or 0 if it isn't one of ours."""
-    given = last_event_id or ""
-    return int(given) if given.isascii() and given.isdecimal() and len(given) < 19 else 0
+    text = last_event_id or ""
+    return int(text) if text.isascii() and text.isdecimal() and len(text) < 19 else 0
 
 
 REASON_CODE_MAX_CHARS = 200

@@ -91,20 +91,20 @@ async def check_may_continue(request: Request, target: Target, operation_id: str
         check_may_submit(request, op_kind)
 
 
-def options_of(request: Request, **given: Any) -> dict[str, Any]:
+def options_of(request: Request, **options: Any) -> dict[str, Any]:
     """Return the options of a submission, with the caller and the server's limits for plans."""
     limits = served(request).settings.plan_limits
-    return given | {"actor": actor_of(request).name, "plan_limits": limits}
+    return options | {"actor": actor_of(request).name, "plan_limits": limits}
 
 
 @router.post("/preview", summary="Preview an operation", response_model=Preview)
 @needs(Right.PREVIEW)
 async def preview_operation(request: Request, body: PreviewRequest) -> rows.Preview:
     """Count and sample the jobs that an operation would change. Changes nothing."""
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     async with target_of(request, Use.SEARCH) as target:
         limits = served(request).settings.plan_limits
-        return await preview(target, body.op_kind, wanted, body.spec, plan_limits=limits)
+        return await preview(target, body.op_kind, job_filter, body.spec, plan_limits=limits)
 
 
 @router.post(
@@ -119,10 +119,10 @@ async def submit_operation(request: Request, body: SubmitRequest) -> rows.Operat
     older jobs have begun to match. Kinds that delete jobs require the role admin.
     """
     check_may_submit(request, body.op_kind)
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     options = options_of(request, **body.options(), allow_all=body.allow_all)
     async with target_of(request, Use.CHANGE) as target:
-        operation = await submit(target, body.op_kind, wanted, body.spec, **options)
+        operation = await submit(target, body.op_kind, job_filter, body.spec, **options)
     return await confirmed(request, operation)
 
 
@@ -175,35 +175,39 @@ async def change_operation(
     A pause or cancellation takes effect after the current chunk. Changed jobs stay changed.
     """
     changes = _pace(body)
-    who: dict[str, Any] = {"actor": actor_of(request).name, "reason": body.reason}
+    author: dict[str, Any] = {"actor": actor_of(request).name, "reason": body.reason}
     async with target_of(request, Use.URGENT) as target:
         if changes or body.state == "running":
             await check_may_continue(request, target, id)
         if changes:
-            await service.change(target, id, changes, **who)
+            await service.change(target, id, changes, **author)
         match body.state:
             case "paused":
-                return await service.pause(target, id, **who)
+                return await service.pause(target, id, **author)
             case "running":
-                return await service.resume(target, id, **who)
+                return await service.resume(target, id, **author)
             case "cancelling":
                 days = served(request).settings.batch_op_retention_days
-                return await service.cancel(target, id, **who, retention_days=days)
+                return await service.cancel(target, id, **author, retention_days=days)
             case None:
                 return await service.get(target, id)
 
 
 def _pace(body: OperationChange) -> dict[str, Any]:
     """Return the new rate and priority. Raises `ValidationError` if nothing would change."""
-    given = body.model_fields_set & {"max_rows_per_second"}
-    given |= {"priority"} if body.priority is not None else set()
-    if not given and body.state is None:
+    changed_fields = body.model_fields_set & {"max_rows_per_second"}
+    changed_fields |= {"priority"} if body.priority is not None else set()
+    if not changed_fields and body.state is None:
         raise invalid_field(
             "state", "is required where neither max_rows_per_second nor priority is"
         )
-    if given and body.state == "cancelling":
-        raise invalid_field(min(given), "can't be combined with a cancellation")
-    return operation_changes(**{name: getattr(body, name) for name in given}) if given else {}
+    if changed_fields and body.state == "cancelling":
+        raise invalid_field(min(changed_fields), "can't be combined with a cancellation")
+    return (
+        operation_changes(**{name: getattr(body, name) for name in changed_fields})
+        if changed_fields
+        else {}
+    )
 
 
 @router.delete("", summary="Purge", response_model=Purged)
@@ -226,14 +230,14 @@ async def purge_operations(
     operations = items = 0
     while True:
         async with changing(request) as conn:
-            done = await retention.purge_chunk(conn, before)
-        operations, items = operations + done.operations, items + done.items
-        if not done.more or time.monotonic() >= until:
+            purged = await retention.purge_chunk(conn, before)
+        operations, items = operations + purged.operations, items + purged.items
+        if not purged.more or time.monotonic() >= until:
             break
     log.info(
         "%s purged %s operations that ended before %s", actor_of(request).name, operations, before
     )
-    return {"operations": operations, "items": items, "more": done.more}
+    return {"operations": operations, "items": items, "more": purged.more}
 
 
 _AS_BEFORE = ContinueRequest()
@@ -292,10 +296,12 @@ async def preview_of_undo(
 
     Changes nothing. Returns 409 if the operation can't be undone.
     """
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     limits = served(request).settings.plan_limits
     async with target_of(request, Use.SEARCH) as target:
-        return await preview_undo(target, id, wanted, also_ran=body.also_ran, plan_limits=limits)
+        return await preview_undo(
+            target, id, job_filter, also_ran=body.also_ran, plan_limits=limits
+        )
 
 
 @router.post(
@@ -314,12 +320,12 @@ async def undo_operation(
     Jobs that were changed since are skipped. Returns 409 if the operation is active, changed
     nothing, or was undone, and with a `plan_token` also if the number of jobs has changed.
     """
-    wanted = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
     options = options_of(request, **body.options(), also_ran=body.also_ran)
     async with target_of(request, Use.CHANGE) as target:
         async with located(target, id):  # its error explains the id of a rule
             await check_may_continue(request, target, id)
-        return await undo(target, id, wanted, **options)
+        return await undo(target, id, job_filter, **options)
 
 
 _UNPLANNED = MissingRequest()

@@ -75,16 +75,16 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         listed: ListFlags,
         unmatched: UnmatchedFile = None,
         as_json: _Json,
-        **given: Any,
+        **option_values: Any,
     ) -> None:
         del unmatched  # the preview reads it from the context
         refuse_repeated(context, "--filter", "--spec", "--dead-letters")
         out = Output(as_json=options_of(context).as_json)
-        choice = given.pop("dead_letters", None)
-        chosen = letters.chosen_kind(kind, choice, given)
-        if kind.name == "signal" and given["spec_name"] is None and as_json.spec is None:
-            words, given["spec_name"] = _split_signal(words or [])
-        spec = _spec(out, chosen, given, as_json.spec, flags.reason)
+        choice = option_values.pop("dead_letters", None)
+        chosen = letters.chosen_kind(kind, choice, option_values)
+        if kind.name == "signal" and option_values["spec_name"] is None and as_json.spec is None:
+            words, option_values["spec_name"] = _split_signal(words or [])
+        spec = _spec(out, chosen, option_values, as_json.spec, flags.reason)
         selected = with_list(context, read_filter(context, words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
         out.say(f"Selecting {search_text.sentence(selected)}.", style="dim")
@@ -98,8 +98,10 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
             submit_operation(context, operation, flags)
 
     context, words, *shared, _ = inspect.signature(change).parameters.values()
-    own = [option.parameter() for option in options_of_kind(kind)] + letters.parameters(kind)
-    return with_flags(with_parameters(change, [context, words, *own, *shared]))
+    spec_parameters = [option.parameter() for option in options_of_kind(kind)] + letters.parameters(
+        kind
+    )
+    return with_flags(with_parameters(change, [context, words, *spec_parameters, *shared]))
 
 
 def _split_signal(words: list[str]) -> tuple[list[str], list[str]]:
@@ -111,14 +113,18 @@ def _split_signal(words: list[str]) -> tuple[list[str], list[str]]:
 
 
 def _spec(
-    out: Output, kind: type[Kind], given: dict[str, Any], text: str | None, reason: str | None
+    out: Output,
+    kind: type[Kind],
+    option_values: dict[str, Any],
+    text: str | None,
+    reason: str | None,
 ) -> dict[str, Any]:
     """Return the spec of `--spec` or of the options, and echo times with their zone."""
     if text is not None:
-        if any(given.values()):
+        if any(option_values.values()):
             raise wrong("--spec", "--spec can't be combined with the options of the change")
         return checked_object(text, "--spec", kind.spec_fields(), kind.parse).to_json()
-    spec = read_spec(kind, given, reason)
+    spec = read_spec(kind, option_values, reason)
     for option in options_of_kind(kind):
         if option.form == "time" and option.field in spec:
             moment = datetime.fromisoformat(spec[option.field]).astimezone()

@@ -71,12 +71,13 @@ class SpecOption:
     def parameter(self, panel: str = "The change", note: str = "") -> inspect.Parameter:
         """Return the parameter for typer."""
         type_, metavar, advice = _FORMS[self.form]
+        sentences = [f"{self.title}.", advice, note]
+        if self.required:
+            sentences.append("Required.")
         option = typer.Option(
             *self.names,
             metavar=metavar,
-            help=" ".join(
-                filter(None, [f"{self.title}.", advice, note, self.required * "Required."])
-            ),
+            help=" ".join(filter(None, sentences)),
             autocompletion=complete_queue if self.field == "queue" else None,
             rich_help_panel=panel,
         )
@@ -87,32 +88,36 @@ class SpecOption:
             default=False if type_ is bool else None,
         )
 
-    def read(self, given: Any, now: datetime) -> Any:
+    def read(self, option_value: Any, now: datetime) -> Any:
         """Return the value of the field. Raises ValidationError."""
         name = self.names[0]
         if self.form not in {"boolean", "array", "names", "object"}:
-            if len(set(given)) > 1:
-                raise wrong(name, f"{name} is given {len(given)} times, but takes only one value")
-            given = given[0]
+            if len(set(option_value)) > 1:
+                raise wrong(
+                    name, f"{name} is given {len(option_value)} times, but takes only one value"
+                )
+            option_value = option_value[0]
         match self.form:
             case "duration":
-                return seconds(given, name)
+                return seconds(option_value, name)
             case "limit":
-                return self.kind.parse_form({self.field: given}).to_json()[self.field]
+                return self.kind.parse_form({self.field: option_value}).to_json()[self.field]
             case "payload":
-                return json_value(given, name)
+                return json_value(option_value, name)
             case "time":
-                return future_time(given, name, now).isoformat()
-            case "object" if any(_MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(given)):
+                return future_time(option_value, name, now).isoformat()
+            case "object" if any(
+                _MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(option_value)
+            ):
                 problem = f"{name} can set one argument to a text with a comma, or several"
                 hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
                 raise wrong(name, problem, hint)
             case "array" | "names" | "object":
-                texts = _pairs(given) if self.field == "set" else given
-                if len(texts) > len(given):
+                texts = _pairs(option_value) if self.field == "set" else option_value
+                if len(texts) > len(option_value):
                     log.warning('a comma in --set separates arguments; to keep it, write A="a,b=1"')
                 return read_repeated(self.kind, self.field, texts)
-        return given
+        return option_value
 
     def write(self, value: Any) -> Any:
         """Return what the option must receive for a value of the field, as input for `read`."""
@@ -131,18 +136,20 @@ class SpecOption:
                 return [f"{value}".removesuffix(".0") + "s"]
         return [str(value) if self.form == "limit" else value]
 
-    def words(self, given: Any) -> list[str]:
+    def words(self, option_value: Any) -> list[str]:
         """Return the words of the command line for a result of `write`."""
         if self.form == "boolean":
-            return self.names[:1] if given else []
-        return [word for value in given for word in (self.names[0], str(value))]
+            return self.names[:1] if option_value else []
+        return [word for value in option_value for word in (self.names[0], str(value))]
 
 
-def read_spec(kind: type[Kind], given: Mapping[str, Any], reason: str | None) -> dict[str, Any]:
+def read_spec(
+    kind: type[Kind], option_values: Mapping[str, Any], reason: str | None
+) -> dict[str, Any]:
     """Return the spec for the values of a command's parameters. Raises ValidationError."""
     spec, now = {}, datetime.now(UTC)
     for option in options_of_kind(kind):
-        if (value := given.get(option.key)) is not None and value is not False:
+        if (value := option_values.get(option.key)) is not None and value is not False:
             spec[option.field] = option.read(value, now)
         elif option.required:
             name = option.names[0]

@@ -109,18 +109,18 @@ def undo(
     again += _spelled(context)
     if not flags.yes and not only_preview and not is_move_back:
         refuse_unattended(context, shlex.join(["awa", *again, "--preview"]))
-    which = {"filter": search, "also_ran": also_ran or is_move_back}
+    selection = {"filter": search, "also_ran": also_ran or is_move_back}
 
     async def undo_one(session: Session, undone: UUID | str) -> None:
-        preview = bound(session, undos.preview_undo, undone, **which, max_jobs=flags.max_jobs)
-        submit = bound(session, undos.undo, undone, **which, **options)
+        preview = bound(session, undos.preview_undo, undone, **selection, max_jobs=flags.max_jobs)
+        submit = bound(session, undos.undo, undone, **selection, **options)
         if search.given() or is_move_back:  # a search may be mistyped
             preview = partial(_unless_empty, session, preview)
         await confirm_and_submit(session, preview, submit, flags)
 
     async def work(session: Session) -> None:
         if only_preview:
-            preview = bound(session, undos.preview_undo, operation_id, **which)
+            preview = bound(session, undos.preview_undo, operation_id, **selection)
             show_preview(session.out, await preview(max_jobs=flags.max_jobs), again, flags.max_jobs)
             return
         is_alone = flags.yes or flags.plan or flags.max_jobs
@@ -154,22 +154,22 @@ async def _other_steps(
     session: Session, operation_id: str, scope: UndoScope
 ) -> tuple[list[UUID], list[UUID]]:
     """Return the earlier and the later ended operations of a story that have jobs to restore."""
-    async with undos.located(session.databases, operation_id) as (wanted, _):
-        operation = await session.call(service.get, wanted)
+    async with undos.located(session.databases, operation_id) as (undone_id, _):
+        operation = await session.call(service.get, undone_id)
     if operation["undo_of"]:
         return [], []
-    whole = await session.call(story.of, operation)
-    steps = [step for step in whole.to_undo(scope) if step["state"] in FINAL_OPERATION_STATES]
-    earlier = [step["id"] for step in whole.to_undo_before(wanted, scope) if step in steps]
-    return earlier, [step["id"] for step in steps if step["id"] not in (*earlier, wanted)]
+    chain = await session.call(story.of, operation)
+    steps = [step for step in chain.to_undo(scope) if step["state"] in FINAL_OPERATION_STATES]
+    earlier = [step["id"] for step in chain.to_undo_before(undone_id, scope) if step in steps]
+    return earlier, [step["id"] for step in steps if step["id"] not in (*earlier, undone_id)]
 
 
 async def _unless_empty(session: Session, preview: Callable[[], Awaitable[Preview]]) -> Preview:
     """Return a preview, or end the command if it has no job to change, even with --yes."""
-    seen = await preview()
-    if jobs_to_change(seen) or seen.get("unreachable"):
-        return seen
+    summary = await preview()
+    if jobs_to_change(summary) or summary.get("unreachable"):
+        return summary
     if not session.out.as_json:
-        session.out.show(preview_page(with_fixed_search(seen)))
+        session.out.show(preview_page(with_fixed_search(summary)))
     session.out.result({}, _NOTHING)
     raise NothingToChange

@@ -49,21 +49,24 @@ def parameters(kind: type[Kind]) -> list[inspect.Parameter]:
         annotation=Annotated[Literal["include", "only", "skip"] | None, option],
         default=None,
     )
-    own = _only_in(get(kind.for_dead_letters), kind)
-    return [choice, *(extra.parameter(_PANEL, "Needs '--dead-letters only'.") for extra in own)]
+    extra_options = _only_in(get(kind.for_dead_letters), kind)
+    return [
+        choice,
+        *(extra.parameter(_PANEL, "Needs '--dead-letters only'.") for extra in extra_options),
+    ]
 
 
 def _only_in(kind: type[Kind], other: type[Kind]) -> list[SpecOption]:
     return [option for option in options_of_kind(kind) if option.field not in other.model_fields]
 
 
-def chosen_kind(kind: type[Kind], choice: str | None, given: dict[str, Any]) -> type[Kind]:
+def chosen_kind(kind: type[Kind], choice: str | None, option_values: dict[str, Any]) -> type[Kind]:
     """Return the kind to submit first. Raises ValidationError for an option that it ignores."""
     if kind.for_dead_letters is None:
         return kind
     letters = get(kind.for_dead_letters)
     for option in _only_in(kind, letters) if choice == "only" else _only_in(letters, kind):
-        if given[option.key]:
+        if option_values[option.key]:
             name = option.names[0]
             problem = "doesn't apply to dead letters"
             raise wrong(
@@ -123,7 +126,7 @@ async def _other_jobs(
     if len(chosen) == 1:
         return [0]
     jobs = [await session.call(jobs_for_policy, operation) for operation in chosen]
-    return [sum(jobs) - own if included else sum(jobs[:nth]) for nth, own in enumerate(jobs)]
+    return [sum(jobs) - count if included else sum(jobs[:nth]) for nth, count in enumerate(jobs)]
 
 
 async def _submit(
@@ -167,8 +170,8 @@ async def _count(
     With `everywhere`, it is also None if a database of the fleet is unreachable.
     """
     with suppress(TooSlow):
-        seen = await cli.bound(session, preview, *cli.arguments(operation))()
-        return None if everywhere and seen.get("unreachable") else seen["total_matched"]
+        summary = await cli.bound(session, preview, *cli.arguments(operation))()
+        return None if everywhere and summary.get("unreachable") else summary["total_matched"]
     return None
 
 

@@ -39,4 +39,6 @@ def save_unmatched(context: typer.Context, out: Output, preview: Preview) -> Non
         raise wrong("--unmatched", "--unmatched needs a list", "add --values-from or --ids-from")
     with written(path, "unmatched") as file:
         file.write(lists.as_csv(report))
-    out.say(f"Unmatched values: {sum(len(report[why]) for why in lists.REASONS):,}, in {path}.")
+    out.say(
+        f"Unmatched values: {sum(len(report[reason]) for reason in lists.REASONS):,}, in {path}."
+    )

@@ -40,12 +40,12 @@ async def list_operations(
     out = session.out
     if hold["held"]:
         out.say(render.held_words(hold), style="yellow")
-    shown: Sequence[Mapping[str, Any]]
-    shown = rows if out.as_json else [render.operation_line(row) for row in rows]
+    lines: Sequence[Mapping[str, Any]]
+    lines = rows if out.as_json else [render.operation_line(row) for row in rows]
     if not out.is_terminal:  # a script may pass the id on to SQL
-        shown = [{**line, "id": row["id"]} for line, row in zip(shown, rows, strict=True)]
+        lines = [{**line, "id": row["id"]} for line, row in zip(lines, rows, strict=True)]
     columns = render.operation_columns(out.console.width)
-    out.page(shown, columns, empty="No operations found.", more=more)
+    out.page(lines, columns, empty="No operations found.", more=more)
 
 
 @in_session
@@ -86,13 +86,13 @@ async def items(
         rows, more = await service.items_page(
             conn, operation_id, outcome=state, reason=reason, limit=limit, cursor=cursor
         )
-        shown = await service.with_calls(conn, rows)
-    for row in () if session.out.as_json else shown:
+        lines = await service.with_calls(conn, rows)
+    for row in () if session.out.as_json else lines:
         arguments = None if row["args"] is None else brief(row["args"])
         row.update(state=wording.outcome_in_words(row["state"]), arguments=arguments)
     columns = [DATABASE_COLUMN] if session.is_fleet else []
-    columns += render.item_columns(shown, session.out.console.width)
-    session.out.page(shown, columns, empty="No items found.", more=more)
+    columns += render.item_columns(lines, session.out.console.width)
+    session.out.page(lines, columns, empty="No items found.", more=more)
 
 
 @in_session

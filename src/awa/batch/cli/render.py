@@ -131,9 +131,9 @@ def item_columns(items: Sequence[Mapping[str, Any]], width: int) -> list[Column]
 
 
 def _known_state(row: Operation) -> str:
-    known = as_known(row)
-    if "unknown" in known:
-        return f"{known['state']} ({', '.join(known['unknown'])} unknown)"
+    operation = as_known(row)
+    if "unknown" in operation:
+        return f"{operation['state']} ({', '.join(operation['unknown'])} unknown)"
     if approval.is_requested(row.get("approval")):
         return f"{row['state']} (approval)"
     missing = ", ".join(row.get("missing", ()))
@@ -172,9 +172,9 @@ def operation_page(
         "runner": str(row["runner_instance"] or "-") if row["state"] == "running" else None,
         "last error": row["last_error"],
     }
-    known = {name: value for name, value in facts.items() if value is not None}
+    present_facts = {name: value for name, value in facts.items() if value is not None}
     return Group(
-        fields_table(known),
+        fields_table(present_facts),
         counts_table(row),
         *_missed(row, missed),
         *(Text(sentence, "yellow") for sentence in wording.left_out(row)),
@@ -206,11 +206,11 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
 
 async def show_remaining(session: Session, row: Operation) -> None:
     """Show the other steps of an operation's story, what is left, and the commands for it."""
-    out, whole = session.out, await session.call(story.of, row)
-    if not row["undo_of"] and (summary := whole.summary()):
+    out, chain = session.out, await session.call(story.of, row)
+    if not row["undo_of"] and (summary := chain.summary()):
         out.say(summary)
-    out.warn(whole.left(row))
-    if title := whole.offer(row):
+    out.warn(chain.left(row))
+    if title := chain.offer(row):
         keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
         if keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
             out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
@@ -278,10 +278,10 @@ def missing_lines(row: Operation) -> list[Text]:
 
 def held_words(hold: Hold) -> str:
     """Describe that all operations are frozen, by whom, since when and why."""
-    why = f": {hold['reason']}" if hold["reason"] else ""
+    reason = f": {hold['reason']}" if hold["reason"] else ""
     where = f" in {', '.join(hold['only_in'])}" if hold.get("only_in") else ""
     since = hold["held_at"] and short_time(hold["held_at"])
-    return f"{hold['held_by']} froze all operations{where} at {since}{why}."
+    return f"{hold['held_by']} froze all operations{where} at {since}{reason}."
 
 
 def counts_table(row: Operation) -> RenderableType:
@@ -290,14 +290,20 @@ def counts_table(row: Operation) -> RenderableType:
     table.add_column(style="bold", no_wrap=True)
     table.add_column(justify="right")
     table.add_column()
-    if left := row.get("left_before_scan"):
+    if left_before_scan := row.get("left_before_scan"):
         table.add_row("previewed", cell(row["previewed"] or row["confirmed"]), "")
-        table.add_row("gone", cell(left), Text("started, ended or changed before the scan", "dim"))
+        table.add_row(
+            "gone", cell(left_before_scan), Text("started, ended or changed before the scan", "dim")
+        )
     table.add_row("matched", cell(row["total_matched"]), "")
     for outcome in ("processed", "skipped", "errored"):
         reasons = (row.get("totals") or {}).get(outcome) or {}
         label = wording.outcome_in_words(outcome)
-        named = [f"{why} {jobs:,}" for why, jobs in sorted(reasons.items()) if why and why != label]
+        named = [
+            f"{reason} {jobs:,}"
+            for reason, jobs in sorted(reasons.items())
+            if reason and reason != label
+        ]
         table.add_row(label, cell(row[outcome]), Text(", ".join(named), style="dim"))
     if row.get("pending"):
         table.add_row("pending", cell(row["pending"]), "")
@@ -307,8 +313,10 @@ def counts_table(row: Operation) -> RenderableType:
 def _paused(row: Operation) -> str | None:
     if row.get("paused_at") is None:
         return None
-    why = f": {row['paused_reason']}" if row["paused_reason"] else ""
-    return f"{cell(row['paused_at'])} by {wording.paused_by(row)}, while {row['paused_from']}{why}"
+    reason = f": {row['paused_reason']}" if row["paused_reason"] else ""
+    return (
+        f"{cell(row['paused_at'])} by {wording.paused_by(row)}, while {row['paused_from']}{reason}"
+    )
 
 
 def _undos(row: Operation) -> str | None:

@@ -39,9 +39,9 @@ def bulk_words(
 def _changing(kind: type[Kind], spec: Mapping[str, Any], reason: str | None) -> list[str]:
     options = [option for option in options_of_kind(kind) if option.field in spec]
     with suppress(ValidationError):
-        given = {option.key: option.write(spec[option.field]) for option in options}
-        if kind.parse(read_spec(kind, given, reason)).to_json() == spec:
-            return [word for option in options for word in option.words(given[option.key])]
+        option_values = {option.key: option.write(spec[option.field]) for option in options}
+        if kind.parse(read_spec(kind, option_values, reason)).to_json() == spec:
+            return [word for option in options for word in option.words(option_values[option.key])]
     return ["--spec", _json(spec)]
 
 

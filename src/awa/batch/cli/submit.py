@@ -99,10 +99,12 @@ async def show_operation(
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
     max_jobs = context.params.get("max_jobs")
-    seen = await bound(session, previews.preview, *arguments(operation), max_jobs=max_jobs)()
-    save_unmatched(context, session.out, seen)
-    shown = cast("Preview", {**seen, **list_read(context)})
-    show_preview(session.out, shown, command_words(context, operation, seen["spec"]), max_jobs)
+    summary = await bound(session, previews.preview, *arguments(operation), max_jobs=max_jobs)()
+    save_unmatched(context, session.out, summary)
+    with_list_details = cast("Preview", {**summary, **list_read(context)})
+    show_preview(
+        session.out, with_list_details, command_words(context, operation, summary["spec"]), max_jobs
+    )
 
 
 def command_words(
@@ -154,11 +156,11 @@ def check_submission(
         raise empty_filter(operation.filter)
     new_trial(operation.spec.name, flags.options()["trial"])
     if not flags.yes:
-        how = "--preview"
+        preview_command = "--preview"
         if "only_preview" not in context.params:
             words = command_words(context, operation, operation.spec.to_json())
-            how = shlex.join(["awa", *words, how])
-        refuse_unattended(context, how)
+            preview_command = shlex.join(["awa", *words, preview_command])
+        refuse_unattended(context, preview_command)
 
 
 async def submit_one(
@@ -172,21 +174,21 @@ async def submit_one(
     planned = None
     if flags.plan is not None:  # reject an invalid token before counting and asking
         operation, planned = await _planned(session, operation, flags.plan, flags.reason)
-    op_kind, given, spec = arguments(operation)
+    op_kind, job_filter, spec = arguments(operation)
 
     async def preview(*declined: Consequence) -> Preview:
         count = bound(session, previews.preview, op_kind, max_jobs=flags.max_jobs)
-        seen = await count(leaving_out(given, declined), spec)
+        summary = await count(leaving_out(job_filter, declined), spec)
         if after is None and not declined:
-            save_unmatched(context, session.out, seen)
-        return seen
+            save_unmatched(context, session.out, summary)
+        return summary
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
         await preview()  # which isn't shown
     send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
     async def submit(*declined: Consequence, **plan: str | None) -> Operation:
-        row = await send(leaving_out(given, declined), spec, **plan)
+        row = await send(leaving_out(job_filter, declined), spec, **plan)
         return cast("Operation", {**row, **list_read(context)})
 
     return await _submit_confirmed(session, preview, submit, flags, planned=planned, after=after)
@@ -197,15 +199,15 @@ async def _planned(
 ) -> tuple[ParsedOperation, Count]:
     """Return the operation of a plan token, and its count."""
     try:
-        known, now = await session.call(service.unsealed, token, operation.subject)
+        plan, now = await session.call(service.unsealed, token, operation.subject)
     except ValidationError:
         # --reason also fills the spec, but may have been added after the preview.
         op_kind, selected, spec = arguments(operation)
         if reason is None or spec.pop("reason", None) != reason:
             raise
         return await _planned(session, ParsedOperation.parse(op_kind, selected, spec), token, None)
-    known.check_fresh(now)
-    return operation, known.count
+    plan.check_fresh(now)
+    return operation, plan.count
 
 
 def bound(
@@ -317,8 +319,8 @@ def _report(session: Session, row: Operation, flags: Flags) -> None:
             out.show(line)
     out.warn(delays.about_leader(row))
     for name in row.get("missing", ()):
-        why = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
-        session.errors.setdefault(name, AwaError(f"its part wasn't submitted{why}"))
+        reason = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
+        session.errors.setdefault(name, AwaError(f"its part wasn't submitted{reason}"))
 
 
 async def _send_previewed(
@@ -331,14 +333,14 @@ async def _send_previewed(
 
     async def token() -> str | None:
         try:
-            seen = await preview()
+            summary = await preview()
         except TooSlow:
             if out.as_json:  # which shows no preview, and so works for any number of jobs
                 return None
             raise
         if not out.as_json:
-            out.show(preview_page(seen, max_jobs))
-        return seen["plan_token"]
+            out.show(preview_page(summary, max_jobs))
+        return summary["plan_token"]
 
     for _ in range(PREVIEWS_MAX - 1):
         try:
@@ -357,19 +359,21 @@ def refuse_unattended(context: typer.Context, preview_command: str) -> None:
         )
 
 
-def show_preview(out: Output, seen: Preview, words: list[str], max_jobs: int | None = None) -> None:
+def show_preview(
+    out: Output, summary: Preview, words: list[str], max_jobs: int | None = None
+) -> None:
     """Show a preview, and the command that submits it: `awa` with `words`."""
-    out.show(preview_page(seen, max_jobs))
+    out.show(preview_page(summary, max_jobs))
     if out.as_json:
-        out.json(previews.with_limit(seen, max_jobs))
-    elif seen["plan_token"] is None:
+        out.json(previews.with_limit(summary, max_jobs))
+    elif summary["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
-    elif seen["total_matched"] and out.is_terminal:
+    elif summary["total_matched"] and out.is_terminal:
         out.literally(f"To submit it: {shlex.join(['awa', *words])}")
         out.say("For a plan token that binds it to these jobs, add --json.", style="dim")
-    elif seen["total_matched"] and (until := seen["plan_expires_at"]):
+    elif summary["total_matched"] and (until := summary["plan_expires_at"]):
         out.say(f"To submit exactly this (valid until {short_time(until)}):")
-        out.literally(shlex.join(["awa", *words, "--plan", seen["plan_token"]]))
+        out.literally(shlex.join(["awa", *words, "--plan", summary["plan_token"]]))
 
 
 def arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, Any]]:

@@ -82,7 +82,7 @@ AFFECTED: Final = {
 """The jobs that have an effect, because an undo can stop some jobs and restore others."""
 
 
-def irreplaceable(which: str, when: str = "$tie") -> Case:
+def irreplaceable(description: str, when: str = "$tie") -> Case:
     """Return the case of jobs that aren't compared with others, and so are never duplicates."""
-    text = f"This leaves out {{jobs}} that no other job can replace: {which}."
+    text = f"This leaves out {{jobs}} that no other job can replace: {description}."
     return Case(text, when, skips="no_longer_duplicate", if_named=False)

@@ -141,8 +141,10 @@ class Change:
         """Return whether the jobs with this tie were selected explicitly."""
         if self.filter is None:
             return True
-        given = self.filter.given()
-        return tie in given.get("ties", ()) or not given.keys().isdisjoint(TIES[tie].named_by)
+        conditions = self.filter.given()
+        return tie in conditions.get("ties", ()) or not conditions.keys().isdisjoint(
+            TIES[tie].named_by
+        )
 
 
 def _any_tie(cases: tuple[Applied, ...]) -> str:

@@ -41,9 +41,9 @@ class Rest:
     operation: Operation
 
     @classmethod
-    async def of(cls, target: Target, given: UUID | str) -> "Rest":
+    async def of(cls, target: Target, id_or_prefix: UUID | str) -> "Rest":
         """Read the operation. Raises `NotFound`, and `Conflict` if its kind has no rest."""
-        operation = await parts.get(as_databases(target), await resolve(target, given))
+        operation = await parts.get(as_databases(target), await resolve(target, id_or_prefix))
         kind, undone = KINDS.get(operation["op_kind"]), operation["undo_of"]
         if kind is None or kind.erases_records:
             again = undone and f"undo it again: {UndoScope.of(operation).command(undone)}"
@@ -83,7 +83,7 @@ class Rest:
             parsed, ids = await self._remaining(conn)
             part = await preview_part(parsed, name, conn, among=ids, **limits)
             part = part.having(continues=self.operation["id"], requires_allow_all=False)
-            mask_filters([cast("dict[str, Any]", part.seen)])
+            mask_filters([cast("dict[str, Any]", part.summary)])
             return replace(part, why=part.why or await self._approval_reason(conn))
 
         async with located(target, self.first_id) as (_, databases):
@@ -138,23 +138,27 @@ class Rest:
 
 
 async def preview_rest(
-    target: Target, given: UUID | str, options: Options | None = None, **limits: Any
+    target: Target, id_or_prefix: UUID | str, options: Options | None = None, **limits: Any
 ) -> Preview:
     """Count and sample the jobs that a continuation with these options would change now."""
-    rest = await Rest.of(target, given)
+    rest = await Rest.of(target, id_or_prefix)
     options = rest.kept | (options or {})
-    seen = await rest.preview(target, max_jobs=options.get("max_jobs"), **limits)
-    seen = await with_policy(target, seen)
-    said = wording.continuation(rest.operation["id"], options, in_fleet="databases" in seen)
-    return seen | {"warnings": [said, *seen["warnings"]]}
+    preview = await rest.preview(target, max_jobs=options.get("max_jobs"), **limits)
+    preview = await with_policy(target, preview)
+    description = wording.continuation(
+        rest.operation["id"], options, in_fleet="databases" in preview
+    )
+    return preview | {"warnings": [description, *preview["warnings"]]}
 
 
-async def submit_rest(target: Target, given: UUID | str, **options: Unpack[Options]) -> Operation:
+async def submit_rest(
+    target: Target, id_or_prefix: UUID | str, **options: Unpack[Options]
+) -> Operation:
     """Submit the continuation of an operation, and return it. `options` replace those it keeps.
 
     Raises `NotFound`, `Conflict` if the change hasn't ended, and the errors of `submit`.
     """
-    rest = await Rest.of(target, given)
+    rest = await Rest.of(target, id_or_prefix)
     options = rest.kept | options
     prepare = partial(rest.submission, options=options)
     async with located(target, rest.first_id) as (_, databases):

@@ -53,19 +53,21 @@ async def cancel(
     """Cancel an operation, and return it. Raises `NotFound`, and `Conflict` if it has ended or
     is being cancelled.
     """
-    who = checked_author(**author)
+    attribution = checked_author(**author)
     async with conn.transaction():
         operation = await read.locked(conn, operation_id)
         at_once = operation.state in _IDLE_STATES
         after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
         _refuse_if_completing(operation, after)
-        await set_state(conn, operation, after, **who, retention_days=retention_days, now=now)
+        await set_state(
+            conn, operation, after, **attribution, retention_days=retention_days, now=now
+        )
     return await read.get(conn, operation_id)
 
 
 async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
     """Pause an operation, and return it. Raises `NotFound`, `Conflict`."""
-    who = checked_author(**author)
+    attribution = checked_author(**author)
     async with conn.transaction():
         operation = await read.locked(conn, operation_id)
         if operation.approval.get("state") == "requested":
@@ -75,15 +77,15 @@ async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Aut
                 details={"state": operation.state.value},
             )
         _refuse_if_completing(operation, OperationState.PAUSED)
-        await set_state(conn, operation, OperationState.PAUSED, **who)
+        await set_state(conn, operation, OperationState.PAUSED, **attribution)
     return await read.get(conn, operation_id)
 
 
-def _refuse_if_completing(operation: BatchOperation, wanted: OperationState) -> None:
+def _refuse_if_completing(operation: BatchOperation, new_state: OperationState) -> None:
     """Raise `Conflict` after the last chunk, when only the remaining jobs have to be counted."""
     is_done = operation.total_matched and not (operation.pending or operation.trial)
     if is_done and operation.state is OperationState.RUNNING and remaining.is_counted(operation):
-        check_operation_move(OperationState.COMPLETED, wanted)
+        check_operation_move(OperationState.COMPLETED, new_state)
 
 
 async def resume(conn: Connection, operation_id: UUID | str, **author: Unpack[Author]) -> Operation:
@@ -91,14 +93,14 @@ async def resume(conn: Connection, operation_id: UUID | str, **author: Unpack[Au
 
     Raises `NotFound`, `Conflict`.
     """
-    who = checked_author(**author)
+    attribution = checked_author(**author)
     async with conn.transaction():
         operation = await read.locked(conn, operation_id)
         check_resumable(operation.state)
         assert operation.paused_from is not None, "a check of the table"
-        await set_state(conn, operation, operation.paused_from, **who)
+        await set_state(conn, operation, operation.paused_from, **attribution)
         if operation.trial.get("state") == "failed":
-            await trial.override(conn, operation, who["actor"])
+            await trial.override(conn, operation, attribution["actor"])
     return await read.get(conn, operation_id)
 
 
@@ -110,7 +112,7 @@ async def change(
     A higher rate applies at once, a lower one after the current chunk. Raises `NotFound`,
     `Conflict`.
     """
-    who = checked_author(**author)
+    attribution = checked_author(**author)
     params = {
         "id": as_uuid(operation_id),
         "set_rate": "max_rows_per_second" in changes,
@@ -118,7 +120,7 @@ async def change(
         "max_rows_per_second": None,
         "priority": None,
         **changes,
-        **who,
+        **attribution,
     }
     async with conn.transaction():
         check_changeable((await read.locked(conn, operation_id)).state)
@@ -173,12 +175,12 @@ async def release_all(conn: Connection, **author: Unpack[Author]) -> Hold:
 
 
 async def _held_already(conn: Connection) -> Conflict:
-    seen = await present_hold(conn)
-    why = f": {seen['reason']}" if seen["reason"] else ""
+    hold = await present_hold(conn)
+    reason = f": {hold['reason']}" if hold["reason"] else ""
     return Conflict(
-        f"operations are already frozen, by {seen['held_by']} since {seen['held_at']}{why}",
+        f"operations are already frozen, by {hold['held_by']} since {hold['held_at']}{reason}",
         hint="unfreeze them with: awa bulk unfreeze",
-        details={name: None if value is None else str(value) for name, value in seen.items()},
+        details={name: None if value is None else str(value) for name, value in hold.items()},
     )
 
 

@@ -36,21 +36,25 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
     if not KINDS.get(operation.op_kind, Kind).erases_records:
         return True
     began_s = time.perf_counter()
-    own = {"id": operation.id}
-    (work,) = await run.rows(conn, "erasing/remains_begin", own | {"values_max": VALUES_MAX_COUNT})
+    params = {"id": operation.id}
+    (work,) = await run.rows(
+        conn, "erasing/remains_begin", params | {"values_max": VALUES_MAX_COUNT}
+    )
     are_many = len(work["searched"]) > VALUES_MAX_COUNT
     values = [] if are_many else work["searched"]
     progress = operation.cursor.get("remains") or {"below_id": work["below_id"], "found": {}}
     if work["has_reruns"] and progress.get("copies_after", 0) is not None:
         progress = await _note_copies(conn, operation, progress)
-        await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
+        await run.count(conn, "erasing/remains_progress", params | {"progress": Jsonb(progress)})
         return False
     if values or work["has_tasks"]:
         rows = pace.next_rows()
         progress = await _page(conn, operation, progress, values, rows, has_tasks=work["has_tasks"])
         if progress["below_id"] > 1:
             pace.took(rows, time.perf_counter() - began_s)
-            await run.count(conn, "erasing/remains_progress", own | {"progress": Jsonb(progress)})
+            await run.count(
+                conn, "erasing/remains_progress", params | {"progress": Jsonb(progress)}
+            )
             return False
     await _erase_schedules(conn, operation)
     occurrences = progress["found"]
@@ -60,7 +64,7 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
         )
         _add(occurrences, [{"place": UNSEARCHED, "name": None}] if are_many else [])
     remains = Jsonb(occurrences) if work["searched"] or COPY in occurrences else None
-    await run.count(conn, "erasing/remains_end", own | {"remains": remains})
+    await run.count(conn, "erasing/remains_end", params | {"remains": remains})
     return True
 
 
@@ -99,11 +103,11 @@ async def _page(
 
 async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
     """Remove retired schedules, if the filter says whose data is erased and not only which jobs."""
-    given = JobFilter.parse(operation.filter)
-    fields = leftovers.conditions(given)
+    job_filter = JobFilter.parse(operation.filter)
+    fields = leftovers.conditions(job_filter)
     if not (fields & _VALUE_FIELDS and fields <= _SCHEDULE_FIELDS):
         return
-    predicate = compile_filter(given.model_copy(update={"created_at_lt": None}))
+    predicate = compile_filter(job_filter.model_copy(update={"created_at_lt": None}))
     statement = run.statement("erasing/erase_schedules").format(filter=predicate.sql)
     await run.rows_of(conn, statement, {"id": operation.id} | predicate.params)
 

@@ -20,9 +20,9 @@ ARGS_FIELDS: Final = fields_with(Trait.ARGS)
 Cursor = dict[str, Any]
 
 
-def conditions(given: JobFilter) -> set[str]:
+def conditions(job_filter: JobFilter) -> set[str]:
     """Return the fields that say whose jobs are erased. The console always adds `created_at_lt`."""
-    return given.given().keys() - {"large_args", "created_at_lt"}
+    return job_filter.given().keys() - {"large_args", "created_at_lt"}
 
 
 async def erase_mentions(conn: Connection, operation_id: UUID) -> None:
@@ -31,18 +31,18 @@ async def erase_mentions(conn: Connection, operation_id: UUID) -> None:
 
 
 async def erase_edits(
-    conn: Connection, operation_id: UUID, given: JobFilter, cursor: Cursor, rows: int
+    conn: Connection, operation_id: UUID, job_filter: JobFilter, cursor: Cursor, rows: int
 ) -> Cursor | None:
     """Examine up to `rows` items of edits, and return the next cursor.
 
     Only the arguments are stored. If the filter has other conditions, a job that still exists
     doesn't meet them or has other arguments now, and keeps its undo.
     """
-    fields = conditions(given)
+    fields = conditions(job_filter)
     if not fields & ARGS_FIELDS:
         return None
-    others = given.given().keys() - ARGS_FIELDS - {"large_args"}
-    predicate = compile_filter(given.model_copy(update=dict.fromkeys(others)))
+    others = job_filter.given().keys() - ARGS_FIELDS - {"large_args"}
+    predicate = compile_filter(job_filter.model_copy(update=dict.fromkeys(others)))
     statement = run.statement("kinds/erase_edits").format(filter=predicate.sql)
     params = {
         "id": operation_id,

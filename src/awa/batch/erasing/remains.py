@@ -31,37 +31,41 @@ _GAPS: Final = {
 
 def sentences(operation: Operation) -> list[str]:
     """Return what to say below the totals of an operation."""
-    said = unchecked.warnings(operation.get("unchecked"))
+    messages = unchecked.warnings(operation.get("unchecked"))
     parts = operation.get("databases") or {"": operation}
     for name, part in parts.items():
         if part.get("remains") is not None:
-            said += [f"{name}: {text}" if name else text for text in _of_erasure(part["remains"])]
-    return said
+            messages += [
+                f"{name}: {text}" if name else text for text in _of_erasure(part["remains"])
+            ]
+    return messages
 
 
 def merged(parts: list[Remains]) -> Remains | None:
     """Return the remains of all databases of a fleet."""
-    whole: Remains = {}
+    totals: Remains = {}
     for place, entry in (pair for part in parts for pair in part.items()):
-        total = whole.setdefault(place, {"count": 0, "names": []})
+        total = totals.setdefault(place, {"count": 0, "names": []})
         total["count"] += entry["count"]
         total["names"] = list(dict.fromkeys(total["names"] + entry["names"]))[:NAMES_MAX_COUNT]
-    return whole if parts else None
+    return totals if parts else None
 
 
 def _of_erasure(remains: Remains) -> list[str]:
-    said = []
+    messages = []
     for place, next_step in _NEXT_STEPS.items():
         if entry := remains.get(place):
             where = quantity(entry["count"], place)
-            said.append(f"An erased value still occurs in {where}{_names(entry)}. {next_step}")
+            messages.append(f"An erased value still occurs in {where}{_names(entry)}. {next_step}")
     if entry := remains.get(COPY):
-        said.append(
+        messages.append(
             f"A rerun has copied erased data into {quantity(entry['count'])}{_names(entry)}. "
             "To erase the copies too, select them by id."
         )
-    said += [text for place, text in _GAPS.items() if place in remains]
-    return said or ["The erased values occur in no other job, rule, operation, schedule or event."]
+    messages += [text for place, text in _GAPS.items() if place in remains]
+    return messages or [
+        "The erased values occur in no other job, rule, operation, schedule or event."
+    ]
 
 
 def _names(entry: dict[str, Any]) -> str:

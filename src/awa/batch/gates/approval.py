@@ -81,15 +81,15 @@ async def set_policy(
     return await policy(conn)
 
 
-def _kind(given: str) -> str:
-    name = coverage.kind_named(given)
+def _kind(kind_or_command: str) -> str:
+    name = coverage.kind_named(kind_or_command)
     return name if name == kinds.UNDO else kinds.get(name).name
 
 
-def _names(given: object, field: str) -> list[str]:
-    if isinstance(given, list | tuple | set) and all(isinstance(name, str) for name in given):
-        return sorted(set(given))
-    raise invalid_field(field, f"expected a list of names, got {given!r:.100}")
+def _names(names: object, field: str) -> list[str]:
+    if isinstance(names, list | tuple | set) and all(isinstance(name, str) for name in names):
+        return sorted(set(names))
+    raise invalid_field(field, f"expected a list of names, got {names!r:.100}")
 
 
 @contextmanager
@@ -193,14 +193,19 @@ def title(operation: Operation) -> str:
 def in_words(approval: Approval | None) -> str | None:
     """Describe a request and its answer. Returns None if the operation has needed none."""
     match approval:
-        case {"state": "requested", "requested_by": who, "why": why, "expires_at": str(expires_at)}:
+        case {
+            "state": "requested",
+            "requested_by": actor,
+            "why": why,
+            "expires_at": str(expires_at),
+        }:
             until = datetime.fromisoformat(expires_at).astimezone(UTC)
             return (
-                f"Somebody other than {who} must approve it, because {why}. The request expires "
+                f"Somebody other than {actor} must approve it, because {why}. The request expires "
                 f"at {until:%Y-%m-%d %H:%M} UTC."
             )
-        case {"state": "approved" | "rejected" as state, "answered_by": who, "answer": answer}:
-            return f"{str(state).capitalize()} by {who}" + (f": “{answer}”" if answer else ".")
+        case {"state": "approved" | "rejected" as state, "answered_by": actor, "answer": answer}:
+            return f"{str(state).capitalize()} by {actor}" + (f": “{answer}”" if answer else ".")
         case {"state": "expired"}:
             return "Nobody approved it in time."
         case {"state": "withdrawn"}:

@@ -45,15 +45,15 @@ RESULTS: Final[tuple[Literal["succeeded", "failed", "waiting", "ignored"], ...]]
 )
 
 
-def new_trial(op_kind: str, given: object) -> Trial | None:
+def new_trial(op_kind: str, option: object) -> Trial | None:
     """Check the option `trial`, and return its document. Raises `ValidationError`."""
-    if given is None:
+    if option is None:
         return None
-    if not isinstance(given, Mapping) or given.keys() - {"jobs", "min_success"}:
+    if not isinstance(option, Mapping) or option.keys() - {"jobs", "min_success"}:
         example = '{"jobs": 50, "min_success": 0.9}'
-        raise invalid_field("trial", f"expected an object like {example}, got {given!r:.100}")
-    jobs = check_whole_number(given.get("jobs", JOBS_DEFAULT), "trial.jobs", 1, SAMPLE_MAX_JOBS)
-    share = given.get("min_success", MIN_SUCCESS_DEFAULT)
+        raise invalid_field("trial", f"expected an object like {example}, got {option!r:.100}")
+    jobs = check_whole_number(option.get("jobs", JOBS_DEFAULT), "trial.jobs", 1, SAMPLE_MAX_JOBS)
+    share = option.get("min_success", MIN_SUCCESS_DEFAULT)
     if isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share <= 1:
         message = f"expected a number from 0 to 1, such as 0.9, got {share!r:.100}"
         raise invalid_field("trial.min_success", message)
@@ -92,16 +92,16 @@ OVERRIDDEN: Final = Verdict("overridden", "trial_overridden", "resumed despite t
 
 def verdict_of(parts: Sequence[Trial]) -> Verdict | None:
     """Return the verdict on the parts of one trial, or None if there is none yet."""
-    whole = combined(parts)
-    match whole["state"]:
+    trial = combined(parts)
+    match trial["state"]:
         case "overridden":
             return OVERRIDDEN
         case "failed":
-            return Verdict("failed", whole["action"], whole["verdict"])
+            return Verdict("failed", trial["action"], trial["verdict"])
         case "watching":
-            return _on_sample(whole)
+            return _on_sample(trial)
         case "passed":
-            return _on_recent(whole)
+            return _on_recent(trial)
     return None
 
 
@@ -196,9 +196,9 @@ def of_operation(operation: Operation) -> str | None:
     return f"{in_words(trial)} The errors at the time of the verdict: {errors}."
 
 
-def in_words(given: Trial) -> str:
+def in_words(stored_trial: Trial) -> str:
     """Describe the state of a trial."""
-    trial = combined([given])
+    trial = combined([stored_trial])
     share = f"{100 * trial['min_success']:g} %"
     match trial["state"]:
         case "sampling":

@@ -45,11 +45,11 @@ Priority = Annotated[
 ]
 
 
-def split_list(given: object, info: ValidationInfo) -> object:
+def split_list(value: object, info: ValidationInfo) -> object:
     """Split the text of a form. Other specs must contain a list."""
-    if info.context is None or not isinstance(given, str):
-        return given
-    return [tag.strip() for tag in given.split(",") if tag.strip()]
+    if info.context is None or not isinstance(value, str):
+        return value
+    return [tag.strip() for tag in value.split(",") if tag.strip()]
 
 
 MaxAttempts = Annotated[int, checked_by(check_max_attempts)]
@@ -181,7 +181,7 @@ class Kind(BaseModel):
     fleet_warning: ClassVar[str | None] = None
     """What a preview says if it covers several databases."""
 
-    def for_filter(self, given: JobFilter) -> Self:
+    def for_filter(self, job_filter: JobFilter) -> Self:
         """Return the spec for an operation with this filter. Few kinds depend on it."""
         return self
 
@@ -272,48 +272,52 @@ class Kind(BaseModel):
         return {name: field.examples[0] for name, field in fields if field.examples}
 
     @classmethod
-    def parse(cls, given: object) -> Self:
+    def parse(cls, spec: object) -> Self:
         """Check a spec. Raises `ValidationError` with a message for each invalid field."""
-        if isinstance(given, Mapping):
-            return cls._checked(cls.model_validate, dict(given))
-        seen = type(given).__name__
-        raise invalid_fields("spec", [FieldProblem("spec", f"expected an object, got {seen}")])
+        if isinstance(spec, Mapping):
+            return cls._checked(cls.model_validate, dict(spec))
+        type_name = type(spec).__name__
+        raise invalid_fields("spec", [FieldProblem("spec", f"expected an object, got {type_name}")])
 
     @classmethod
-    def parse_form(cls, given: Mapping[str, str]) -> Self:
+    def parse_form(cls, texts: Mapping[str, str]) -> Self:
         """Check a spec whose values are the texts of a form. Raises as `parse`."""
         validate = partial(cls.model_validate_strings, context={"form": True})
-        return cls._checked(validate, dict(given))
+        return cls._checked(validate, dict(texts))
 
     @classmethod
-    def _checked(cls, validate: Callable[[Any], Self], given: dict[str, Any]) -> Self:
+    def _checked(cls, validate: Callable[[Any], Self], spec: dict[str, Any]) -> Self:
         try:
-            return validate(given)
+            return validate(spec)
         except PydanticError as error:
-            shown = not cls.changes_args  # arguments may be secrets
-            problems = field_problems(error.errors(), cls.spec_fields(), show_values=shown)
+            show_values = not cls.changes_args  # arguments may be secrets
+            problems = field_problems(error.errors(), cls.spec_fields(), show_values=show_values)
             raise invalid_fields("spec", problems) from None
 
     @classmethod
-    def check_filter(cls, given: JobFilter, states: frozenset[JobState] | None = None) -> None:
+    def check_filter(cls, job_filter: JobFilter, states: frozenset[JobState] | None = None) -> None:
         """Raise `ValidationError` for a filter that no eligible job can match.
 
         `states` are those of an operation; without them, any that the kind can change is allowed.
         """
         states = states or cls.eligible.union(cls.on_request)
-        if (wanted := given.implied_state) is not None and wanted not in states:
+        if (
+            searched_state := job_filter.implied_state
+        ) is not None and searched_state not in states:
             allowed = ", ".join(state for state in JobState if state in states)
-            hint = f'to include them, add "{wanted}": true to the spec'
-            instead = other_states.hint(cls.name, given, wanted)
-            if field := cls.on_request.get(wanted):
-                instead = f"for {wanted} workflows, add --{field.replace('_', '-')}; {instead}"
+            hint = f'to include them, add "{searched_state}": true to the spec'
+            instead = other_states.hint(cls.name, job_filter, searched_state)
+            if field := cls.on_request.get(searched_state):
+                instead = (
+                    f"for {searched_state} workflows, add --{field.replace('_', '-')}; {instead}"
+                )
             raise invalid_field(
                 "state",
-                f"{cls.name} changes jobs that are {allowed}, not {wanted}",
-                hint=hint if wanted in cls.eligible else instead,
+                f"{cls.name} changes jobs that are {allowed}, not {searched_state}",
+                hint=hint if searched_state in cls.eligible else instead,
             )
         for field in ("finalized_at_gte", "finalized_at_lt"):
-            if getattr(given, field) is not None and not cls.eligible & TERMINAL_STATES:
+            if getattr(job_filter, field) is not None and not cls.eligible & TERMINAL_STATES:
                 raise invalid_field(
                     field, f"{cls.name} changes waiting jobs, which have not ended yet"
                 )

@@ -135,20 +135,22 @@ class Comparison:
             if kind not in self._tasks or call.new_args is _ABSENT:
                 continue
             misfits = misfits_of_call(self._tasks[kind], call.new_args, call.form)
-            known = misfits_of_call(before, call.args, call.form) if misfits and before else []
+            old_misfits = (
+                misfits_of_call(before, call.args, call.form) if misfits and before else []
+            )
             new = {
                 misfit._replace(path=_visible(misfit.path)): None
                 for misfit in misfits
-                if misfit not in known
+                if misfit not in old_misfits
                 or (call.new_args != call.args and _is_written(misfit.path, written))
             }
             for misfit in new:
                 by_misfit[kind, misfit].append(call)
         failures_first = sorted(by_misfit.items(), key=lambda pair: pair[0][1].how == "ignored")
-        for (kind, (how, path, expected)), calls in failures_first[: WARNINGS_MAX_COUNT + 1]:
+        for (kind, (problem, path, expected)), calls in failures_first[: WARNINGS_MAX_COUNT + 1]:
             words = {"kind": kind, "name": _shown(path), "jobs": self._count(calls)}
-            text, task = _MISFITS[how].format(expected=expected, **words), self._tasks[kind]
-            if how in ("ignored", "refused"):
+            text, task = _MISFITS[problem].format(expected=expected, **words), self._tasks[kind]
+            if problem in ("ignored", "refused"):
                 text += self._hint(path, [task], []) or _keywords_hint(task, path)
             yield text + self._without(calls, [path, *sources])
 
@@ -182,7 +184,7 @@ class Comparison:
         """Suggest a name that the tasks or the jobs have, for the first one that they lack."""
         tasks = list(tasks)
         for depth, name in enumerate(_visible(path)):
-            names = {known for task in tasks for known in names_at(task, path[:depth])}
+            names = {parameter for task in tasks for parameter in names_at(task, path[:depth])}
             for call in calls:
                 if isinstance(parent := _at(call.args, path[:depth]), dict):
                     names.update(parent)
@@ -208,12 +210,12 @@ class Comparison:
             if any(name.isdecimal() or hidden_in_output.get().hides(name) for name in path):
                 continue
             place = ".".join(["$", *(n if n.isidentifier() else json.dumps(n) for n in path)])
-            own = _type_at(example.args, path)
+            example_type = _type_at(example.args, path)
             conditions: dict[str, set[str | None]] = {f"exists({place})": {None}}
-            if own is not None:
+            if example_type is not None:
                 conditions = {
                     f"!exists({place})": {*_JSON_TYPES.values()},
-                    f'!({place}.type() == "{own}")': {own},
+                    f'!({place}.type() == "{example_type}")': {example_type},
                 }
             for condition, left_out in conditions.items():
                 yield {"args_match": condition}, _has_other_type(path, left_out)

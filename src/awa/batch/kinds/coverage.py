@@ -37,8 +37,8 @@ class Covered:
 
 def commands() -> dict[str, str]:
     """Return the kinds of the commands that aren't named like their kind."""
-    own = {kind.command_name: name for name, kind in KINDS.items() if kind.command_name}
-    return own | _OTHER_COMMANDS
+    bulk_commands = {kind.command_name: name for name, kind in KINDS.items() if kind.command_name}
+    return bulk_commands | _OTHER_COMMANDS
 
 
 def kind_named(name: str) -> str:

@@ -16,11 +16,11 @@ from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden
 ALL_ARGS: Final = "args"
 
 
-def _check_per(given: str) -> str:
+def _check_per(per: str) -> str:
     try:
-        return given if given == ALL_ARGS else check_per(given)
+        return per if per == ALL_ARGS else check_per(per)
     except ValidationError:
-        message = f"expected {ALL_ARGS}, {PER_EXAMPLES}, got {given[:100]!r}"
+        message = f"expected {ALL_ARGS}, {PER_EXAMPLES}, got {per[:100]!r}"
         raise invalid_field("per", message) from None
 
 

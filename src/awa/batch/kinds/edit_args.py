@@ -72,14 +72,14 @@ def _check_renames(renames: dict[str, str]) -> dict[str, str]:
     return renames
 
 
-def _split_pairs(given: object, info: ValidationInfo) -> object:
+def _split_pairs(value: object, info: ValidationInfo) -> object:
     """Read `bucket=new, retries=3` from the text of a form. Other specs must contain an object."""
-    if info.context is None or not isinstance(given, str):
-        return given
-    if given.lstrip().startswith("{"):
-        return loads_strictly(given)
+    if info.context is None or not isinstance(value, str):
+        return value
+    if value.lstrip().startswith("{"):
+        return loads_strictly(value)
     pairs: dict[str, Any] = {}
-    at, text = 0, given.strip()
+    at, text = 0, value.strip()
     while at < len(text):
         if not (name := _NAME.match(text, at)) or name[1] in pairs:
             raise PydanticCustomError("awa", "expected NAME=VALUE, and each name only once")

@@ -153,11 +153,11 @@ class Discard(EndedKind):
         return {"eligible": sorted(self.eligible), "letters": self.source.letters}
 
     def warnings(self) -> list[str]:
-        left = (
+        retained_data = (
             "Older copies of the arguments, responses to callbacks and what operations have stored "
             "remain until their retention ends. To remove a person's data, use erase."
         )
-        return [*super().warnings(), left]
+        return [*super().warnings(), retained_data]
 
     def target(self) -> str:
         return "permanently"

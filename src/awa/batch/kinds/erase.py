@@ -50,11 +50,11 @@ class Erase(Kind):
             "their filter, and those of their spec unless other jobs still have them. Active ones "
             "keep them until they end."
         )
-        kept = (
+        retained_data = (
             "The reason is kept, so write no personal data into it. Retired schedules that match "
             "are removed. Backups, logs and other schedules don't change."
         )
-        return [*super().warnings(), records, kept]
+        return [*super().warnings(), records, retained_data]
 
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/erased_records")

@@ -101,7 +101,9 @@ def _of_union(members: list[Accepted], value: Any, path: Path) -> list[Misfit]:
     results = [list(_misfits(member, value, path)) for member in members]
     inside = [result for result in results if all(misfit.path != path for misfit in result)]
     if inside:
-        return min(inside, key=lambda some: (sum(m.how != "ignored" for m in some), len(some)))
+        return min(
+            inside, key=lambda misfits: (sum(m.how != "ignored" for m in misfits), len(misfits))
+        )
     expected = dict.fromkeys(result[0].expected for result in results)
     return [Misfit("invalid", path, " or ".join(expected))]
 

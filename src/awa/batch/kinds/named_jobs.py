@@ -10,5 +10,5 @@ NAMED_MAX_JOBS: Final = 50
 
 def how_to_list(first_ids: list[int], total: int) -> str:
     """Return a sentence that ends with the command that lists these jobs."""
-    which = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
-    return f"To list {which}: {hints.command('job', 'list', search_text.write({'ids': first_ids}))}"
+    jobs = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
+    return f"To list {jobs}: {hints.command('job', 'list', search_text.write({'ids': first_ids}))}"

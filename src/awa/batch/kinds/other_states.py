@@ -37,32 +37,35 @@ _TO_LIST: Final = "awa job list {}"
 
 def in_words(jobs: Mapping[str, int]) -> str:
     """Return numbers by state: "3 failed, 2 in dead letters"."""
-    return ", ".join(f"{count:,} {_WORDS.get(why, why)}" for why, count in sorted(jobs.items()))
+    return ", ".join(
+        f"{count:,} {_WORDS.get(state, state)}" for state, count in sorted(jobs.items())
+    )
 
 
-def warning(op_kind: str, given: JobFilter, jobs: Mapping[str, int]) -> str:
+def warning(op_kind: str, job_filter: JobFilter, jobs: Mapping[str, int]) -> str:
     """Return the warning for a search that finds these jobs, and none that the kind can change."""
-    return f"{LEAD}{in_words(jobs)}. For these jobs{_advice(op_kind, given, jobs)}"
+    return f"{LEAD}{in_words(jobs)}. For these jobs{_advice(op_kind, job_filter, jobs)}"
 
 
-def hint(op_kind: str, given: JobFilter, state: str) -> str:
+def hint(op_kind: str, job_filter: JobFilter, state: str) -> str:
     """Return the hint for a search whose state the kind can't change.
 
     An operation may store its error, so the hint doesn't repeat values of arguments.
     """
-    return f"for {state} jobs{_advice(op_kind, None if given.reads_args else given, [state])}"
+    shown_filter = None if job_filter.reads_args else job_filter
+    return f"for {state} jobs{_advice(op_kind, shown_filter, [state])}"
 
 
-def _advice(op_kind: str, given: JobFilter | None, states: Iterable[str]) -> str:
+def _advice(op_kind: str, job_filter: JobFilter | None, states: Iterable[str]) -> str:
     """Return the end of a sentence, with a command for each group of states.
 
     A search that isn't repeated gets no placeholder, because any word is a valid search.
     """
     groups = _states_by_command(op_kind, states)
-    if given is None or len(write(given)) > SEARCH_MAX_CHARS:
+    if job_filter is None or len(write(job_filter)) > SEARCH_MAX_CHARS:
         names = (command.removeprefix("awa ").replace(" {}", "") for command in groups)
         return f", use the same search with the command {', or '.join(names)}"
-    commands = (command.format(_search(given, own)) for command, own in groups.items())
+    commands = (command.format(_search(job_filter, group)) for command, group in groups.items())
     return f": {', or '.join(commands)}"
 
 
@@ -72,10 +75,10 @@ def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[str, set[str
     for state in sorted(states):
         command = _BY_KIND.get(op_kind, {}).get(state, _TO_LIST)
         groups.setdefault(command, set()).add("failed" if state == "dead_letter" else state)
-    return {command: own for command, own in groups.items() if command != _TO_LIST} or groups
+    return {command: group for command, group in groups.items() if command != _TO_LIST} or groups
 
 
-def _search(given: JobFilter, states: set[str]) -> str:
+def _search(job_filter: JobFilter, states: set[str]) -> str:
     """Return the quoted search for only these states. A command may accept further ones."""
-    others = write(given.model_copy(update={"state": None, "states": None}))
+    others = write(job_filter.model_copy(update={"state": None, "states": None}))
     return shlex.quote(f"state:{','.join(sorted(states))} {others}".rstrip())

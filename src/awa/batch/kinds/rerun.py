@@ -103,9 +103,9 @@ class Rerun(Kind):
 
     _filter: JobFilter = PrivateAttr(default_factory=JobFilter)
 
-    def for_filter(self, given: JobFilter) -> Self:
+    def for_filter(self, job_filter: JobFilter) -> Self:
         """Refuse an open state with `from_step`, for which no other command can be suggested."""
-        state = given.implied_state
+        state = job_filter.implied_state
         if self.from_step and state and state not in TERMINAL_STATES:
             raise invalid_field(
                 "state",
@@ -114,7 +114,7 @@ class Rerun(Kind):
                 "that have reached the step, preview the rerun without this state",
             )
         spec = self.model_copy()
-        spec._filter = given
+        spec._filter = job_filter
         return spec
 
     @property
@@ -247,7 +247,9 @@ def _about_signal(step: Row) -> str:
 def _names(steps: list[Row]) -> str:
     """List steps, each with its number of workflows unless all copies have it."""
     names = [
-        step["name"] + f" (in {step['workflows']:,})" * (step["workflows"] < step["copies"])
+        f"{step['name']} (in {step['workflows']:,})"
+        if step["workflows"] < step["copies"]
+        else step["name"]
         for step in steps[:NAMED_MAX_STEPS]
     ]
     more = len(steps) - len(names)

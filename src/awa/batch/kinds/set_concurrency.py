@@ -16,13 +16,13 @@ NO_LIMIT: Final = "none"
 DIGITS_MAX_COUNT: Final = 9
 
 
-def _read_limit(given: object, info: ValidationInfo) -> object:
+def _read_limit(limit: object, info: ValidationInfo) -> object:
     """Read the text of a form. Other specs must contain a number or null."""
-    if info.context is None or not isinstance(given, str):
-        return given
-    if given.isascii() and given.isdecimal() and len(given) <= DIGITS_MAX_COUNT:
-        return int(given)
-    if given.lower() not in (NO_LIMIT, "null"):
+    if info.context is None or not isinstance(limit, str):
+        return limit
+    if limit.isascii() and limit.isdecimal() and len(limit) <= DIGITS_MAX_COUNT:
+        return int(limit)
+    if limit.lower() not in (NO_LIMIT, "null"):
         raise PydanticCustomError("awa", f"expected a number, or {NO_LIMIT} to remove the key")
     return None
 

@@ -23,10 +23,10 @@ PAYLOAD_MAX_BYTES: Final = 65_536
 NAMED_MAX_SIGNALS: Final = 5
 
 
-def _check_payload(given: object, info: ValidationInfo) -> object:
+def _check_payload(value: object, info: ValidationInfo) -> object:
     """Return a payload. The text of a form is read as JSON. Errors never repeat the value."""
     try:
-        payload = given if info.context is None else loads_strictly(str(given))
+        payload = value if info.context is None else loads_strictly(str(value))
         json.dumps(payload, allow_nan=False)
         text = orjson.dumps(payload)  # as the driver does
     except (TypeError, ValueError, RecursionError):

@@ -46,43 +46,45 @@ class JobSource:
         return _statement(self.comparison, jobs=jobs, filter=where)
 
 
-def _waiting_phases(given: JobFilter) -> tuple[str, ...]:
+def _waiting_phases(job_filter: JobFilter) -> tuple[str, ...]:
     """Return the phases in the order in which jobs pass through them, so that none is missed."""
-    if is_by_id(given):
+    if is_by_id(job_filter):
         return ("ids",)
     # Available jobs are deferred, too, while they wait for their concurrency key.
-    if given.state in (None, JobState.AVAILABLE):
+    if job_filter.state in (None, JobState.AVAILABLE):
         return ("deferred", *LANE_PHASES)
     return ("deferred",)
 
 
-def _running_phases(given: JobFilter) -> tuple[str, ...]:
-    if is_by_id(given):
+def _running_phases(job_filter: JobFilter) -> tuple[str, ...]:
+    if is_by_id(job_filter):
         return ("ids",)
-    if given.state is JobState.RUNNING:
+    if job_filter.state is JobState.RUNNING:
         return ("running",)
     return (
-        _waiting_phases(given) if given.state else ("running", *_waiting_phases(given), "started")
+        _waiting_phases(job_filter)
+        if job_filter.state
+        else ("running", *_waiting_phases(job_filter), "started")
     )
 
 
-def _retriable_phases(given: JobFilter) -> tuple[str, ...]:
-    if is_by_id(given):
+def _retriable_phases(job_filter: JobFilter) -> tuple[str, ...]:
+    if is_by_id(job_filter):
         return ("ids",)
-    if given.state is None:
+    if job_filter.state is None:
         return ("deferred", "ended")
-    return ("deferred",) if given.state is JobState.RETRYABLE else ("ended",)
+    return ("deferred",) if job_filter.state is JobState.RETRYABLE else ("ended",)
 
 
-def _available_phases(given: JobFilter) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(_waiting_phases(given) + _retriable_phases(given)))
+def _available_phases(job_filter: JobFilter) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(_waiting_phases(job_filter) + _retriable_phases(job_filter)))
 
 
-def _editable_phases(given: JobFilter) -> tuple[str, ...]:
-    if is_by_id(given):
+def _editable_phases(job_filter: JobFilter) -> tuple[str, ...]:
+    if is_by_id(job_filter):
         return ("ids",)
-    waiting = () if given.state in TERMINAL_STATES else _waiting_phases(given)
-    return waiting if given.state in WAITING_STATES else (*waiting, "ended")
+    waiting = () if job_filter.state in TERMINAL_STATES else _waiting_phases(job_filter)
+    return waiting if job_filter.state in WAITING_STATES else (*waiting, "ended")
 
 
 def _statement(name: str, **holes: sql.Composable) -> sql.Composed:
@@ -95,7 +97,7 @@ def _ended(*states: str, letters: bool = False) -> JobSource:
     return JobSource(
         jobs,
         jobs,
-        lambda given: ("ids" if is_by_id(given) else "ended",),
+        lambda job_filter: ("ids" if is_by_id(job_filter) else "ended",),
         ended=True,
         letters=letters,
     )

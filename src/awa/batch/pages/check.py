@@ -86,8 +86,10 @@ class Check:
     @property
     def count(self) -> Count:
         """The operation to compare with the plan token."""
-        seen, by = self.preview, self.preview["breakdown"]
-        return Count(seen["total_matched"], seen["noop"], by["queue"], by["state"], seen["skipped"])
+        summary, by = self.preview, self.preview["breakdown"]
+        return Count(
+            summary["total_matched"], summary["noop"], by["queue"], by["state"], summary["skipped"]
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,11 +110,11 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
 
     The preview comes last, because it leaves its own time limits in the transaction.
     """
-    own = await fleet.warnings(target, spec)
-    seen = await preview()
-    seen["warnings"] = list(dict.fromkeys(seen["warnings"] + own))
-    jobs = jobs_to_change(seen)
-    return Check(seen, spec.command(jobs), spec, wording.effects(spec, jobs))
+    spec_warnings = await fleet.warnings(target, spec)
+    summary = await preview()
+    summary["warnings"] = list(dict.fromkeys(summary["warnings"] + spec_warnings))
+    jobs = jobs_to_change(summary)
+    return Check(summary, spec.command(jobs), spec, wording.effects(spec, jobs))
 
 
 async def submit_checked(
@@ -166,8 +168,8 @@ async def submit_checked(
         if operation["approval"]:
             jobs = max(operation["approval"]["jobs"] or 0, plan.count.jobs)
             next_url += f"&{OTHER_JOBS_FIELD}={jobs}"
-        done = f"Submitted as operation {str(operation['id'])[:8]}. The dead letters are next."
-        return go_to(request, next_url, notice="\n".join([done, *unconfirmed_warning(late)]))
+        submitted = f"Submitted as operation {str(operation['id'])[:8]}. The dead letters are next."
+        return go_to(request, next_url, notice="\n".join([submitted, *unconfirmed_warning(late)]))
     notice = "\n".join(["Submitted.", *unconfirmed_warning(late)])
     return go(request, "/operations/{}", operation["id"], notice=notice)
 
@@ -254,26 +256,25 @@ def undo_commands(
     like: Mapping[str, Any] = _PLAIN,
 ) -> list[Command]:
     """Return the commands that undo an operation, with the options of the undo `like`."""
-    wanted, options = str(operation_id), _changed_options(like)
+    id_text, options = str(operation_id), _changed_options(like)
     options.pop("hold_jobs", None)  # which an undo doesn't take
     body = {name: value for name, value in (("filter", filter), ("also_ran", also_ran)) if value}
-    arguments = ", ".join([repr(wanted), *_keywords(body | options)])
+    arguments = ", ".join([repr(id_text), *_keywords(body | options)])
     python = f"undo = await {_client(request, like)}.undo_batch_operation({arguments})"
-    line = _cli(
-        ["bulk", "undo", wanted, *["--also-ran"] * also_ran, *search_words(filter)], options
-    )
-    return _commands(request, like, line, f"/{wanted}/undo", body=body | options, python=python)
+    flags = ["--also-ran"] if also_ran else []
+    line = _cli(["bulk", "undo", id_text, *flags, *search_words(filter)], options)
+    return _commands(request, like, line, f"/{id_text}/undo", body=body | options, python=python)
 
 
 def rest_commands(
     request: Request, operation_id: UUID | str, like: Mapping[str, Any] = _PLAIN
 ) -> list[Command]:
     """Return the commands that continue an operation, with the options of the operation `like`."""
-    wanted, options = str(operation_id), _changed_options(like)
-    arguments = ", ".join([repr(wanted), *_keywords(options)])
+    id_text, options = str(operation_id), _changed_options(like)
+    arguments = ", ".join([repr(id_text), *_keywords(options)])
     python = f"rest = await {_client(request, like)}.continue_batch_operation({arguments})"
-    line = _cli(["bulk", "continue", wanted], options)
-    return _commands(request, like, line, f"/{wanted}/continue", body=options, python=python)
+    line = _cli(["bulk", "continue", id_text], options)
+    return _commands(request, like, line, f"/{id_text}/continue", body=options, python=python)
 
 
 def _commands(
@@ -337,12 +338,12 @@ def _client(request: Request, operation: Mapping[str, Any]) -> str:
 def _changed_options(operation: Mapping[str, Any]) -> Row:
     """Return the options that aren't the defaults. A past start time is left out."""
     trial, start = operation.get("trial"), operation.get("not_before")
-    given = {
+    options = {
         "not_before": start and start > datetime.now(UTC) and start.astimezone(UTC).isoformat(),
         "reason": operation.get("reason"),
         "trial": trial and {name: trial[name] for name in ("jobs", "min_success")},
     }
-    return {name: value for name, value in given.items() if value} | {
+    return {name: value for name, value in options.items() if value} | {
         name: operation[name]
         for name, default in _DEFAULT_OPTIONS.items()
         if operation.get(name, default) != default

@@ -142,17 +142,17 @@ class OperationForm:
         if "from_step" in kind.model_fields:  # which decides what runs again, so it stays in view
             return False
         return Effect.RERUNS in kind.effect and not any(
-            shown["problem"] or (shown["value"] and not shown["choices"])
-            for shown in self._fields(kind)
+            form_field["problem"] or (form_field["value"] and not form_field["choices"])
+            for form_field in self._fields(kind)
         )
 
     def _fields(self, kind: type[Kind]) -> list[dict[str, Any]]:
         """Return the fields of a kind from its JSON schema."""
-        shown = []
+        form_fields = []
         for name, schema in kind.model_json_schema()["properties"].items():
             types = {**schema, **schema.get("anyOf", [{}])[0]}  # the accepted types, except null
             full_name = f"{kind.name}.{name}"
-            shown.append(
+            form_fields.append(
                 {
                     "name": full_name,
                     "title": schema["title"],
@@ -164,17 +164,17 @@ class OperationForm:
                     "problem": self.problems.get(full_name),
                 }
             )
-        return shown
+        return form_fields
 
 
-def read_operation(given: Mapping[str, str], now: datetime) -> OperationForm:
+def read_operation(fields: Mapping[str, str], now: datetime) -> OperationForm:
     """Read the query of the page, or the fields of its form."""
-    form = OperationForm(_with_ids(given.get("q", ""), given.get("ids", "")))
-    form.texts = {name: text.strip() for name, text in given.items() if "." in name}
-    if (jobs := given.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18:
+    form = OperationForm(_with_ids(fields.get("q", ""), fields.get("ids", "")))
+    form.texts = {name: text.strip() for name, text in fields.items() if "." in name}
+    if (jobs := fields.get(OTHER_JOBS_FIELD, "")).isdecimal() and len(jobs) < 18:
         form.other_jobs = int(jobs)
     _read_search(form, now)
-    op_kind = given.get("op_kind")
+    op_kind = fields.get("op_kind")
     if op_kind:
         form.kind = KINDS.get(op_kind)
         if form.kind is None:
@@ -204,10 +204,10 @@ def _group(kind: type[Kind]) -> str:
     return next((title for effect, title in _GROUPS.items() if effect & kind.effect), _OTHERS)
 
 
-def _why_not(kind: type[Kind], given: JobFilter | None) -> str | None:
-    if given is not None:
+def _why_not(kind: type[Kind], job_filter: JobFilter | None) -> str | None:
+    if job_filter is not None:
         try:
-            kind.check_filter(given)
+            kind.check_filter(job_filter)
         except ValidationError:
             states = [state.value for state in JobState if state in kind.eligible]
             return f"Only for {search_text.sentence({'states': states})}."
@@ -229,14 +229,14 @@ def _expand(name: str, text: str, now: datetime) -> str:
 
 def _read_spec(form: OperationForm, kind: type[Kind], now: datetime) -> None:
     prefix = f"{kind.name}."
-    given = {name.removeprefix(prefix): text for name, text in form.spec_texts.items()}
-    if (length := times.duration(given.get("run_at", ""))) is not None:
+    texts = {name.removeprefix(prefix): text for name, text in form.spec_texts.items()}
+    if (length := times.duration(texts.get("run_at", ""))) is not None:
         # The form keeps the time, so that the submission has that of the preview.
-        form.texts[f"{prefix}run_at"] = given["run_at"] = (now + length).isoformat("T", "seconds")
-    if given.keys() == {"spread_seconds"} and "shift_seconds" in kind.model_fields:
-        given["shift_seconds"] = "0"
+        form.texts[f"{prefix}run_at"] = texts["run_at"] = (now + length).isoformat("T", "seconds")
+    if texts.keys() == {"spread_seconds"} and "shift_seconds" in kind.model_fields:
+        texts["shift_seconds"] = "0"
     try:
-        form.spec = kind.parse_form({name: _expand(name, given[name], now) for name in given})
+        form.spec = kind.parse_form({name: _expand(name, texts[name], now) for name in texts})
         if form.filter is not None:
             form.spec = form.spec.for_filter(form.filter)
     except ValidationError as refused:

@@ -46,8 +46,8 @@ async def use_list(request: Request) -> Response:
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
     try:
-        given, listed = await asyncio.to_thread(_read, form, operation.filter)
-        term = await _term(request, given)
+        job_filter, listed = await asyncio.to_thread(_read, form, operation.filter)
+        term = await _term(request, job_filter)
     except ValidationError as error:
         hint = _OPTION.sub(_as_field, error.hint or "")
         problem = "; ".join(filter(None, [error.message, hint]))
@@ -84,16 +84,20 @@ def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
     return JobFilter.parse(listed.filter(path)), listed
 
 
-async def _term(request: Request, given: JobFilter) -> str:
+async def _term(request: Request, job_filter: JobFilter) -> str:
     """Return the term of a search for a list. A long or secret one is stored in each database."""
     server = served(request)
-    refuse_old_ids(target_of(request), given)
-    path, values = ("", given.ids) if given.ids else (given.args_in["path"], given.args_in.listed)
+    refuse_old_ids(target_of(request), job_filter)
+    path, values = (
+        ("", job_filter.ids)
+        if job_filter.ids
+        else (job_filter.args_in["path"], job_filter.args_in.listed)
+    )
     is_secret = any(map(Mask.of(server.settings.masked_keys).hides, path.split(".")))
-    if not is_secret and len(term := search_text.write(given)) <= WRITTEN_MAX_CHARS:
+    if not is_secret and len(term := search_text.write(job_filter)) <= WRITTEN_MAX_CHARS:
         return term
     server.access.check_right(actor_of(request), Right.CHANGE)
-    name = await fleet.store_list(target_of(request, Use.CHANGE), given, path, values)
+    name = await fleet.store_list(target_of(request, Use.CHANGE), job_filter, path, values)
     return search_text.write(
         {"args_in": {"path": path, "list": name}} if path else {"ids_in": name}
     )
@@ -108,12 +112,12 @@ async def unmatched_of_preview(request: Request) -> Response:
         return await show_form(request, operation)
     async with target_of(request, Use.SEARCH) as target:
         spec = operation.spec
-        seen = await preview(
+        summary = await preview(
             target, spec.name, operation.filter, spec.to_json(), max_ms=check.CHECK_MAX_MS
         )
-    if "unmatched" not in seen:
+    if "unmatched" not in summary:
         raise invalid_field("q", "has no list of values or ids")
-    return unmatched_file(seen["unmatched"])
+    return unmatched_file(summary["unmatched"])
 
 
 @router.get("/operations/{id}/unmatched")

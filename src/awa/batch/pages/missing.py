@@ -31,8 +31,8 @@ async def check(request: Request, operation_id: str) -> Response:
 async def submit(request: Request, operation_id: str) -> Response:
     """Submit what was previewed, or show why not."""
     form = await read_form(request)
-    seen = form.get("seen")[:20]
-    if not (seen.isdecimal() and is_confirmed(form, int(seen))):
+    previewed_jobs = form.get("seen")[:20]
+    if not (previewed_jobs.isdecimal() and is_confirmed(form, int(previewed_jobs))):
         return await _page(request, operation_id, 422, "the number doesn't match")
     try:
         await submit_missing(request, operation_id, MissingRequest(plan_token=form.get(PLAN_FIELD)))

@@ -63,7 +63,7 @@ async def new_operation(request: Request) -> Response:
     if request.query_params.get("part") == "which":
         async with target_of(request, Use.SEARCH) as target:
             return render(request, "batch/operation/which.html", **await _which(target, operation))
-    return await _page(request, operation, wanted="check" in request.query_params)
+    return await _page(request, operation, wants_preview="check" in request.query_params)
 
 
 @router.post("/operations/new/check")
@@ -72,15 +72,17 @@ async def check_operation(request: Request) -> Response:
     """Receive the first two steps."""
     form = await read_form(request)
     operation = read_operation({name: form.get(name) for name in form}, datetime.now(UTC))
-    return await _open_page(request, operation, wanted="check" in form)
+    return await _open_page(request, operation, wants_preview="check" in form)
 
 
-async def _open_page(request: Request, operation: OperationForm, *, wanted: bool) -> Response:
+async def _open_page(
+    request: Request, operation: OperationForm, *, wants_preview: bool
+) -> Response:
     """Open the page at an address that can be shared, unless the form may contain a secret."""
     if operation.url_texts != operation.spec_texts:
-        return await _page(request, operation, wanted=wanted)
+        return await _page(request, operation, wants_preview=wants_preview)
     fields: dict[str, Any] = {"q": operation.q, "op_kind": operation.op_kind, **operation.url_texts}
-    return go(request, "/operations/new", **fields, check=1 if wanted else None)
+    return go(request, "/operations/new", **fields, check=1 if wants_preview else None)
 
 
 @router.post("/operations/new")
@@ -95,11 +97,16 @@ async def submit_operation(request: Request) -> Response:
     check_may_submit(request, subject.op_kind)
 
     async def submit_with(target: Target, **options: Any) -> Operation:
-        given = subject.filter
+        job_filter = subject.filter
         if _GROWTH_FIELD in form:
             options["plan_limits"] = replace(options["plan_limits"], drift_percent=100)
         return await submit(
-            target, subject.op_kind, given, subject.spec, allow_all=given.is_empty(), **options
+            target,
+            subject.op_kind,
+            job_filter,
+            subject.spec,
+            allow_all=job_filter.is_empty(),
+            **options,
         )
 
     next_url = _letters_url(request, operation) if _LETTERS_FIELD in form else None
@@ -112,30 +119,39 @@ async def submit_operation(request: Request) -> Response:
 
 async def show_form(request: Request, operation: OperationForm, **more: Any) -> Response:
     """Show the first two steps again, with what is wrong."""
-    return await _page(request, operation, wanted=False, refusal=Refusal(422), **more)
+    return await _page(request, operation, wants_preview=False, refusal=Refusal(422), **more)
 
 
 async def _page(
     request: Request,
     operation: OperationForm,
     *,
-    wanted: bool = True,
+    wants_preview: bool = True,
     form: Form | None = None,
     refusal: Refusal = _NOT_SUBMITTED,
     list_form: Form | None = None,
     list_problem: str = "",
 ) -> Response:
-    """Show as many steps as possible. `wanted` is true if the user requested the third."""
-    check, whole, slow = None, None, refusal.slow
+    """Show as many steps as possible. The third step appears only with `wants_preview`."""
+    check, full_check, slow = None, None, refusal.slow
     has_consent = form is not None or _CONSENT_FIELD in request.query_params
     async with target_of(request, Use.SEARCH) as target:
-        which = await _which(target, operation)
-        if wanted and operation.filter is not None and operation.spec is not None and not slow:
+        first_step = await _which(target, operation)
+        if (
+            wants_preview
+            and operation.filter is not None
+            and operation.spec is not None
+            and not slow
+        ):
             try:
                 with approval.counted_with(operation.other_jobs):
-                    check = whole = await _check(request, target, operation.spec, operation.filter)
+                    check = full_check = await _check(
+                        request, target, operation.spec, operation.filter
+                    )
                     if not has_consent:
-                        check = await _without_consent(request, target, whole, operation.filter)
+                        check = await _without_consent(
+                            request, target, full_check, operation.filter
+                        )
             except TooSlow as error:
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
@@ -145,16 +161,20 @@ async def _page(
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
     # The preview has the exact number, except that a dedupe counts only the duplicates.
-    if whole and which["which"] is not None and not whole.spec.effect & Effect.MERGES:
-        which["which"] = replace(which["which"], eligible=Count(whole.count.jobs))
+    if (
+        full_check
+        and first_step["which"] is not None
+        and not full_check.spec.effect & Effect.MERGES
+    ):
+        first_step["which"] = replace(first_step["which"], eligible=Count(full_check.count.jobs))
     return render(
         request,
         "batch/new_operation.html",
         **wording.TEMPLATE_FUNCTIONS,
         status=refusal.status,
-        **which,
+        **first_step,
         **form_context(request, form, refusal, check),
-        **_third_step(request, operation, check, whole, which["cause"]),
+        **_third_step(request, operation, check, full_check, first_step["cause"]),
         consent=1 if has_consent else None,
         slow=slow,
         list_form=list_form,
@@ -162,7 +182,7 @@ async def _page(
         list_notice=last_list.sentence(request, operation),
         letters_url=letters_url,
         then_letters=form is None or _LETTERS_FIELD in form,
-        wanted=wanted,
+        wants_preview=wants_preview,
         hold_jobs=holds if form is None else "hold_jobs" in form,
         accept_growth=form is not None and _GROWTH_FIELD in form,
         search_words=search_words.WORDS,
@@ -182,20 +202,22 @@ def _retries_only_letters(check: Check) -> bool:
     return KINDS[check.preview["op_kind"]].offers_dead_letters and not check.jobs and bool(letters)
 
 
-def _field_problem(spec: Kind, given: JobFilter, error: ValidationError) -> dict[str, str]:
+def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) -> dict[str, str]:
     """Return the problem for the field that the operator has to change."""
-    if given.state in spec.eligible - spec.states:
-        problem = f"The search selects only {given.state} jobs. Include them to continue."
-        return {f"{spec.name}.{given.state}": problem}
+    if job_filter.state in spec.eligible - spec.states:
+        problem = f"The search selects only {job_filter.state} jobs. Include them to continue."
+        return {f"{spec.name}.{job_filter.state}": problem}
     for state, name in spec.on_request.items():
-        if given.state is state and state not in spec.states:
-            return {f"{spec.name}.{name}": f"This is required for {given.state} workflows."}
-    if own := [refused for refused in error.fields if refused.field in spec.spec_fields()]:
-        return {f"{spec.name}.{refused.field}": refused.message for refused in own}
+        if job_filter.state is state and state not in spec.states:
+            return {f"{spec.name}.{name}": f"This is required for {job_filter.state} workflows."}
+    if spec_problems := [
+        refused for refused in error.fields if refused.field in spec.spec_fields()
+    ]:
+        return {f"{spec.name}.{refused.field}": refused.message for refused in spec_problems}
     return {"q": ". ".join(filter(None, [error.message, error.hint]))}
 
 
-async def _check(request: Request, target: Target, spec: Kind, given: JobFilter) -> Check:
+async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFilter) -> Check:
     max_ms, limits = pages.CHECK_MAX_MS, served(request).settings.plan_limits
 
     async def count() -> Preview:
@@ -205,43 +227,43 @@ async def _check(request: Request, target: Target, spec: Kind, given: JobFilter)
             else bounded(target, "counting these jobs", _IF_SLOW, max_ms=max_ms)
         ):
             return await preview(
-                target, spec.name, given, spec.to_json(), plan_limits=limits, max_ms=max_ms
+                target, spec.name, job_filter, spec.to_json(), plan_limits=limits, max_ms=max_ms
             )
 
     check = await pages.check(target, spec, count)
-    shown_apart = lists.summary(given, check.preview.get("unmatched"))
+    shown_apart = lists.summary(job_filter, check.preview.get("unmatched"))
     warnings = [text for text in check.preview["warnings"] if text not in shown_apart]
     return replace(check, preview=check.preview | {"warnings": warnings})
 
 
 async def _without_consent(
-    request: Request, target: Target, whole: Check, given: JobFilter
+    request: Request, target: Target, full_check: Check, job_filter: JobFilter
 ) -> Check:
     """Leave out the jobs that the page asks about separately, unless there are no others."""
-    if not (asked := needing_consent(whole.preview)):
-        return whole
-    others = await _check(request, target, whole.spec, leaving_out(given, asked))
-    return others if 0 < others.jobs < whole.jobs else whole
+    if not (consent_cases := needing_consent(full_check.preview)):
+        return full_check
+    others = await _check(request, target, full_check.spec, leaving_out(job_filter, consent_cases))
+    return others if 0 < others.jobs < full_check.jobs else full_check
 
 
 def _third_step(
     request: Request,
     form: OperationForm,
     check: Check | None,
-    whole: Check | None,
+    full_check: Check | None,
     cause: str | None,
 ) -> dict[str, Any]:
-    """Return the rest of the third step. `whole` includes the jobs that need consent."""
-    if check is None or whole is None or form.spec is None or form.filter is None:
+    """Return the third step's context. `full_check` includes the jobs that need consent."""
+    if check is None or full_check is None or form.spec is None or form.filter is None:
         return {}
-    asked = [] if check is whole else needing_consent(whole.preview)
-    given = leaving_out(form.filter, asked)
+    consent_cases = [] if check is full_check else needing_consent(full_check.preview)
+    job_filter = leaving_out(form.filter, consent_cases)
     return {
         "reasons": lists.REASONS,
-        "filter_words": search_text.sentence(given, cause),
-        "filter_text": search_text.write(given),
-        "asked": asked,
-        "asked_jobs": whole.jobs - check.jobs,
+        "filter_words": search_text.sentence(job_filter, cause),
+        "filter_text": search_text.write(job_filter),
+        "asked": consent_cases,
+        "asked_jobs": full_check.jobs - check.jobs,
         "can_hold": JobState.AVAILABLE in form.spec.eligible,
         "commands": submit_commands(request, check.preview),
     }
@@ -253,7 +275,7 @@ class MatchCounts:
 
     eligible: Count
     ineligible: Count
-    rest: Mapping[str, Count]
+    ineligible_by_state: Mapping[str, Count]
     states: frozenset[JobState]
     """The states in which some jobs match, or might match."""
 
@@ -268,7 +290,7 @@ class MatchCounts:
         only workflows take a signal.
         """
         kinds = (k for k in KINDS.values() if not k.erases_records and k.name != "signal")
-        return [kind for kind in kinds if not _groups(kind).isdisjoint(self.rest)]
+        return [kind for kind in kinds if not _groups(kind).isdisjoint(self.ineligible_by_state)]
 
 
 async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
@@ -276,8 +298,8 @@ async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
     counts, slow = None, None
     if operation.filter is not None:
         try:
-            given = (await near_matches.settle(target, operation.filter)).filter
-            counts = await _count(target, given, _states(operation))
+            job_filter = (await near_matches.settle(target, operation.filter)).filter
+            counts = await _count(target, job_filter, _states(operation))
         except TooSlow as error:
             slow = error
         except ValidationError as error:
@@ -314,10 +336,10 @@ def _states(operation: OperationForm) -> frozenset[str]:
     return frozenset(state for kind in KINDS.values() for state in _groups(kind))
 
 
-async def _split_failed(target: Target, given: JobFilter, failed: Count) -> dict[str, Count]:
+async def _split_failed(target: Target, job_filter: JobFilter, failed: Count) -> dict[str, Count]:
     """Count dead letters and other failed jobs. Return nothing if they can't be told apart."""
-    only_letters = given.model_copy(
-        update={"state": JobState.FAILED, "dlq_at_gte": given.dlq_at_gte or _EPOCH}
+    only_letters = job_filter.model_copy(
+        update={"state": JobState.FAILED, "dlq_at_gte": job_filter.dlq_at_gte or _EPOCH}
     )
     try:
         dead = await fleet.count(target, only_letters)
@@ -329,24 +351,24 @@ async def _split_failed(target: Target, given: JobFilter, failed: Count) -> dict
     return {JobState.FAILED: Count(max(failed.jobs - dead.jobs, 0), bound), _DEAD: dead}
 
 
-async def _count(target: Target, given: JobFilter, eligible: frozenset[str]) -> MatchCounts:
-    if given.state is not None:
-        by_state = {given.state: await fleet.count(target, given)}
+async def _count(target: Target, job_filter: JobFilter, eligible: frozenset[str]) -> MatchCounts:
+    if job_filter.state is not None:
+        by_state = {job_filter.state: await fleet.count(target, job_filter)}
     else:
-        counted = await fleet.counts_by_state(target, given)
+        counted = await fleet.counts_by_state(target, job_filter)
         by_state = {state: counted[state] for state in STATES if state in counted}
     groups: dict[str, Count] = {state.value: count for state, count in by_state.items()}
     failed = by_state.get(JobState.FAILED, ZERO)
     # As in the preview, dead letters count as failed unless the change tells them apart.
     if failed != ZERO and (JobState.FAILED in eligible) != (_DEAD in eligible):
-        groups |= await _split_failed(target, given, failed)
+        groups |= await _split_failed(target, job_filter, failed)
     if _DEAD in eligible and _DEAD not in groups:
         eligible |= {JobState.FAILED}
     return MatchCounts(
         ineligible=total(count for state, count in groups.items() if state not in eligible),
         eligible=total(count for state, count in groups.items() if state in eligible),
         states=frozenset(state for state, count in by_state.items() if count != ZERO),
-        rest={
+        ineligible_by_state={
             state: count for state, count in groups.items() if state not in eligible and count.jobs
         },
     )

@@ -70,7 +70,7 @@ async def operations(
             rows, next_cursor = await service.operations_page(
                 target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
             )
-    shown = {row["id"] for row, _ in active}
+    active_ids = {row["id"] for row, _ in active}
     functions: dict[str, Any] = wording.TEMPLATE_FUNCTIONS | {"headline": approval.title}
     return render(
         request,
@@ -78,7 +78,7 @@ async def operations(
         **functions,
         active=active,
         hold=hold,
-        history=[as_known(row) for row in rows if row["id"] not in shown],
+        history=[as_known(row) for row in rows if row["id"] not in active_ids],
         next_cursor=next_cursor,
         cursor=cursor,
         state=state or None,
@@ -91,9 +91,9 @@ async def active_operations(
 ) -> list[tuple[Operation, OperationStatus]]:
     """Return the active operations with their status, those in progress first."""
     active = await _in_states(target, _ACTIVE_ORDER)
-    whole = [await service.get(target, row["id"]) for row in active[:ACTIVE_MAX_ROWS]]
+    detailed = [await service.get(target, row["id"]) for row in active[:ACTIVE_MAX_ROWS]]
     led = await service.leaders(target)
-    return [(row, status_of(request, row, led, active, hold)) for row in whole]
+    return [(row, status_of(request, row, led, active, hold)) for row in detailed]
 
 
 async def _in_states(target: Target, states: tuple[str, ...]) -> list[Operation]:
@@ -151,12 +151,12 @@ async def operation(
 ) -> Response:
     """Show an operation, or with `part` the section that changes."""
     async with target_of(request) as target:
-        shown = await _live(request, target, operation_id)
+        context = await _live(request, target, operation_id)
         part = request.query_params.get("part")
-        if part in (None, "since") and service.is_followed(shown["operation"]):
-            shown |= await _since(target, shown["operation"])
+        if part in (None, "since") and service.is_followed(context["operation"]):
+            context |= await _since(target, context["operation"])
             if part:
-                return render(request, "batch/operation/since.html", **shown)
+                return render(request, "batch/operation/since.html", **context)
         items, next_cursor = await service.items_page(
             target,
             operation_id,
@@ -165,8 +165,8 @@ async def operation(
             limit=page_rows(request, ITEMS_PAGE_ROWS),
             cursor=cursor,
         )
-        shown["items"] = await service.with_calls(target, items)
-    shown |= {
+        context["items"] = await service.with_calls(target, items)
+    context |= {
         "next_cursor": next_cursor,
         "cursor": cursor,
         "outcome": outcome or None,
@@ -174,13 +174,13 @@ async def operation(
         **wording.TEMPLATE_FUNCTIONS,
     }
     if part is not None:
-        return render(request, "batch/operation/parts.html", **shown)
+        return render(request, "batch/operation/parts.html", **context)
     return render(
         request,
         "batch/operation.html",
-        **shown,
-        **await _description(request, shown["operation"], items),
-        commands=_commands(request, shown["operation"]),
+        **context,
+        **await _description(request, context["operation"], items),
+        commands=_commands(request, context["operation"]),
     )
 
 
@@ -190,22 +190,22 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     competing = ("running", "scanning", "pending")
     active = await _in_states(target, competing if operation["state"] in competing else ())
     led = await service.leaders(target)
-    held = await service.present_hold(target)
+    freeze = await service.present_hold(target)
     events = await service.events(target, operation)
-    whole = await story.of(target, operation)
+    chain = await story.of(target, operation)
     return {
         "operation": operation,
-        "hold": held,
-        "op_status": status_of(request, operation, led, active, held),
+        "hold": freeze,
+        "op_status": status_of(request, operation, led, active, freeze),
         "events": events,
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
         "missed": await misses.sentences(target, operation),
-        "remaining": [next_step(request, advice) for advice in whole.advice(operation)],
+        "remaining": [next_step(request, advice) for advice in chain.advice(operation)],
         "cannot_continue": why_not_continue(request, operation),
-        "follow_up": whole.offer(operation),
-        "story": whole,
+        "follow_up": chain.offer(operation),
+        "story": chain,
         "missed_title": misses.TITLE,
         "trial_words": trial.of_operation(operation),
         "definition": KINDS.get(operation["op_kind"], Kind),
@@ -228,32 +228,37 @@ async def _since(target: Target, operation: Operation) -> dict[str, Any]:
 
 def _commands(request: Request, operation: Operation) -> list[Command]:
     """Return the equivalent commands."""
-    shown = with_named_ids(operation["filter"])
+    shown_filter = with_named_ids(operation["filter"])
     if operation["undo_of"] is not None:
         also_ran = "also_ran" in operation["spec"]
-        return undo_commands(request, operation["undo_of"], shown, also_ran, like=operation)
+        return undo_commands(request, operation["undo_of"], shown_filter, also_ran, like=operation)
     if operation["continues"] is not None:
         return rest_commands(request, operation["continues"], like=operation)
-    return submit_commands(request, operation | {"filter": shown})
+    return submit_commands(request, operation | {"filter": shown_filter})
 
 
 async def _description(request: Request, operation: Operation, items: list[Item]) -> dict[str, Any]:
     """Return the filter and spec in words, or unchanged if this version can't parse them."""
-    shown = with_named_ids(operation["filter"])
+    shown_filter = with_named_ids(operation["filter"])
     try:
-        given = JobFilter.parse(shown)
+        job_filter = JobFilter.parse(shown_filter)
     except ValidationError:
-        return {"filter_shown": shown, "filter_words": None, "filter_text": None, "result": ""}
+        return {
+            "filter_shown": shown_filter,
+            "filter_words": None,
+            "filter_text": None,
+            "result": "",
+        }
     error = None
-    if given.error_fingerprint:
+    if job_filter.error_fingerprint:
         async with target_of(request) as target:
             error = await example_error(
-                target, given, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
+                target, job_filter, [item["job_id"] for item in items[:ITEMS_PAGE_ROWS]]
             )
     return {
-        "filter_shown": shown,
-        "filter_words": search_text.sentence(given, error),
-        "filter_text": search_text.write(given),
+        "filter_shown": shown_filter,
+        "filter_words": search_text.sentence(job_filter, error),
+        "filter_text": search_text.write(job_filter),
         "result": wording.result(operation["op_kind"], operation["spec"]),
     }
 

@@ -51,12 +51,12 @@ async def check_undo(
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
-    wanted, also_ran = _search(form.get("q")).filter, "also_ran" in form
+    job_filter, also_ran = _search(form.get("q")).filter, "also_ran" in form
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
         spec = undo_spec(await service.get(target, operation_id), also_ran=also_ran)
-    submit = partial(undo, id_or_prefix=operation_id, filter=wanted, also_ran=also_ran)
-    outcome = await _submit(request, form, PlanSubject(UNDO, wanted, spec), submit)
+    submit = partial(undo, id_or_prefix=operation_id, filter=job_filter, also_ran=also_ran)
+    outcome = await _submit(request, form, PlanSubject(UNDO, job_filter, spec), submit)
     if isinstance(outcome, Response):
         return outcome
     return await _undo_page(
@@ -77,11 +77,11 @@ async def _undo_page(
         typed = _search(q)
     except ValidationError as error:
         return await _page(request, operation_id, "undo", None, context | {"problem": error})
-    wanted, context["typed"] = typed.filter, typed
-    if wanted.given():  # with absolute times, which mean the same at the submission
-        hidden["q"] = search_text.write(wanted)
-    preview = partial(preview_undo, filter=wanted, also_ran=also_ran)
-    context["commands"] = pages.undo_commands(request, operation_id, wanted.to_json(), also_ran)
+    job_filter, context["typed"] = typed.filter, typed
+    if job_filter.given():  # with absolute times, which mean the same at the submission
+        hidden["q"] = search_text.write(job_filter)
+    preview = partial(preview_undo, filter=job_filter, also_ran=also_ran)
+    context["commands"] = pages.undo_commands(request, operation_id, job_filter.to_json(), also_ran)
     return await _page(request, operation_id, "undo", preview, context, **posted)
 
 
@@ -100,7 +100,7 @@ async def continue_operation(request: Request, operation_id: str) -> Response:
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
         subject = await (await Rest.of(target, operation_id)).subject(target)
-    outcome = await _submit(request, form, subject, partial(submit_rest, given=operation_id))
+    outcome = await _submit(request, form, subject, partial(submit_rest, id_or_prefix=operation_id))
     if isinstance(outcome, Response):
         return outcome
     return await _rest_page(request, operation_id, form=form, refusal=outcome)
@@ -110,16 +110,16 @@ async def _rest_page(
     request: Request, operation_id: str, form: Form | None = None, **posted: Any
 ) -> Response:
     async with target_of(request) as target:
-        kept = Rest(await service.get(target, operation_id)).kept
+        kept_options = Rest(await service.get(target, operation_id)).kept
     context: dict[str, Any] = {
         "hidden": {},
-        "can_hold": kept["hold_jobs"],
+        "can_hold": kept_options["hold_jobs"],
         "hold_jobs": form is None or "hold_jobs" in form,
         "commands": pages.rest_commands(request, operation_id),
     }
     if form is None:
-        trial = kept.get("trial") or {}
-        pace = {**kept, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
+        trial = kept_options.get("trial") or {}
+        pace = {**kept_options, "trial": trial.get("jobs"), "min_success": trial.get("min_success")}
         texts = {name: str(value or "") for name, value in pace.items()}
         context |= {"reason": texts["reason"], "pace": texts}
     return await _page(
@@ -150,7 +150,7 @@ async def _page(
     limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
-        whole = story.Story([]) if operation["undo_of"] else await story.of(target, operation)
+        chain = story.Story([]) if operation["undo_of"] else await story.of(target, operation)
         try:
             if preview is not None:
                 spec = (
@@ -158,8 +158,8 @@ async def _page(
                     if step == "undo"
                     else kinds.parse(operation["op_kind"], operation["spec"])
                 )
-                seen = partial(preview, target, operation_id, **limits)
-                check = await pages.check(target, spec, seen)
+                read_preview = partial(preview, target, operation_id, **limits)
+                check = await pages.check(target, spec, read_preview)
                 check = replace(check, preview=with_fixed_search(check.preview))
         except (Conflict, ValidationError) as error:
             refused = error.message
@@ -167,7 +167,7 @@ async def _page(
             pass  # the page shows that
     next_steps = {}
     if check and step == "undo":
-        next_steps = after_undo(request, whole, operation["id"], check.preview)
+        next_steps = after_undo(request, chain, operation["id"], check.preview)
     return render(
         request,
         "batch/undo_operation.html",

@@ -14,14 +14,14 @@ from awa.core.units.formatting import quantity
 _SAMPLED: Final = "There are so many jobs that their rules and keys were checked in a sample."
 
 
-def added_to(seen: Preview, change: Change, counted: Iterable[Counted]) -> Preview:
+def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Preview:
     """Return a preview with the consequences of its jobs, which may be in several databases."""
     cases = _added_up(counted)
     consequences = [_consequence(change, case) for case in cases if case.jobs]
     warnings = [_warning(consequence) for consequence in consequences]
     if any(case.is_estimate for case in cases):
         warnings.append(_SAMPLED)
-    return seen | {"consequences": consequences, "warnings": warnings + seen["warnings"]}
+    return preview | {"consequences": consequences, "warnings": warnings + preview["warnings"]}
 
 
 def _added_up(counted: Iterable[Counted]) -> list[Counted]:

@@ -40,25 +40,25 @@ def _of_moves(moves: Sequence[Move]) -> Iterator[Fact]:
         yield Fact("queue", f"{len(more):,} more ({jobs})")
 
 
-def _of_times(known: Times) -> Iterator[Fact]:
-    due = [period for period in known["before"] if period["when"] != times.ENDED]
-    if ended := [period for period in known["before"] if period not in due]:
+def _of_times(periods: Times) -> Iterator[Fact]:
+    due = [period for period in periods["before"] if period["when"] != times.ENDED]
+    if ended := [period for period in periods["before"] if period not in due]:
         yield Fact("ended", times.in_words(ended))
-    if not known["after"] and {period["when"] for period in due} <= {"now"}:
+    if not periods["after"] and {period["when"] for period in due} <= {"now"}:
         return  # the first sentence has said it
-    if due != known["after"]:
-        yield Fact("due", times.in_words(due) or "none", times.in_words(known["after"]) or "none")
+    if due != periods["after"]:
+        yield Fact("due", times.in_words(due) or "none", times.in_words(periods["after"]) or "none")
     elif {period["when"] for period in due} != {"now"}:
         yield Fact("due", times.in_words(due))
 
 
 def breakdown(preview: Mapping[str, Any]) -> dict[str, dict[str, int]]:
     """Return the dimensions of the breakdown that the search and the comparison don't imply."""
-    given = preview["filter"]
+    job_filter = preview["filter"]
     implied = {
-        "queue": {given.get("queue"), *(move["from_queue"] for move in preview["moves"])},
-        "kind": {given.get("kind")},
-        "state": {given.get("state"), "available"},
+        "queue": {job_filter.get("queue"), *(move["from_queue"] for move in preview["moves"])},
+        "kind": {job_filter.get("kind")},
+        "state": {job_filter.get("state"), "available"},
         "priority": preview["breakdown"]["priority"],  # the sample shows the only one
     }
     return {

@@ -39,8 +39,13 @@ class Groups:
     @property
     def count(self) -> Count:
         """The totals that a plan token signs."""
-        stays = self.by("stays")
-        return Count(sum(stays.values()), stays.get("noop", 0), self.by("queue"), self.by("state"))
+        by_skip_reason = self.by("stays")
+        return Count(
+            sum(by_skip_reason.values()),
+            by_skip_reason.get("noop", 0),
+            self.by("queue"),
+            self.by("state"),
+        )
 
     @property
     def bound(self) -> Bound:

@@ -32,8 +32,10 @@ async def reason(
         return None
     if (named := await run.value(conn, "previewing/policy_for_cancel")) is None:
         return None
-    how = "it cancels children of workflows" if cancels_children else await _how(conn, change, jobs)
-    return how and f"{named}, and {how}"
+    explanation = (
+        "it cancels children of workflows" if cancels_children else await _how(conn, change, jobs)
+    )
+    return explanation and f"{named}, and {explanation}"
 
 
 async def _how(conn: Connection, change: Change, jobs: Candidates) -> str | None:

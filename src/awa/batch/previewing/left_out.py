@@ -33,7 +33,7 @@ class LeftOut:
 
     conn: Connection
     spec: Kind
-    given: JobFilter
+    filter: JobFilter
     among: str | None
 
     async def running(self) -> Counts:
@@ -63,29 +63,33 @@ class LeftOut:
 
     def _states(self) -> set[JobState]:
         """Return the states to count. A kind changes either dead letters or other failed jobs."""
-        given = self.given
-        if given.state not in (None, JobState.FAILED) or given.matches_nothing():
+        job_filter = self.filter
+        if job_filter.state not in (None, JobState.FAILED) or job_filter.matches_nothing():
             return set()
-        searched = set[JobState]([given.state] if given.state else given.states or JobState)
+        searched = set[JobState](
+            [job_filter.state] if job_filter.state else job_filter.states or JobState
+        )
         return searched - (self.spec.states - {JobState.FAILED})
 
     async def _has_long_history(self) -> bool:
-        if is_by_id(self.given):
+        if is_by_id(self.filter):
             return False
-        lanes = Split.of(self.given).places
+        lanes = Split.of(self.filter).places
         statement = run.statement("previewing/has_long_history").format(lanes=lanes.sql)
         params = lanes.params | {"max_rows": HISTORY_MAX_ROWS}
         return bool(await run.rows_of(self.conn, statement, params))
 
     async def _read(self, states: set[JobState]) -> list[Row]:
-        is_history = states == {JobState.COMPLETED} and self.given.ids is None
-        if is_history or (self.given.operation_id and states != {JobState.RUNNING}):
-            found = await narrow(self.conn, self.given.model_copy(update={"states": list(states)}))
+        is_history = states == {JobState.COMPLETED} and self.filter.ids is None
+        if is_history or (self.filter.operation_id and states != {JobState.RUNNING}):
+            narrowed = await narrow(
+                self.conn, self.filter.model_copy(update={"states": list(states)})
+            )
         else:
             view = "running_jobs" if states == {JobState.RUNNING} else "jobs"
-            found = Narrowed(sql.Identifier("awa", view), compile_filter(self.given))
+            narrowed = Narrowed(sql.Identifier("awa", view), compile_filter(self.filter))
         statement = run.statement("previewing/preview_ineligible").format(
-            jobs=found.jobs, filter=found.predicate.sql
+            jobs=narrowed.jobs, filter=narrowed.predicate.sql
         )
         params = {
             "counted": sorted(states),
@@ -93,7 +97,7 @@ class LeftOut:
             "letters": self.spec.jobs.letters,
             "among": self.among,
         }
-        return await run.rows_of(self.conn, statement, found.predicate.params | params)
+        return await run.rows_of(self.conn, statement, narrowed.predicate.params | params)
 
 
 def _by_state(rows: list[Row]) -> Counts:

@@ -29,11 +29,11 @@ async def recounted(
     if not any(case.applied.case.counts_others for case in counted):
         return list(counted)
     (oldest,) = await jobs.read(conn, "previewing/oldest", max_jobs=max_jobs)
-    taken = jobs.only(oldest["ids"])
-    hints = await cases.hints_of(conn, change, taken)
+    oldest_jobs = jobs.only(oldest["ids"])
+    hints = await cases.hints_of(conn, change, oldest_jobs)
     again = {
         case.applied: case
-        for case in await cases.count(conn, change, taken, hints, max_jobs)
+        for case in await cases.count(conn, change, oldest_jobs, hints, max_jobs)
         if case.applied.case.counts_others and case.jobs
     }
     return [again.get(case.applied, case) for case in counted]

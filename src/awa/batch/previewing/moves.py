@@ -126,24 +126,29 @@ def _plain(column: str) -> _Setting:
     return _Setting(label, lambda queue: "not set" if queue[column] is None else queue[column])
 
 
-def _lack_a_kind(known: Sequence[list[str] | None], kinds: Collection[str]) -> bool:
-    return bool(known) and any(
-        all(own is not None and kind not in own for own in known) for kind in kinds
+def _lack_a_kind(workers: Sequence[list[str] | None], kinds: Collection[str]) -> bool:
+    return bool(workers) and any(
+        all(worker_kinds is not None and kind not in worker_kinds for worker_kinds in workers)
+        for kind in kinds
     )
 
 
-def _workers(known: Sequence[list[str] | None], kinds: Collection[str]) -> str:
+def _workers(workers: Sequence[list[str] | None], kinds: Collection[str]) -> str:
     """Describe workers by the kinds that each knows, which is None if it hasn't reported them."""
-    lacking = [lacks for own in known if own is not None and (lacks := set(kinds) - set(own))]
+    lacking = [
+        lacks
+        for worker_kinds in workers
+        if worker_kinds is not None and (lacks := set(kinds) - set(worker_kinds))
+    ]
     if not lacking:
-        return f"{len(known):,}" if known else _NONE
+        return f"{len(workers):,}" if workers else _NONE
     unknown = sorted(set.union(*lacking))
     names = " or ".join(unknown[:KINDS_MAX_COUNT])
     if more := unknown[KINDS_MAX_COUNT:]:
         names += f" or {quantity(len(more), 'other kind')}"
-    who = "which" if len(lacking) == len(known) else f"of which {len(lacking):,}"
+    subject = "which" if len(lacking) == len(workers) else f"of which {len(lacking):,}"
     verb = "doesn't" if len(lacking) == 1 else "don't"
-    return f"{len(known):,}, {who} {verb} know {names}"
+    return f"{len(workers):,}, {subject} {verb} know {names}"
 
 
 def added_up(parts: Mapping[str, Sequence[Move]]) -> list[Move]:

@@ -10,19 +10,19 @@ from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
 
 
-async def warnings(conn: Connection, spec: Kind, given: JobFilter, max_ms: int) -> list[str]:
+async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: int) -> list[str]:
     """Return the sentence about the workflows that match all other terms, if there are any."""
-    if given.awaits is None:
+    if job_filter.awaits is None:
         return []
-    exclude = [*(given.exclude or ()), {"awaits": given.awaits}]
-    others = given.model_copy(update={"awaits": None, "is_workflow": True, "exclude": exclude})
+    exclude = [*(job_filter.exclude or ()), {"awaits": job_filter.awaits}]
+    others = job_filter.model_copy(update={"awaits": None, "is_workflow": True, "exclude": exclude})
     jobs = matching(spec, others)
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         count = count_of(await jobs.read(conn, jobs.counts))[0].jobs
-        awaited = await other_signals(partial(jobs.read, conn), given.awaits) if count else ""
+        awaited = await other_signals(partial(jobs.read, conn), job_filter.awaits) if count else ""
     text = (
         f"The term awaits: leaves out {quantity(count, 'open workflow')} not waiting for "
-        f"{given.awaits} now.{awaited} Some may not have reached that wait yet. To include them, "
-        "replace the term with is:workflow."
+        f"{job_filter.awaits} now.{awaited} Some may not have reached that wait yet. To include "
+        "them, replace the term with is:workflow."
     )
     return [text] if count else []

@@ -66,15 +66,15 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     left_out += map(Note, [*not_evaluated, *_unchanged(preview)])
     if preview.get("op_kind") == UNDO:
         warnings, left_out = _without_terms(warnings), _without_terms(left_out)
-    shown = _with_dead_letters_named(preview)
+    labelled = _with_dead_letters_named(preview)
     databases = {name: row["total_matched"] for name, row in preview.get("databases", {}).items()}
     return Outline(
         jobs_to_change(preview),
         warnings,
         left_out,
-        facts.compared(shown),
-        ({"database": databases} if databases else {}) | facts.breakdown(shown),
-        facts.sample(shown),
+        facts.compared(labelled),
+        ({"database": databases} if databases else {}) | facts.breakdown(labelled),
+        facts.sample(labelled),
     )
 
 
@@ -95,11 +95,11 @@ def needing_consent(preview: Preview) -> list[Consequence]:
     return [tied for tied in preview["consequences"] if tied["needs_consent"]]
 
 
-def leaving_out(given: JobFilter, declined: Sequence[Consequence]) -> JobFilter:
+def leaving_out(job_filter: JobFilter, declined: Sequence[Consequence]) -> JobFilter:
     """Return the filter without the jobs that have these consequences."""
     if not declined:
-        return given
-    fields = given.to_json()
+        return job_filter
+    fields = job_filter.to_json()
     ties = {*fields.get("ties_none", ()), *(tied["tie"] for tied in declined)}
     return JobFilter.parse(fields | {"ties_none": sorted(ties)})
 

@@ -112,7 +112,7 @@ _APPROVAL: Final = "Somebody else must approve this operation, because "
 class Part:
     """The preview of one database, whose consequences aren't in words yet."""
 
-    seen: Preview
+    summary: Preview
     change: Change
     jobs: Candidates
     counted: list[cases.Counted]
@@ -127,7 +127,7 @@ class Part:
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
-        return replace(self, seen=cast("Preview", self.seen | fields))
+        return replace(self, summary=cast("Preview", self.summary | fields))
 
 
 async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Preview:
@@ -161,7 +161,7 @@ async def preview_jobs(
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
-        if not is_subset and any(part.seen["skipped"] for part in parts.results.values()):
+        if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
             await missing_step.refuse(databases, operation)
         summary = await whole_preview(
             databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
@@ -213,7 +213,7 @@ async def _limited(
     databases: Databases, parts: Mapping[str, Part], max_jobs: int
 ) -> dict[str, Part]:
     """Return the parts that exceed their share of a limit, with the consequences of that share."""
-    totals = {name: part.seen["total_matched"] for name, part in parts.items()}
+    totals = {name: part.summary["total_matched"] for name, part in parts.items()}
     shares = limit.shares(max_jobs, totals)
     exceeded = {name: share for name, share in shares.items() if share and share < totals[name]}
 
@@ -302,23 +302,25 @@ async def preview_part(
 async def _with_other_states(conn: Connection, part: Part, ineligible: left_out.LeftOut) -> Part:
     """Add the ineligible jobs that aren't running."""
     counts, uncounted = await ineligible.others(
-        partial(rows_if_quick, conn), is_empty=not part.seen["total_matched"]
+        partial(rows_if_quick, conn), is_empty=not part.summary["total_matched"]
     )
-    counts |= part.seen["ineligible"] or {}
-    known = None if uncounted and not counts else dict(sorted(counts.items()))
-    return replace(part.having(ineligible=known), uncounted=frozenset(uncounted))
+    counts |= part.summary["ineligible"] or {}
+    by_state = None if uncounted and not counts else dict(sorted(counts.items()))
+    return replace(part.having(ineligible=by_state), uncounted=frozenset(uncounted))
 
 
 def added_up(gathered: Gathered[Part]) -> Preview:
     """Return the preview of all databases, in the form that `parts.py` describes."""
     parts = gathered.check().results
-    previews = {name: _in_words(part.seen, as_only(part)) for name, part in parts.items()}
+    previews = {name: _in_words(part.summary, as_only(part)) for name, part in parts.items()}
     if not is_fleet(parts):
-        (whole,) = previews.values()
-        return whole
-    summary = _totals({name: dict(part.seen) for name, part in parts.items()}, gathered.unreachable)
-    for name, own in summary["databases"].items():
-        own |= {field: previews[name][field] for field in ("consequences", "warnings")}
+        (only_preview,) = previews.values()
+        return only_preview
+    summary = _totals(
+        {name: dict(part.summary) for name, part in parts.items()}, gathered.unreachable
+    )
+    for name, database_summary in summary["databases"].items():
+        database_summary |= {field: previews[name][field] for field in ("consequences", "warnings")}
     return _in_words(summary, parts)
 
 

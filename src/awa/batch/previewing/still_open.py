@@ -14,11 +14,11 @@ from awa.core.units.formatting import quantity
 _FIELDS_OF_THE_END: Final = frozenset({"state", "states", "finalized_at_gte", "finalized_at_lt"})
 
 
-async def warnings(conn: Connection, spec: Kind, given: JobFilter, max_ms: int) -> list[str]:
+async def warnings(conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: int) -> list[str]:
     """Return the warning about open workflows that match all terms but `state:` and `ended:`."""
     if not isinstance(spec, Rerun) or spec.from_step is None:
         return []
-    wider = given.only(JobFilter.model_fields.keys() - _FIELDS_OF_THE_END)
+    wider = job_filter.only(JobFilter.model_fields.keys() - _FIELDS_OF_THE_END)
     jobs = matching(Cancel(running=True), wider)  # which takes every open job
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         rows = await jobs.read(

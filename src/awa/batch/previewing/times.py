@@ -46,9 +46,9 @@ def _period(group: Row, prefix: str) -> Period:
 
 
 def _merged(periods: Iterable[Period]) -> list[Period]:
-    alike: dict[str, list[Period]] = {when: [] for when in _WORDS}
+    by_timing: dict[str, list[Period]] = {when: [] for when in _WORDS}
     for period in periods:
-        alike[period["when"]].append(period)
+        by_timing[period["when"]].append(period)
     return [
         {
             "when": when,
@@ -56,7 +56,7 @@ def _merged(periods: Iterable[Period]) -> list[Period]:
             "first_at": min(filter(None, (part["first_at"] for part in parts)), default=None),
             "last_at": max(filter(None, (part["last_at"] for part in parts)), default=None),
         }
-        for when, parts in alike.items()
+        for when, parts in by_timing.items()
         if parts
     ]
 

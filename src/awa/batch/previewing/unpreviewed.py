@@ -19,9 +19,9 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
 
     Call it before the change, with a spec that has been checked.
     """
-    given = JobFilter(ids=[job_id])
-    change = Change(get(op_kind).model_construct(**spec), given)
-    jobs = replace(matching(change.spec, given), jobs=sql.SQL("awa.job_places"))
+    job_filter = JobFilter(ids=[job_id])
+    change = Change(get(op_kind).model_construct(**spec), job_filter)
+    jobs = replace(matching(change.spec, job_filter), jobs=sql.SQL("awa.job_places"))
     counted = await consequence_counts.warnings(conn, change, jobs)
     warnings = [consequence_words.text(case) for case in counted if case.jobs]
     if spec.get("queue"):
@@ -30,6 +30,6 @@ async def of_job(conn: Connection, op_kind: str, spec: Mapping[str, Any], job_id
     return warnings
 
 
-async def of_rule(conn: Connection, spec: Kind, given: JobFilter) -> list[str]:
+async def of_rule(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[str]:
     """Compare the queues that a new rule names with its target. This reads no jobs."""
-    return moves.sentences(await moves.read(conn, Change(spec, given, is_rule=True)))
+    return moves.sentences(await moves.read(conn, Change(spec, job_filter, is_rule=True)))

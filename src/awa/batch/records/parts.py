@@ -78,22 +78,22 @@ def operation_of(
     # These databases may be running their parts.
     unknown = (absent & unreachable.keys()) - _in_all(notes, "left_out")
     rows = list(parts.values())
-    whole = _combined(rows)
-    if unknown and whole["state"] in FINAL_OPERATION_STATES:
-        whole["state"] = "cancelling" if whole["state"] == "cancelled" else "running"
-    ended = whole["state"] in FINAL_OPERATION_STATES
+    operation = _combined(rows)
+    if unknown and operation["state"] in FINAL_OPERATION_STATES:
+        operation["state"] = "cancelling" if operation["state"] == "cancelled" else "running"
+    ended = operation["state"] in FINAL_OPERATION_STATES
     for column in ("finalized_at", "retention_until"):
-        whole[column] = max(values(rows, column), default=None) if ended else None
-    if "undos" in whole:
+        operation[column] = max(values(rows, column), default=None) if ended else None
+    if "undos" in operation:
         undos = [undo for row in rows for undo in row["undos"]]
-        whole["undos"] = [
+        operation["undos"] = [
             _combined(same) | {"without": sorted(unknown | _not_undone(parts, same[0]["id"]))}
             for same in grouped(undos, "id")
         ]
         points = [point for row in rows for point in row["chunk_times"]]
-        whole["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
+        operation["chunk_times"] = sorted(points, key=lambda point: point["at_s"])
     errors = [f"{name}: {row['last_error']}" for name, row in parts.items() if row["last_error"]]
-    whole |= {
+    operation |= {
         "submitted_at": min(values(rows, "submitted_at")),
         "started_at": min(values(rows, "started_at"), default=None),
         "updated_at": max(values(rows, "updated_at")),
@@ -101,16 +101,16 @@ def operation_of(
         "trial": trial.combined(trials) if (trials := values(rows, "trial")) else None,
         "approval": _approval(values(rows, "approval")),
         "remains": remains.merged(values(rows, "remains")),
-        "remaining": whole.get("remaining") if ended else None,
+        "remaining": operation.get("remaining") if ended else None,
         "remaining_detail": remaining.merged(values(rows, "remaining_detail")) if ended else None,
         "throttle": next(iter(values(rows, "throttle")), None),
         "waits_for": next(iter(values(rows, "waits_for")), None),
-        "max_jobs": (notes[0] if notes else whole)["max_jobs"],
+        "max_jobs": (notes[0] if notes else operation)["max_jobs"],
         "databases": dict(parts),
-        "unreachable": {name: why for name, why in unreachable.items() if name in absent},
+        "unreachable": {name: error for name, error in unreachable.items() if name in absent},
         "missing": sorted(absent - unknown),
     }
-    return cast("Operation", whole)
+    return cast("Operation", operation)
 
 
 def parts_of(operation: Operation) -> Mapping[str, Operation]:
@@ -167,9 +167,11 @@ def jobs_left(operation: Operation) -> int | None:
 
 def undoable(gathered: Gathered[T]) -> Gathered[T]:
     """Leave out the databases that have nothing to undo, unless that is true of all."""
-    errors = {name: why for name, why in gathered.errors.items() if not has_nothing_to_undo(why)}
+    errors = {
+        name: error for name, error in gathered.errors.items() if not has_nothing_to_undo(error)
+    }
     if not errors and not gathered.results:
-        raise max(gathered.errors.values(), key=lambda why: "undo" in (why.details or {}))
+        raise max(gathered.errors.values(), key=lambda error: "undo" in (error.details or {}))
     return Gathered(gathered.results, errors)
 
 

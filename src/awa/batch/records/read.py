@@ -189,10 +189,10 @@ async def items(
 
 async def events(conn: Connection, operation_id: UUID | str) -> list[Event]:
     """Return the events of an operation, oldest first. Raises `NotFound`."""
-    wanted = as_uuid(operation_id)
-    rows = await run.rows(conn, "records/events", {"id": wanted})
+    parsed_id = as_uuid(operation_id)
+    rows = await run.rows(conn, "records/events", {"id": parsed_id})
     if not rows:
-        await get(conn, wanted)
+        await get(conn, parsed_id)
     return cast("list[Event]", rows)
 
 
@@ -207,8 +207,8 @@ async def active_counts(conn: Connection) -> dict[str, int]:
     }
 
 
-def _choice(states: type[OperationState] | type[ItemState], field: str, given: object) -> str:
+def _choice(states: type[OperationState] | type[ItemState], field: str, value: object) -> str:
     for state in states:
-        if given == state.value:
+        if value == state.value:
             return state.value
-    raise invalid_field(field, f"expected one of {', '.join(states)}, got {given!r}")
+    raise invalid_field(field, f"expected one of {', '.join(states)}, got {value!r}")

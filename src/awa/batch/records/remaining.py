@@ -116,12 +116,14 @@ def _has_changed_all(operation: BatchOperation, parsed: ParsedOperation) -> bool
 
 def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     """Return the jobs of the search, with those that have only left it for an attempt."""
-    spec, given = parsed.spec, parsed.filter
+    spec, job_filter = parsed.spec, parsed.filter
     if jobs.before_comparison:
         return jobs
     if parsed.follows_attempts:
-        named = set(given.states or JobState) & ({given.state} if given.state else set(JobState))
-        wide = candidates(spec, given.model_copy(update={"state": None, "states": None}))
+        named = set(job_filter.states or JobState) & (
+            {job_filter.state} if job_filter.state else set(JobState)
+        )
+        wide = candidates(spec, job_filter.model_copy(update={"state": None, "states": None}))
         running = run.statement("kinds/unended_or_running").format(jobs=wide.jobs)
         jobs = replace(
             wide,
@@ -130,15 +132,17 @@ def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
             params={**wide.params, "named": sorted(named)},
             since=None if JobState.AVAILABLE in named else jobs.since,
         )
-    return replace(jobs, where=unless_skipped(Change(spec, given), jobs.where))
+    return replace(jobs, where=unless_skipped(Change(spec, job_filter), jobs.where))
 
 
 def merged(details: Sequence[Row]) -> Row | None:
     """Return the `remaining_detail` of all parts of an operation."""
-    whole = {name: value for detail in details for name, value in detail.items()}
-    if "ids" in whole:
-        whole["ids"] = [job for detail in details for job in detail.get("ids", ())][:IDS_MAX_COUNT]
-    return whole or None
+    combined = {name: value for detail in details for name, value in detail.items()}
+    if "ids" in combined:
+        combined["ids"] = [job for detail in details for job in detail.get("ids", ())][
+            :IDS_MAX_COUNT
+        ]
+    return combined or None
 
 
 def sentences(operation: Operation) -> list[str]:

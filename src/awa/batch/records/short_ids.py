@@ -25,23 +25,25 @@ def short(operation_id: UUID | str) -> str:
     return str(operation_id)[:SHOWN_CHARS]
 
 
-async def resolve(target: Target, given: UUID | str) -> UUID:
+async def resolve(target: Target, id_or_prefix: UUID | str) -> UUID:
     """Return the id that begins with at least four given characters.
 
     Raises `NotFound`, and `ValidationError` with the candidates if there are several.
     """
-    operation_id = await complete(target, given, "records/in_range", "operation")
+    operation_id = await complete(target, id_or_prefix, "records/in_range", "operation")
     if operation_id is None:
-        raise no_such_operation(given)
+        raise no_such_operation(id_or_prefix)
     return operation_id
 
 
-async def complete(target: Target, given: UUID | str, statement: str, noun: str) -> UUID | None:
+async def complete(
+    target: Target, id_or_prefix: UUID | str, statement: str, noun: str
+) -> UUID | None:
     """As `resolve`, among the rows of a statement like `records/in_range`. None if none fits."""
-    prefix = given.replace("-", "") if isinstance(given, str) else ""
+    prefix = id_or_prefix.replace("-", "") if isinstance(id_or_prefix, str) else ""
     if not PREFIX.fullmatch(prefix):
         try:
-            return as_uuid(given)
+            return as_uuid(id_or_prefix)
         except NotFound:
             return None
     params = {
@@ -57,12 +59,12 @@ async def complete(target: Target, given: UUID | str, statement: str, noun: str)
             for row in rows.values()
         )
         raise ValidationError(
-            f"several {noun}s begin with {given}: {candidates}",
+            f"several {noun}s begin with {id_or_prefix}: {candidates}",
             hint="give more characters of the id",
             details={"candidates": [str(operation_id) for operation_id in rows]},
         )
     if not rows:
-        gathered.check_all(f"{noun} {given} may be there; try again later")
+        gathered.check_all(f"{noun} {id_or_prefix} may be there; try again later")
     return next(map(as_uuid, rows), None)
 
 
@@ -71,7 +73,11 @@ def by_short_id(
 ) -> Callable[Concatenate[Target, UUID | str, P], Awaitable[T]]:
     """Return a service that also accepts a connection and a short id."""
 
-    async def call(target: Target, given: UUID | str, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await service(as_databases(target), await resolve(target, given), *args, **kwargs)
+    async def call(
+        target: Target, id_or_prefix: UUID | str, /, *args: P.args, **kwargs: P.kwargs
+    ) -> T:
+        return await service(
+            as_databases(target), await resolve(target, id_or_prefix), *args, **kwargs
+        )
 
     return call

@@ -27,9 +27,9 @@ class Story:
         """Describe the steps, if there are several."""
         if len(self.steps) < 2:
             return None
-        each = ", ".join(f"{step['processed']:,} by {short(step['id'])}" for step in self.steps)
+        shares = ", ".join(f"{step['processed']:,} by {short(step['id'])}" for step in self.steps)
         jobs = quantity(parts.total(self.steps, "processed"))
-        return f"The operation and its rest have changed {jobs}: {each}."
+        return f"The operation and its rest have changed {jobs}: {shares}."
 
     def offer(self, operation: Operation) -> str | None:
         """Return the title of a continuation, unless the operation has one or was undone."""
@@ -107,8 +107,8 @@ class Story:
         jobs = sum(s["processed"] - s["restored"] for s in self.steps if s["id"] == undone)
         jobs -= undo["skipped"] + undo["errored"]
         if jobs > 0:
-            left = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
-            text = f"The undo leaves {left} as changed."
+            unrestored = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
+            text = f"The undo leaves {unrestored} as changed."
             if not is_whole:  # the later steps have to wait for the rest of this one
                 again = Offer("see which can be restored", undone, scope, is_preview=True)
                 return [*advice, Advice(text, again)]

@@ -62,18 +62,20 @@ class Footprint:
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
         """Return the footprint of an operation other than an undo."""
-        given, spec = parsed.filter.given(), parsed.spec
+        filter_fields, spec = parsed.filter.given(), parsed.spec
         wants = {
             column: frozenset.intersection(*listed)
             for column, names in LISTING_FIELDS.items()
-            if (listed := [_values(given[name]) for name in names if name in given])
+            if (listed := [_values(filter_fields[name]) for name in names if name in filter_fields])
         }
         wants["state"] = _states(spec, wants.get("state"))
         listing = {name for names in LISTING_FIELDS.values() for name in names}
-        columns = (_columns(name, given[name]) for name in given.keys() - listing)
+        columns = (_columns(name, filter_fields[name]) for name in filter_fields.keys() - listing)
         # A kind that compares jobs with each other may read any column.
         reads = None if spec.jobs.comparison else frozenset({"id"}).union(*columns)
-        conditions = {name: given[name] for name in given.keys() - LISTING_FIELDS["state"]}
+        conditions = {
+            name: filter_fields[name] for name in filter_fields.keys() - LISTING_FIELDS["state"]
+        }
         footprint = cls(conditions, wants, reads, _writes(spec))
         if isinstance(spec, Reschedule):
             return replace(footprint, postpones=(spec.shift_seconds or 0) > 0, due_at=spec.run_at)

@@ -21,18 +21,18 @@ async def for_trial(conn: Connection, operation: BatchOperation, drawn: int) -> 
 
 
 async def for_limit(
-    conn: Connection, operation: BatchOperation, spec: Kind, given: JobFilter
+    conn: Connection, operation: BatchOperation, spec: Kind, job_filter: JobFilter
 ) -> None:
     """Exchange the items of a scan that has reached `max_jobs` for the oldest matching jobs.
 
     Only a scan that begins with the deferred jobs needs this. The later jobs of a sequential key
     are deferred, while its first job is in a lane or has failed. Raises `TooSlow`.
     """
-    if "deferred" not in spec.jobs.phases(given)[:-1]:
+    if "deferred" not in spec.jobs.phases(job_filter)[:-1]:
         return
     if not await run.value(conn, "running/lists_sequential", {"id": operation.id}):
         return
-    jobs = matching(spec, given)
+    jobs = matching(spec, job_filter)
     await run.row(conn, "running/by_any_plan")
     async with jobs.reading(conn, SEARCH_MAX_MS, "nothing was changed"):
         await jobs.read(

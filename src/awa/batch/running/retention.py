@@ -23,9 +23,9 @@ async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
     await run.row(conn, "awa.drop_unused_lists", {"names": []})
     deleted = 0
     while deleted < CHUNK_ITEMS:
-        done = await _chunk(conn, None, now)
-        deleted += done["items"] + done["operations"]
-        if not done["found"]:
+        chunk = await _chunk(conn, None, now)
+        deleted += chunk["items"] + chunk["operations"]
+        if not chunk["found"]:
             break
     return min(deleted, CHUNK_ITEMS)
 
@@ -45,9 +45,9 @@ async def purge(conn: Connection, before: datetime, *, now: datetime | None = No
     """
     operations = 0
     while True:
-        done = await purge_chunk(conn, before, now=now)
-        operations += done.operations
-        if not done.more:
+        chunk = await purge_chunk(conn, before, now=now)
+        operations += chunk.operations
+        if not chunk.more:
             return operations
 
 
@@ -57,8 +57,8 @@ async def purge_chunk(conn: Connection, before: datetime, *, now: datetime | Non
         raise invalid_field("before", f"expected a time with a UTC offset, got {before!r}")
     if before > (now or datetime.now(UTC)):
         raise invalid_field("before", f"must not lie in the future, got {before.isoformat()}")
-    done = await _chunk(conn, before, now)
-    return Purged(done["operations"], done["items"], more=bool(done["found"]))
+    chunk = await _chunk(conn, before, now)
+    return Purged(chunk["operations"], chunk["items"], more=bool(chunk["found"]))
 
 
 async def _chunk(conn: Connection, before: datetime | None, now: datetime | None) -> dict[str, Any]:
@@ -67,6 +67,6 @@ async def _chunk(conn: Connection, before: datetime | None, now: datetime | None
         chosen = await run.value(conn, "running/expired", {"before": before, "now": now})
         if chosen is None:
             return {"found": False, "items": 0, "operations": 0}
-        done = await run.row(conn, "running/expire", {"id": chosen, "items": CHUNK_ITEMS})
-    assert done is not None, "a select without FROM returns a row"
-    return {"found": True, **done}
+        chunk = await run.row(conn, "running/expire", {"id": chosen, "items": CHUNK_ITEMS})
+    assert chunk is not None, "a select without FROM returns a row"
+    return {"found": True, **chunk}

@@ -199,7 +199,7 @@ class Runner:
         self, conn: Connection, turn: Turn, context: StepContext, travel_s: float
     ) -> None:
         """Run and commit a step of the locked operation, whose round trips take `travel_s`."""
-        operation, pages, done = turn.operation, self._pages[turn.operation.id], None
+        operation, pages, chunk = turn.operation, self._pages[turn.operation.id], None
         waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.earlier)
         match operation.state:
             case OperationState.PENDING:
@@ -210,26 +210,26 @@ class Runner:
             case OperationState.RUNNING if trial.is_due(operation):
                 rows = self._chunks[operation.id].next_rows(1)
                 if operation.trial["state"] != "sampling" or not await waits_to_change(rows):
-                    done = await trial.step(conn, operation, context)
+                    chunk = await trial.step(conn, operation, context)
             case OperationState.RUNNING:
                 rows = self._chunks[operation.id].next_rows(operation.max_rows_per_second)
                 if not await waits_to_change(rows):
-                    done = await steps.change(conn, operation, context, rows, pages)
+                    chunk = await steps.change(conn, operation, context, rows, pages)
             case OperationState.CANCELLING:
                 await context.set_state(conn, operation, OperationState.CANCELLED)
             case _:
                 return  # ended or paused during the wait for its lock
         await conn.commit()
         self._busy.pop(operation.id, None)
-        if done is not None:
-            self._record_chunk(operation, done, travel_s)
+        if chunk is not None:
+            self._record_chunk(operation, chunk, travel_s)
 
-    def _record_chunk(self, operation: BatchOperation, done: ChunkDone, travel_s: float) -> None:
+    def _record_chunk(self, operation: BatchOperation, chunk: ChunkDone, travel_s: float) -> None:
         """After the commit, adjust the size of the next chunk and record metrics."""
-        self._chunks[operation.id].took(done.taken, travel_s + done.locked_s)
-        self._dispatch.kept_waiting(done.awaited_s)
-        metrics.CHUNK_S.observe(done.locked_s, operation.op_kind)
-        for total in done.totals:
+        self._chunks[operation.id].took(chunk.taken, travel_s + chunk.locked_s)
+        self._dispatch.kept_waiting(chunk.awaited_s)
+        metrics.CHUNK_S.observe(chunk.locked_s, operation.op_kind)
+        for total in chunk.totals:
             metrics.ROWS.add(total.items, operation.op_kind, total.state.value, total.reason)
 
     def _explained(self, operation: BatchOperation, error: AwaError) -> AwaError:

@@ -85,25 +85,25 @@ def _search(
     With `hold_jobs`, a job that was scheduled or retryable at the submission is found although it
     has become available.
     """
-    given, phases = parsed.filter, parsed.spec.jobs.phases
-    states = {given.state} if given.state else set(given.states or ())
+    job_filter, phases = parsed.filter, parsed.spec.jobs.phases
+    states = {job_filter.state} if job_filter.state else set(job_filter.states or ())
     follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
     if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
-        reads_few = parsed.spec.jobs.has_history or given.operation_id is not None
-        return phases(given), compile_filter(given, ids=False, reads_few=reads_few)
-    wide = compile_filter(given, recheck=True, ids=False)
+        reads_few = parsed.spec.jobs.has_history or job_filter.operation_id is not None
+        return phases(job_filter), compile_filter(job_filter, ids=False, reads_few=reads_few)
+    wide = compile_filter(job_filter, recheck=True, ids=False)
     narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("running/was_deferred")])
     predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
-    return phases(given.model_copy(update={"state": None})), predicate
+    return phases(job_filter.model_copy(update={"state": None})), predicate
 
 
-def _prefilter(given: JobFilter, *, with_copies: bool) -> Predicate:
+def _prefilter(job_filter: JobFilter, *, with_copies: bool) -> Predicate:
     """Return the prefilter of the phase `stored`. An erasure also needs the older copies."""
     if with_copies:
-        given = given.only(_SAME_FOR_COPIES).model_copy(
-            update={"state": given.state, "states": given.states}
+        job_filter = job_filter.only(_SAME_FOR_COPIES).model_copy(
+            update={"state": job_filter.state, "states": job_filter.states}
         )
-    return compile_prefilter(given, with_unchecked=True)
+    return compile_prefilter(job_filter, with_unchecked=True)
 
 
 class Scan:
@@ -114,15 +114,15 @@ class Scan:
     ) -> None:
         self._conn = conn
         self._operation = operation
-        self._given = parsed.filter
+        self._filter = parsed.filter
         self._spec = parsed.spec
-        self._sorted_ids = sorted(set(self._given.ids or ()))
+        self._sorted_ids = sorted(set(self._filter.ids or ()))
         self._listed = 0
         self._later_in_page = 0
         self.later = 0
         """The matching jobs that were left out, because they aren't confirmed."""
         self._phases, predicate = _search(operation, parsed)
-        self._predicate = unchecked.noting(predicate, self._given, self._spec.states)
+        self._predicate = unchecked.noting(predicate, self._filter, self._spec.states)
 
     @property
     def left(self) -> int | None:
@@ -135,18 +135,20 @@ class Scan:
         `max_jobs` jobs.
         """
         if cursor["phase"] == unmatched.PHASE:
-            rest = await unmatched.page(self._conn, self._operation, self._given, cursor, rows)
-            return Walked(rows if rest else 0, 0, rest)
+            next_cursor = await unmatched.page(
+                self._conn, self._operation, self._filter, cursor, rows
+            )
+            return Walked(rows if next_cursor else 0, 0, next_cursor)
         self._later_in_page = 0
         walked = await self._walk(cursor, rows)
         self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
         self._listed += walked.listed
         if self.left == 0:
-            await oldest.for_limit(self._conn, self._operation, self._spec, self._given)
+            await oldest.for_limit(self._conn, self._operation, self._spec, self._filter)
         following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
         if following is None:
-            await unchecked.store_total(self._conn, self._operation.id, self._given)
-        following = following or await unmatched.begin(self._conn, self._operation, self._given)
+            await unchecked.store_total(self._conn, self._operation.id, self._filter)
+        following = following or await unmatched.begin(self._conn, self._operation, self._filter)
         return Walked(walked.rows, walked.listed, following)
 
     async def _walk(self, cursor: Cursor, rows: int) -> Walked:
@@ -166,10 +168,12 @@ class Scan:
                 return Walked(0, 0, None)
             case "edits":
                 erasure = self._operation.id
-                rest = await leftovers.erase_edits(self._conn, erasure, self._given, cursor, rows)
-                return Walked(rows if rest and rest["after"] else 0, 0, rest)
+                next_cursor = await leftovers.erase_edits(
+                    self._conn, erasure, self._filter, cursor, rows
+                )
+                return Walked(rows if next_cursor and next_cursor["after"] else 0, 0, next_cursor)
             case "deferred":
-                parked_only = self._given.state is JobState.AVAILABLE
+                parked_only = self._filter.state is JobState.AVAILABLE
                 return await self._by_id(
                     "running/scan_deferred", cursor, rows, parked_only=parked_only
                 )
@@ -190,8 +194,8 @@ class Scan:
 
     async def _next_ids(self, after: int) -> tuple[list[int], int | None]:
         """Return a page of the filter's ids or of its operation's jobs, and the next position."""
-        if self._given.ids is None:
-            params = {"operation": self._given.operation_id, "after": after, "rows": IDS_PAGE_ROWS}
+        if self._filter.ids is None:
+            params = {"operation": self._filter.operation_id, "after": after, "rows": IDS_PAGE_ROWS}
             (row,) = await run.rows(self._conn, "running/operation_page", params)
             return row["ids"], row["last_id"]
         first = bisect_right(self._sorted_ids, after)
@@ -203,28 +207,28 @@ class Scan:
         if position is None:
             return Walked(0, 0, None)
         listed = await add(page) if page else 0
-        if listed < len(page) and self._given.ids is not None:
-            await unmatched.note_ids(self._conn, self._operation, self._given, page)
+        if listed < len(page) and self._filter.ids is not None:
+            await unmatched.note_ids(self._conn, self._operation, self._filter, page)
         return Walked(len(page), listed, cursor | {"id": position})
 
     async def _list_ids(self, ids: list[int]) -> int:
         return int((await self._list("running/scan_ids", {"ids": ids}))["listed"])
 
     async def _stored(self, cursor: Cursor, rows: int) -> Walked:
-        given, after = self._given, cursor.get("id", 0)
-        if is_by_id(given):
+        job_filter, after = self._filter, cursor.get("id", 0)
+        if is_by_id(job_filter):
             return await self._ids(cursor, self._list_stored)
         params = {
             "lane_rows_max": SORTED_LANE_ROWS_MAX if cursor.get("by_lanes", True) else 0,
             "after": after,
             "bound": self._operation.scan_bound,
             "rows": rows,
-            "queues": given.queues if given.queue is None else [given.queue],
+            "queues": job_filter.queues if job_filter.queue is None else [job_filter.queue],
         }
         (page,) = await run.rows(self._conn, "running/stored_page", params)
         ids = page["ids"]
         if page["walked"] and not page["by_lanes"]:
-            prefilter = _prefilter(given, with_copies=self._spec.erases_records)
+            prefilter = _prefilter(job_filter, with_copies=self._spec.erases_records)
             ids = await suspects.in_range(self._conn, prefilter, after + 1, page["last_id"] + 1)
         listed = await self._list_stored(ids) if ids else 0
         following = cursor | {"id": page["last_id"], "by_lanes": page["by_lanes"]}
@@ -235,17 +239,19 @@ class Scan:
         params = {"ids": ids, "states": sorted(self._spec.states)}
         scanned = await self._list("running/scan_stored", params)
         if "mentions" in self._phases:
-            only_ids = leftovers.conditions(self._given) == {"ids"} and scanned["listed"] < len(ids)
+            only_ids = leftovers.conditions(self._filter) == {"ids"} and scanned["listed"] < len(
+                ids
+            )
             unlisted = ids if only_ids else scanned["leftovers"]
             await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
         return int(scanned["listed"])
 
     async def _compared(self) -> Walked:
         """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
-        ids, jobs = self._given.ids, matching(self._spec, self._given)
+        ids, jobs = self._filter.ids, matching(self._spec, self._filter)
         where = run.statement("running/in_scan").format(filter=self._predicate.sql)
         selected = self._spec.jobs.compared(
-            jobs.jobs, unless_skipped(Change(self._spec, self._given), where)
+            jobs.jobs, unless_skipped(Change(self._spec, self._filter), where)
         )
         if ids is None:
             await run.row(self._conn, "running/by_any_plan")
@@ -253,7 +259,7 @@ class Scan:
             params = {**self._spec.params(), "ids": ids}
             scanned = await self._list("running/scan_compared", params, places=selected)
         if ids is not None:
-            await unmatched.note_ids(self._conn, self._operation, self._given, self._sorted_ids)
+            await unmatched.note_ids(self._conn, self._operation, self._filter, self._sorted_ids)
         return Walked(0, scanned["listed"], None)
 
     async def _moved(self, cursor: Cursor) -> Walked:
@@ -269,7 +275,7 @@ class Scan:
         params = {
             "after": after,
             "bound": self._operation.scan_bound,
-            "queue": self._given.queue,
+            "queue": self._filter.queue,
             "started_at": self._operation.started_at,
             "seen": cursor["seen"],
             "rows": IDS_PAGE_ROWS,
@@ -285,7 +291,7 @@ class Scan:
     async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> Walked:
         params = {
             "after": cursor.get("id", 0),
-            "queue": self._given.queue,
+            "queue": self._filter.queue,
             "rows": rows,
             "states": sorted(self._spec.states),
             "letters": self._spec.jobs.letters,
@@ -308,10 +314,10 @@ class Scan:
         return Walked(scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]})
 
     async def _lanes(self, cursor: Cursor, rows: int) -> Walked:
-        given = self._given
+        job_filter = self._filter
         params = {
-            "queues": given.queues if given.queue is None else [given.queue],
-            "priority": given.priority,
+            "queues": job_filter.queues if job_filter.queue is None else [job_filter.queue],
+            "priority": job_filter.priority,
             "lanes": PAGE_LANES,
             "lane": cursor.get("lane", 0),
             "after": cursor.get("seq", 0),

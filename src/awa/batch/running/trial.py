@@ -83,30 +83,36 @@ async def _sample(
     only its own part of them. The cursor also has the job that was `drawn`, in case an older
     sequential job takes its place.
     """
-    state, done, drawn = operation.trial, None, operation.cursor.get("drawn")
-    sample, draws, left = list(state.get("sample", ())), state.get("draws", 0), state.get("left", 0)
+    state, chunk, drawn = operation.trial, None, operation.cursor.get("drawn")
+    sample, draws, items_left = (
+        list(state.get("sample", ())),
+        state.get("draws", 0),
+        state.get("left", 0),
+    )
     if draws:
         parsed = ParsedOperation.of(operation)
-        done = await run_chunk(conn, operation, parsed, rows=1, guard=context.guard)
-        if done.operation.processed > operation.processed:
-            sample.append(done.operation.cursor["after"])
-        operation = done.operation
-    wanted = min(state["jobs"] - operation.processed, operation.pending)
-    if wanted <= 0 or draws > DRAWS_MAX_FACTOR * state["jobs"]:
+        chunk = await run_chunk(conn, operation, parsed, rows=1, guard=context.guard)
+        if chunk.operation.processed > operation.processed:
+            sample.append(chunk.operation.cursor["after"])
+        operation = chunk.operation
+    missing_jobs = min(state["jobs"] - operation.processed, operation.pending)
+    if missing_jobs <= 0 or draws > DRAWS_MAX_FACTOR * state["jobs"]:
         now = operation.updated_at.isoformat()
         changes = {"state": "watching", "sample": sample, "waiting": len(sample), "since": now}
         event = ("trial_started", context.actor, f"changed a sample of {len(sample):,}")
         await trial.store(conn, operation, changes, cursor={}, event=event)
-        return done
-    after, left = (drawn or operation.cursor["after"], left) if left else (0, operation.pending)
-    skip = random.randrange(max(1, 2 * left // (wanted + 1)))
+        return chunk
+    after, items_left = (
+        (drawn or operation.cursor["after"], items_left) if items_left else (0, operation.pending)
+    )
+    skip = random.randrange(max(1, 2 * items_left // (missing_jobs + 1)))
     params = {"id": operation.id, "after": after, "skip": skip}
     job_id = await run.value(conn, "running/trial_next", params)
     # Without an item, the next draw begins again at the first one.
-    changes = {"sample": sample, "draws": draws + 1, "left": left - skip - 1 if job_id else 0}
+    changes = {"sample": sample, "draws": draws + 1, "left": items_left - skip - 1 if job_id else 0}
     chosen = await oldest.for_trial(conn, operation, job_id) if job_id else 1
     await trial.store(conn, operation, changes, cursor={"after": chosen - 1, "drawn": job_id})
-    return done
+    return chunk
 
 
 async def _count_sample(

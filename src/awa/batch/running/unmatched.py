@@ -21,25 +21,27 @@ PHASE: Final = "unmatched"
 Cursor = dict[str, Any]
 
 
-async def begin(conn: Connection, operation: BatchOperation, given: JobFilter) -> Cursor | None:
+async def begin(
+    conn: Connection, operation: BatchOperation, job_filter: JobFilter
+) -> Cursor | None:
     """Return the first cursor of the phase, or None if the filter doesn't need it."""
-    if given.args_in is None and (given.ids_in is None or given.ids is not None):
+    if job_filter.args_in is None and (job_filter.ids_in is None or job_filter.ids is not None):
         return None
-    params = {"id": operation.id, "values": await listed_jobs.values_of(conn, given)}
+    params = {"id": operation.id, "values": await listed_jobs.values_of(conn, job_filter)}
     await run.count(conn, "running/unmatched_begin", params)
     return {"phase": PHASE, "id": (operation.scan_bound or 0) + 1}
 
 
 async def page(
-    conn: Connection, operation: BatchOperation, given: JobFilter, cursor: Cursor, rows: int
+    conn: Connection, operation: BatchOperation, job_filter: JobFilter, cursor: Cursor, rows: int
 ) -> Cursor | None:
     """Examine about `rows` jobs, and return the next cursor."""
     _, least = await next_range(conn, suspects.EVERYWHERE, cursor["id"], rows)
-    listed = listed_jobs.in_any_state(given)
+    listed = listed_jobs.in_any_state(job_filter)
     ids = await suspects.in_range(conn, compile_prefilter(listed), least, cursor["id"])
     predicate = compile_filter(listed, reads_few=True)
     statement = run.statement("running/unmatched_page").format(
-        key=listed_jobs.key_of(given), filter=predicate.sql
+        key=listed_jobs.key_of(job_filter), filter=predicate.sql
     )
     params = {"id": operation.id, "from_id": least, "below_id": cursor["id"], "suspects": ids}
     (row,) = await run.rows_of(conn, statement, predicate.params | params)
@@ -47,8 +49,8 @@ async def page(
 
 
 async def note_ids(
-    conn: Connection, operation: BatchOperation, given: JobFilter, ids: list[int]
+    conn: Connection, operation: BatchOperation, job_filter: JobFilter, ids: list[int]
 ) -> None:
     """Note the unmatched ones of a page of `ids`, which need no phase of their own."""
-    if given.args_in is None:
+    if job_filter.args_in is None:
         await run.count(conn, "running/unmatched_ids", {"id": operation.id, "ids": ids})

@@ -61,12 +61,18 @@ class Candidates:
         """Search the history once for all later statements. The caller limits the time."""
         if self.search is None:
             return self
-        source, given = self.search
-        found = await suspects.narrow(
-            conn, given, by_id=source.by_id, by_walk=source.by_walk, with_unchecked=with_unchecked
+        source, job_filter = self.search
+        narrowed = await suspects.narrow(
+            conn,
+            job_filter,
+            by_id=source.by_id,
+            by_walk=source.by_walk,
+            with_unchecked=with_unchecked,
         )
-        params = {**self.params, **found.predicate.params}
-        jobs = replace(self, jobs=found.jobs, where=found.predicate.sql, params=params, search=None)
+        params = {**self.params, **narrowed.predicate.params}
+        jobs = replace(
+            self, jobs=narrowed.jobs, where=narrowed.predicate.sql, params=params, search=None
+        )
         return jobs.only(self.among)
 
     def only(self, ids: str | None) -> "Candidates":
@@ -113,12 +119,12 @@ class Candidates:
             ) from error
 
 
-def candidates(spec: Kind, given: JobFilter) -> Candidates:
+def candidates(spec: Kind, job_filter: JobFilter) -> Candidates:
     """Return the jobs that an operation would list."""
-    matches = matching(spec, given)
+    matches = matching(spec, job_filter)
     if spec.jobs.comparison is None:
         return matches
-    jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, given), matches.where))
+    jobs = spec.jobs.compared(matches.jobs, unless_skipped(Change(spec, job_filter), matches.where))
     return replace(
         matches,
         jobs=jobs,
@@ -140,17 +146,17 @@ def values_after(change: Change, more: Iterable[str] = ()) -> sql.Composable:
     return _new_args().join(map(sql.SQL, ", ".join(columns).split("{new_args}")))
 
 
-def matching(spec: Kind, given: JobFilter) -> Candidates:
+def matching(spec: Kind, job_filter: JobFilter) -> Candidates:
     """Return the eligible jobs that match the operation's filter."""
     source = spec.jobs
     predicate = compile_filter(
-        given,
+        job_filter,
         whole_rows=True,
-        reads_all=not is_by_id(given),
-        reads_few=given.operation_id is not None,
+        reads_all=not is_by_id(job_filter),
+        reads_few=job_filter.operation_id is not None,
     )
     return Candidates(
-        jobs=suspects.relation_for(given, by_id=source.by_id, by_walk=source.by_walk),
+        jobs=suspects.relation_for(job_filter, by_id=source.by_id, by_walk=source.by_walk),
         where=predicate.sql,
         unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
         if spec.has_noops
@@ -158,16 +164,16 @@ def matching(spec: Kind, given: JobFilter) -> Candidates:
         params={**predicate.params, **spec.preview_params()},
         sample="selecting/sample_edited" if spec.changes_args else "selecting/sample",
         renames=getattr(spec, "rename", None),
-        since=_since(spec, given),
-        search=(source, given) if source.has_history else None,
+        since=_since(spec, job_filter),
+        search=(source, job_filter) if source.has_history else None,
     )
 
 
-def _since(spec: Kind, given: JobFilter) -> sql.Composable | None:
+def _since(spec: Kind, job_filter: JobFilter) -> sql.Composable | None:
     """Return when a job entered the selected states, unless it passes through them as it waits."""
     states = set(spec.states)
-    states &= {given.state} if given.state else states
-    states &= set(given.states or states)
+    states &= {job_filter.state} if job_filter.state else states
+    states &= set(job_filter.states or states)
     if len(states) > 1 and states & {JobState.AVAILABLE, JobState.RUNNING}:
         return None
     keeps_failing = JobState.RETRYABLE in states

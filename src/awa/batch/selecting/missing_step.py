@@ -67,5 +67,5 @@ def _problem(step: str, parts: Collection[Row]) -> str | None:
         return None
     steps = list(dict.fromkeys(name for part in parts for name in part["steps"]))
     listed = ", ".join(steps[:LISTED_MAX_STEPS]) + (" and more" if steps[LISTED_MAX_STEPS:] else "")
-    known = f"their steps are: {listed}" if steps else "they have recorded no steps"
-    return f"none of the matching workflows has the step {step!r}; {known}"
+    known_steps = f"their steps are: {listed}" if steps else "they have recorded no steps"
+    return f"none of the matching workflows has the step {step!r}; {known_steps}"

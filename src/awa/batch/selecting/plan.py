@@ -102,11 +102,11 @@ class ParsedOperation:
     def parse(cls, op_kind: object, filter: Any, spec: object) -> Self:
         """Check the kind, the filter and the spec. Raises `ValidationError`."""
         kind = base.get(op_kind)
-        given = JobFilter.parse(filter)
-        checked = kind.parse(spec).for_filter(given)
-        refuse_copied(filter=given.to_json(), spec=checked.to_json())
-        kind.check_filter(given, checked.states)
-        return cls(checked, given)
+        job_filter = JobFilter.parse(filter)
+        checked = kind.parse(spec).for_filter(job_filter)
+        refuse_copied(filter=job_filter.to_json(), spec=checked.to_json())
+        kind.check_filter(job_filter, checked.states)
+        return cls(checked, job_filter)
 
     @classmethod
     def of(cls, operation: BatchOperation) -> Self:
@@ -134,13 +134,13 @@ class ParsedOperation:
 
         Its search for a waiting state also finds those that have passed into another since.
         """
-        given = self.filter
-        named = {given.state} if given.state else set(given.states or ())
+        job_filter = self.filter
+        named = {job_filter.state} if job_filter.state else set(job_filter.states or ())
         if not (self.follows_attempts and named & WAITING_STATES):
             return self
         states = sorted(named | WAITING_STATES | {JobState.RUNNING})
-        wider = given.model_copy(update={"state": None, "states": states})
-        return replace(self, filter=wider, stored_filter=given)
+        wider = job_filter.model_copy(update={"state": None, "states": states})
+        return replace(self, filter=wider, stored_filter=job_filter)
 
     @property
     def subject(self) -> PlanSubject:
@@ -173,11 +173,11 @@ class Plan:
     def make(cls, subject: PlanSubject, count: Count, now: datetime, minutes: float) -> Self:
         """Return the plan of a new preview. It lists only the largest queues."""
         greatest = sorted(count.queues.items(), key=lambda pair: (-pair[1], pair[0]))[:QUEUES_MAX]
-        kept = replace(count, queues=dict(greatest))
+        trimmed_count = replace(count, queues=dict(greatest))
         until = now + timedelta(minutes=minutes)
         nonce = secrets.token_urlsafe(9)
-        which, what = digest_of_filter(subject.filter), digest(subject.spec)
-        return cls(subject.op_kind, which, what, kept, now, until, nonce)
+        filter_digest, spec_digest = digest_of_filter(subject.filter), digest(subject.spec)
+        return cls(subject.op_kind, filter_digest, spec_digest, trimmed_count, now, until, nonce)
 
     def check_fits(self, subject: PlanSubject) -> None:
         """Raise ValidationError if the plan belongs to another kind, filter or spec."""
@@ -306,10 +306,10 @@ async def make(
 
     None for a database role that can't read the key, and can't submit operations either.
     """
-    known = await _seal(conn)
-    if known is None:
+    secret_and_time = await _seal(conn)
+    if secret_and_time is None:
         return None, None
-    secret, now = known
+    secret, now = secret_and_time
     plan = replace(Plan.make(subject, count, now, limits.minutes), bound=bound)
     return seal(plan, secret), plan.expires_at
 
@@ -319,14 +319,14 @@ async def unsealed(conn: Connection, token: object, subject: PlanSubject) -> tup
 
     Raises ValidationError with the differences. `Plan.check_fresh` checks the expiry.
     """
-    known = await _seal(conn)
-    if known is None:
+    secret_and_time = await _seal(conn)
+    if secret_and_time is None:
         raise DatabaseError(
             "plan tokens can't be checked, because the database role can't read awa.plan_secret; "
             "nothing was submitted",
             hint="GRANT SELECT ON awa.plan_secret to it, or submit without a plan token",
         )
-    secret, now = known
+    secret, now = secret_and_time
     plan = unseal(token, secret)
     plan.check_fits(subject)
     return plan, now
@@ -360,7 +360,7 @@ def tokens_in(token: str, databases: Databases) -> dict[str, str]:
         tokens = json.loads(reader.decompress(packed, FLEET_TOKEN_MAX_BYTES))
         is_whole = reader.eof and not reader.unused_data and _fleet_text(packed) == text
         if is_whole and isinstance(tokens, dict) and set() < set(tokens) <= set(databases):
-            return {name: str(own) for name, own in tokens.items()}
+            return {name: str(part_token) for name, part_token in tokens.items()}
     raise invalid_field(
         "plan_token",
         "is not a plan token of this fleet; nothing was submitted",

@@ -14,27 +14,31 @@ from awa.core.query.sql import Predicate, compile_filter
 from awa.core.units.formatting import quantity
 
 
-def condition(given: JobFilter, *, ids: bool = True) -> Predicate:
+def condition(job_filter: JobFilter, *, ids: bool = True) -> Predicate:
     """Select the jobs that match the rest of a filter, and whose arguments can't be evaluated."""
-    whole = compile_filter(given, ids=ids)
-    rest = compile_filter(given.only(JobFilter.model_fields.keys() - COMPARING_FIELDS), ids=ids)
-    params: dict[str, Any] = {"f_args_match": given.args_match}
-    params |= {name: path for name, path in whole.params.items() if name.endswith("_args_match")}
+    full_filter = compile_filter(job_filter, ids=ids)
+    rest = compile_filter(
+        job_filter.only(JobFilter.model_fields.keys() - COMPARING_FIELDS), ids=ids
+    )
+    params: dict[str, Any] = {"f_args_match": job_filter.args_match}
+    params |= {
+        name: path for name, path in full_filter.params.items() if name.endswith("_args_match")
+    }
     unsure = sql.SQL(" OR ").join(
         run.statement("selecting/is_unsure").format(path=sql.Placeholder(name)) for name in params
     )
     text = run.statement("selecting/is_unchecked").format(
-        rest=rest.sql, unsure=unsure, filter=whole.sql
+        rest=rest.sql, unsure=unsure, filter=full_filter.sql
     )
-    params["f_parses_large"] = given.large_args is not None
-    return replace(whole, sql=text, params=whole.params | params)
+    params["f_parses_large"] = job_filter.large_args is not None
+    return replace(full_filter, sql=text, params=full_filter.params | params)
 
 
 async def count(
-    conn: Connection, given: JobFilter, jobs: sql.Composable, params: Mapping[str, Any]
+    conn: Connection, job_filter: JobFilter, jobs: sql.Composable, params: Mapping[str, Any]
 ) -> int:
     """Count the unchecked jobs among the eligible `jobs` of a preview."""
-    predicate = condition(given)
+    predicate = condition(job_filter)
     statement = run.statement("selecting/count_unchecked").format(
         jobs=jobs, unchecked=predicate.sql
     )
@@ -42,11 +46,11 @@ async def count(
     return int(row["jobs"])
 
 
-def noting(predicate: Predicate, given: JobFilter, states: Iterable[str]) -> Predicate:
+def noting(predicate: Predicate, job_filter: JobFilter, states: Iterable[str]) -> Predicate:
     """Return the condition of a scan, which also notes the unchecked jobs in these states."""
-    if not given.compares_args:
+    if not job_filter.compares_args:
         return predicate
-    unchecked = condition(given, ids=False)
+    unchecked = condition(job_filter, ids=False)
     text = run.statement("selecting/or_note_unchecked").format(
         filter=predicate.sql, unchecked=unchecked.sql
     )
@@ -54,9 +58,9 @@ def noting(predicate: Predicate, given: JobFilter, states: Iterable[str]) -> Pre
     return replace(predicate, sql=text, params=params)
 
 
-async def store_total(conn: Connection, operation_id: UUID, given: JobFilter) -> None:
+async def store_total(conn: Connection, operation_id: UUID, job_filter: JobFilter) -> None:
     """Store the number of noted jobs with the operation, at the end of its scan."""
-    if given.compares_args:
+    if job_filter.compares_args:
         await run.count(conn, "selecting/total_unchecked", {"id": operation_id})
 
 

@@ -25,8 +25,8 @@ async def added_to(target: Target, operation: Operation) -> Operation:
     if not active:
         return operation
     databases = only(as_databases(target), active)
-    found = await gather(databases, lambda _, conn: _warnings(conn, operation))
-    warnings = [*remarks.by_database(found.results), *operation.get("warnings", ())]
+    gathered = await gather(databases, lambda _, conn: _warnings(conn, operation))
+    warnings = [*remarks.by_database(gathered.results), *operation.get("warnings", ())]
     # Programs may show only the first warning, which should be about their request.
     return remarks.added(operation, sorted(warnings, key=lambda text: text.endswith(NO_LEADER)))
 

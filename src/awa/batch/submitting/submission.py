@@ -268,8 +268,8 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
     """Check the options and return the parameters of the statements that record an operation."""
     # An ignored `max_job` would change every matching job.
     if unknown := sorted(options.keys() - Options.__annotations__.keys()):
-        known = SubmitOptions.__annotations__
-        raise invalid_fields("options", [unknown_field(name, known) for name in unknown])
+        option_names = SubmitOptions.__annotations__
+        raise invalid_fields("options", [unknown_field(name, option_names) for name in unknown])
     rate, max_jobs = options.get("max_rows_per_second"), options.get("max_jobs")
     key, not_before = options.get("idempotency_key"), options.get("not_before")
     if not isinstance(hold := options.get("hold_jobs"), bool | None):

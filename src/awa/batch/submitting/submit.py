@@ -217,13 +217,13 @@ class Rounds:
                 raise error
         ready = {n: c.jobs for n, c in checked.results.items() if c.is_planned and n in missing}
         unknown = operation["unreachable"].keys() - operation["missing"]
-        left = jobs_left(operation)
-        if left is not None and unknown:
+        unused_limit = jobs_left(operation)
+        if unused_limit is not None and unknown:
             raise Conflict(
                 f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
                 hint="try again when all databases with a part are reachable",
             )
-        shares, left_out = limit.shares(left, ready), sorted(missing - ready.keys())
+        shares, left_out = limit.shares(unused_limit, ready), sorted(missing - ready.keys())
         note = {
             "databases": [*operation["databases"], *unknown, *shares, *left_out],
             "left_out": left_out,

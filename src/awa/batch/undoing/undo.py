@@ -335,7 +335,7 @@ async def _preview_part(
     read = partial(run.rows, conn, "previewing/undone_relatives", {"id": operation["id"]})
     count = partial(rows_if_quick, conn, read)
     family_warnings = await relatives.warnings(conn, get(spec.op_kind).undo_relatives, count)
-    warnings = spec.warnings() if part.seen["total_matched"] else []
+    warnings = spec.warnings() if part.summary["total_matched"] else []
     ordered = partial(run.rows, conn, "undoing/ordered_job", {"id": operation["id"]})
     if warnings and await rows_if_quick(conn, ordered) != []:
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]

@@ -80,8 +80,8 @@ async def read_progress(
             raise
         return Progress(None, before.events)
     now_s = time.monotonic() if now_s is None else now_s
-    done = wording.accounted(operation)
-    samples = with_sample(before.samples if before else (), (now_s, done), RATE_WINDOW_S)
+    accounted = wording.accounted(operation)
+    samples = with_sample(before.samples if before else (), (now_s, accounted), RATE_WINDOW_S)
     is_held = operation["held"] or _is_held_by_guard(operation)
     is_moving = operation["state"] == OperationState.RUNNING and not is_held
     rate = per_second(*samples) if is_moving else None
@@ -129,25 +129,27 @@ def operation_status(
     pending = operation.get("pending")
     if (hold is not None and hold["held"]) or _is_held_by_guard(operation):
         rate = None  # the past rate says nothing about the future
-    left = pending / rate if rate and pending and state is OperationState.RUNNING else None
-    held: str | None = None
+    seconds_left = pending / rate if rate and pending and state is OperationState.RUNNING else None
+    wait_reason: str | None = None
     if state is OperationState.PAUSED:
-        held = _by_whom("Paused by", wording.paused_by(operation), operation["paused_reason"])
+        wait_reason = _by_whom(
+            "Paused by", wording.paused_by(operation), operation["paused_reason"]
+        )
     elif approval.is_requested(operation.get("approval")):
-        held = "Waiting for an approval."
+        wait_reason = "Waiting for an approval."
     elif not led:
-        held = NO_LEADER_TEXT
+        wait_reason = NO_LEADER_TEXT
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
-        held = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
+        wait_reason = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
     elif waits_for := operation.get("waits_for"):
-        rate, left, held = None, None, wait_in_words(waits_for)
+        rate, seconds_left, wait_reason = None, None, wait_in_words(waits_for)
     elif state is OperationState.PENDING:
-        held = _not_begun(operation, now, ahead, side_by_side)
+        wait_reason = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
-        rate, left, held = None, None, "Waiting for the result of the trial."
+        rate, seconds_left, wait_reason = None, None, "Waiting for the result of the trial."
     else:
-        held = _held(operation, state, now, _turn(ahead, side_by_side))
-    return OperationStatus(True, rate, left, held)
+        wait_reason = _held(operation, state, now, _turn(ahead, side_by_side))
+    return OperationStatus(True, rate, seconds_left, wait_reason)
 
 
 def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> OperationStatus:
@@ -169,8 +171,8 @@ def _is_held_by_guard(operation: Operation) -> bool:
     return throttle is not None and throttle["action"] == "held"
 
 
-def _by_whom(what: str, who: str | None, why: str | None) -> str:
-    return f"{what} {who}: “{why}”" if why else f"{what} {who}."
+def _by_whom(action: str, actor: str | None, reason: str | None) -> str:
+    return f"{action} {actor}: “{reason}”" if reason else f"{action} {actor}."
 
 
 def _not_begun(operation: Operation, now: datetime, ahead: int, side_by_side: int) -> str | None:

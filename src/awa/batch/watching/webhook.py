@@ -94,8 +94,8 @@ def _text(row: _Due) -> str:
             f"{row['errored']:,} with errors)"
         )
     why = f" ({reason.rstrip('.')})" if (reason := row["event_reason"]) else ""
-    what = _ACTIONS[row["action"]].format(actor=row["actor"])
-    return f"{what}: {approval.title(row)}{why}. See awa bulk show {row['id']}"
+    action = _ACTIONS[row["action"]].format(actor=row["actor"])
+    return f"{action}: {approval.title(row)}{why}. See awa bulk show {row['id']}"
 
 
 def _notice(row: Row) -> bytes:
