@@ -7,7 +7,7 @@ import pytest
 
 import awa
 from awa.batch import service
-from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing import undo as undoing
@@ -44,7 +44,7 @@ async def begun(conn, runner):
 
 
 async def continued(conn, runner, operation, **options):
-    rest = await submit_rest(conn, operation["id"], **options)
+    rest = await submit_continuation(conn, operation["id"], **options)
     await run_to_end(runner)
     return await check_sums(conn, rest["id"])
 
@@ -60,7 +60,7 @@ def assert_kept(rest, first):
 
 
 async def test_continuations_change_each_meant_job_once(conn, runner, begun):
-    seen = await preview_rest(conn, begun["id"])
+    seen = await preview_continuation(conn, begun["id"])
     second = await continued(conn, runner, begun, max_jobs=1, plan_token=seen["plan_token"])
     assert (seen["total_matched"], second["remaining"]) == (4, {"scheduled": 3})
     third = await continued(conn, runner, second)
@@ -100,10 +100,10 @@ async def test_preview_ends_with_the_command_that_has_its_options(conn, begun, c
 
 
 async def test_there_is_one_continuation_at_a_time(conn, begun):
-    rest = await submit_rest(conn, begun["id"], idempotency_key="k")
-    assert (await submit_rest(conn, begun["id"], idempotency_key="k"))["id"] == rest["id"]
+    rest = await submit_continuation(conn, begun["id"], idempotency_key="k")
+    assert (await submit_continuation(conn, begun["id"], idempotency_key="k"))["id"] == rest["id"]
     with pytest.raises(awa.Conflict, match="hasn't ended"):
-        await submit_rest(conn, begun["id"])
+        await submit_continuation(conn, begun["id"])
 
 
 async def test_operation_that_was_stopped_before_its_start_keeps_its_trial(conn):
@@ -111,18 +111,18 @@ async def test_operation_that_was_stopped_before_its_start_keeps_its_trial(conn)
     first = await submit(conn, "move_queue", WORK, SLOW, trial={"jobs": 2, "min_success": 0.5})
     await service.cancel(conn, first["id"])
     await add_jobs(conn, 1)
-    rest = await submit_rest(conn, first["id"])
+    rest = await submit_continuation(conn, first["id"])
     assert (rest["trial"], rest["confirmed"]) == (first["trial"], 3)
 
 
-async def test_rest_of_an_approved_operation_needs_an_approval(conn, client, runner):
+async def test_continuation_of_an_approved_operation_needs_an_approval(conn, client, runner):
     await add_jobs(conn, 5)
     await client.set_approval_policy(more_than=3)
     first = await submit(conn, "cancel", WORK, {}, max_jobs=4, actor="ada")
     await service.approve(conn, first["id"], actor="grace")
     await run_to_end(runner)
-    assert "must approve" in " ".join((await preview_rest(conn, first["id"]))["warnings"])
-    request = (await submit_rest(conn, first["id"]))["approval"]
+    assert "must approve" in " ".join((await preview_continuation(conn, first["id"]))["warnings"])
+    request = (await submit_continuation(conn, first["id"]))["approval"]
     assert (request["state"], request["jobs"]) == ("requested", 1)
 
 

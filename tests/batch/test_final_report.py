@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from awa.batch import service
-from awa.batch.continuing.rest import submit_rest
+from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing.preview import preview
 from awa.batch.records import remaining
@@ -44,7 +44,7 @@ async def ended(conn, runner, operation):
 
 async def continued(conn, runner, operation):
     """Continue an operation, and return the ids of the jobs that this changes."""
-    rest = await ended(conn, runner, await submit_rest(conn, operation["id"]))
+    rest = await ended(conn, runner, await submit_continuation(conn, operation["id"]))
     items, _ = await service.items_page(conn, rest["id"], outcome="processed")
     return [item["job_id"] for item in items]
 

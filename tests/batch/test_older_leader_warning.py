@@ -1,6 +1,6 @@
 """A preview warns if an older leader may reorder the sequential jobs of a trial or a limit."""
 
-from awa.batch.continuing.rest import preview_rest
+from awa.batch.continuing.continuation import preview_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
 from awa.core.engine.working import runtimes
@@ -25,6 +25,6 @@ async def test_only_sequential_jobs_under_an_older_leader_get_the_warning(
     for version in "", "0.10.0", "0.9.0", "0.7.0", "0.8.0":
         await conn.execute("UPDATE awa.runtimes SET version = %s", [version])
         assert warns(await preview(conn, "cancel", DEFAULT, {})) == (version in ("0.7.0", "0.8.0"))
-    assert warns(await preview_rest(conn, first))
+    assert warns(await preview_continuation(conn, first))
     assert warns(await preview_undo(conn, first))
     assert not warns(await preview(conn, "cancel", {"queue": "plain"}, {}))

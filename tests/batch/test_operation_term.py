@@ -12,7 +12,7 @@ from psycopg.types.json import Jsonb
 
 import awa
 from awa.batch import KINDS
-from awa.batch.continuing.rest import submit_rest
+from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.running import retention, scan
 from awa.batch.submitting.submit import submit
@@ -85,7 +85,7 @@ async def test_term_selects_the_changed_jobs_of_an_operation_and_its_continuatio
     skipped = await add_jobs(conn, 1, priority=1)
     first = await operate(conn, runner, "set_priority", URGENT, WORK, max_jobs=2)
     assert await selected(conn, of(first)) == ids[:2]
-    rest = await submit_rest(conn, first["id"])
+    rest = await submit_continuation(conn, first["id"])
     await run_to_end(runner)
     assert await selected(conn, of(first)) == ids
     assert await selected(conn, of(rest)) == ids[2:]
@@ -137,7 +137,7 @@ async def test_every_kind_selects_the_same_jobs_as_with_their_ids(conn, runner, 
 async def test_operation_without_its_whole_record_is_refused(conn, runner, monkeypatch, term, lost):
     await add_jobs(conn, 3)
     first = await operate(conn, runner, "set_priority", URGENT, WORK, max_jobs=2)
-    rest = await submit_rest(conn, first["id"])
+    rest = await submit_continuation(conn, first["id"])
     await run_to_end(runner)
     if lost == "unknown":
         first = {"id": uuid4()}

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from awa.batch.continuing.rest import submit_rest
+from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.running import oldest
 from awa.batch.submitting.submit import submit
@@ -41,7 +41,7 @@ async def test_trial_takes_the_oldest_jobs_of_each_key(conn, runner, world, monk
 async def test_limit_takes_the_oldest_jobs_of_each_key(conn, runner, world, kind, spec):
     ids = [job for key in "abababab" for job in await world.enqueue_keyed(1, key, **STRICT)]
     first = await operate(conn, runner, kind, spec, DEFAULT, max_jobs=3)
-    second = await submit_rest(conn, first["id"], max_jobs=3)
+    second = await submit_continuation(conn, first["id"], max_jobs=3)
     await run_to_end(runner)
     assert sorted(await changed(conn, first)) == ids[:3]
     assert sorted(await changed(conn, second)) == ids[3:6]
@@ -66,7 +66,7 @@ async def test_limit_adds_no_older_job_that_was_not_confirmed(conn, client, runn
 async def test_undo_of_a_continuation_waits_for_the_undo_before_it(conn, runner, world):
     await world.enqueue_keyed(6, "a", **STRICT)
     first = await operate(conn, runner, "cancel", {}, DEFAULT, max_jobs=4)
-    second = await submit_rest(conn, first["id"])
+    second = await submit_continuation(conn, first["id"])
     await run_to_end(runner)
     slow = await undo(conn, first["id"], max_rows_per_second=1)
     quick = await undo(conn, second["id"])

@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from awa import Fleet
-from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.delays import NO_LEADER
 from awa.batch.undoing.undo import preview_undo, undo
@@ -37,7 +37,7 @@ async def test_paused_target_is_a_warning_of_a_continuation_and_an_undo(conn, cl
     move = (await operate(conn, runner, "move_queue", SLOW, WORK, max_jobs=2))["id"]
     for queue in ("mail", "post", "slow"):
         await client.pause_queue(queue)
-    for call in (preview_rest, submit_rest):
+    for call in (preview_continuation, submit_continuation):
         assert "queue slow is paused" in warnings(await call(conn, move))
     for call in (preview_undo, undo):
         text = warnings(await call(conn, move, {"tag": "mail"}))

@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from awa.batch.continuing.rest import submit_rest
+from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict
@@ -46,7 +46,7 @@ async def chain(conn, runner):
         await add_jobs(conn, 1, tags=[tag])
     ids = [(await operate(conn, runner, "move_queue", SLOW, WORK, max_jobs=2))["id"]]
     for _ in range(2):
-        ids.append((await submit_rest(conn, ids[-1], max_jobs=2))["id"])
+        ids.append((await submit_continuation(conn, ids[-1], max_jobs=2))["id"])
         await run_to_end(runner)
     return ids
 
@@ -61,7 +61,7 @@ async def test_advice_begins_with_the_oldest_part(world, chain, ids, command, un
     assert f"{str(chain[0])[:8]} first" in await command(f"bulk undo {chain[1]} --preview")
     report = await command(f"bulk watch {chain[-1]}")
     for part in (ids[1:2], ids[2:4], ids[4:]):
-        report = await undoing(report, part, source="batch/records/story.py")
+        report = await undoing(report, part, source="batch/records/chains.py")
     assert "bulk undo" not in report
 
 
@@ -85,20 +85,22 @@ async def test_advice_keeps_the_search_and_also_ran(conn, world, chain, ids, *, 
     assert "bulk undo" not in report
 
 
-async def test_rest_of_an_undo_keeps_its_search(client, chain, ids, undoing):
+async def test_continuation_of_an_undo_keeps_its_search(client, chain, ids, undoing):
     stopped = await client.undo_batch_operation(chain[0], WANTED)
     await client.cancel_batch_operation(stopped["id"])
     with pytest.raises(Conflict) as refused:
         await client.continue_batch_operation(stopped["id"])
-    await undoing(refused.value.hint, ids[:1], source="batch/continuing/rest.py")
+    await undoing(refused.value.hint, ids[:1], source="batch/continuing/continuation.py")
 
 
 async def test_preview_suggests_the_same_undo(chain, ids, command, undoing):
     shown = await command(f"bulk undo {chain[0]} tag:other --preview")
-    await undoing(shown.splitlines()[-1], ids[1:2], source="batch/cli/leftovers.py")
+    await undoing(shown.splitlines()[-1], ids[1:2], source="batch/cli/next_steps.py")
 
 
-async def test_limited_undo_suggests_only_its_own_rest(conn, runner, world, chain, command):
+async def test_limited_undo_suggests_only_its_own_remaining_jobs(
+    conn, runner, world, chain, command
+):
     await world.finish(await world.claim(1, "slow"), "retried", delay_s=600.0)
     back = await undone(conn, runner, {"id": chain[0]}, filter=WORK, max_jobs=1)
     suggested = re.findall(r"awa bulk undo (.*)", await command(f"bulk watch {back['id']}"))

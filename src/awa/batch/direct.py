@@ -62,7 +62,7 @@ class Result:
     changed: int
     warnings: Sequence[str] = ()
     ids: Mapping[str, UUID] = field(default_factory=dict)
-    """The operation of each database. In a fleet, `operation` is that of the first."""
+    """The operation of each database. In a fleet, `operation` is the first database's."""
 
     @property
     def more(self) -> bool:

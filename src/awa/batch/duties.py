@@ -6,7 +6,7 @@ from awa.core.settings import Settings
 
 
 def duties(settings: Settings) -> list[Duty]:
-    """Return the duties of batch operations."""
+    """Return the maintenance tasks of batch operations."""
     return [
         Duty("operation-retention", 60.0, retention.CHUNK_ITEMS, retention.delete_expired),
     ]

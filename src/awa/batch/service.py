@@ -10,7 +10,7 @@ from uuid import UUID
 
 from pydantic import Field
 
-from awa.batch.continuing.rest import Rest
+from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import answers, control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.previewing import lists
@@ -193,7 +193,7 @@ async def items_page(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
 ) -> tuple[list[Item], str | None]:
-    """Return the items by job id. In a fleet, each has its `database`, and so has the cursor."""
+    """Return the items by job id. In a fleet, each has its `database`, as does the cursor."""
     items_of = partial(read.items_page, operation_id=operation_id, outcome=outcome, reason=reason)
     if not is_fleet(databases):
         async with sole(databases) as conn:
@@ -229,7 +229,7 @@ async def with_calls(target: Target, items: Sequence[Item]) -> list[Row]:
 
 
 def is_followed(operation: Operation) -> bool:
-    """Return whether it is of interest if the jobs of an operation have run since."""
+    """Return whether the jobs can run after the operation, so that their results are shown."""
     return operation["op_kind"] not in KINDS_WITHOUT_RUNS
 
 
@@ -331,7 +331,9 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
             missing, operation["undo_of"], **_undo_selection(stored), **limits
         )
     elif operation["continues"] is not None:
-        preview = await (await Rest.of(target, operation["continues"])).preview(missing, **limits)
+        preview = await (await Continuation.of(target, operation["continues"])).preview(
+            missing, **limits
+        )
     else:
         preview = await preview_jobs(missing, **stored, **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
@@ -363,8 +365,8 @@ async def submit_missing(
             undo_submission, operation_id=undone, options=options, **_undo_selection(stored)
         )
     elif operation["continues"] is not None:
-        rest = await Rest.of(target, operation["continues"])
-        prepare = partial(rest.submission, options=options)
+        continuation = await Continuation.of(target, operation["continues"])
+        prepare = partial(continuation.submission, options=options)
     else:
         prepare = partial(submission_of, **stored, options=options)
     rounds = Rounds(databases, operation["id"], prepare)

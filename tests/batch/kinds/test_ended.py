@@ -104,7 +104,9 @@ async def test_undo_skips_jobs_that_became_dead_letters(conn: Conn, runner: Runn
     assert (await undone(conn, runner, back))["skipped"] == 1
 
 
-async def test_discard_and_purge_delete_their_own_jobs_for_good(conn: Conn, runner: Runner) -> None:
+async def test_discard_and_purge_delete_their_own_jobs_permanently(
+    conn: Conn, runner: Runner
+) -> None:
     await add_one_in_each_state(conn)
     letters = await add_letters(conn, 1, unique_opts=ALWAYS_UNIQUE)
     seen = await preview(conn, "discard", WORK, {})

@@ -5,7 +5,7 @@ Further operations select jobs by `operation:` and `is:copy`.
 
 from dataclasses import replace
 
-from awa.batch.continuing.rest import submit_rest
+from awa.batch.continuing.continuation import submit_continuation
 from awa.batch.kinds.base import KINDS
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
@@ -94,7 +94,7 @@ class SecondSteps(Episode):
         limit = self.random.choice((1, None))
         self.story.append(f"continue {steps[-1].id} with at most {limit}")
         kept = {job for step in steps if step in self.memory.undoable for job in step.changes}
-        row = await submit_rest(self.conn, steps[-1].id, max_jobs=limit)
+        row = await submit_continuation(self.conn, steps[-1].id, max_jobs=limit)
         rest = await self._checked(row, spec)
         assert rest.changes.keys() <= existing - kept, "a job is new, or was changed before"
         return steps.append(rest)

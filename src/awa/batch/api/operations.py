@@ -20,7 +20,7 @@ from awa.batch.api.models import (
     SubmitRequest,
     UndoRequest,
 )
-from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import OperationState, operation_changes
@@ -245,15 +245,18 @@ _AS_BEFORE = ContinueRequest()
 
 @router.post(
     "/{id}/continue/preview",
+    name="preview_of_rest",  # generated clients depend on the OpenAPI ID that this name gives
     summary="Preview the rest",
     response_model=Preview,
     responses=problems(404, 409, 413),
 )
 @needs(Right.PREVIEW)
-async def preview_of_rest(request: Request, id: OperationId) -> rows.Preview:
+async def preview_of_continuation(request: Request, id: OperationId) -> rows.Preview:
     """Count and sample the jobs that a continuation would change. Changes nothing."""
     async with target_of(request, Use.SEARCH) as target:
-        return await preview_rest(target, id, plan_limits=served(request).settings.plan_limits)
+        return await preview_continuation(
+            target, id, plan_limits=served(request).settings.plan_limits
+        )
 
 
 @router.post(
@@ -274,7 +277,7 @@ async def continue_operation(
     """
     async with target_of(request, Use.CHANGE) as target:
         await check_may_continue(request, target, id)
-        operation = await submit_rest(target, id, **options_of(request, **body.options()))
+        operation = await submit_continuation(target, id, **options_of(request, **body.options()))
     return await confirmed(request, operation)
 
 

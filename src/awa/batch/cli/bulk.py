@@ -1,4 +1,4 @@
-"""`awa bulk …`: a command for each operation kind, and those that follow an operation."""
+"""`awa bulk …`: a command for each operation kind, and commands to manage operations."""
 
 import inspect
 import re
@@ -41,7 +41,7 @@ _json_option: Final = partial(typer.Option, metavar="JSON", rich_help_panel="For
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Flags(SubmitFlags):
-    """The options of a submission. `--priority` is that of the jobs here."""
+    """The options of a submission. Here, `--priority` sets the jobs' priority."""
 
     priority: Annotated[
         int,

@@ -82,7 +82,7 @@ def submit_both(
     included: bool,
     only_preview: bool,
 ) -> None:
-    """Preview or submit an operation, and that for its dead letters if they are `included`.
+    """Preview or submit an operation, and a second one for dead letters if they are `included`.
 
     Otherwise offer the dead letters: with a question, or with the command that changes them.
     """

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from awa.batch import fleet, service, wording
-from awa.batch.cli import approvals, control, leftovers, render
+from awa.batch.cli import approvals, control, next_steps, render
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
@@ -155,10 +155,10 @@ PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
         "resume": control.resume,
         "change": control.change,
         "stop": control.stop,
-        "continue": leftovers.continue_operation,
-        "rest": leftovers.continue_operation,
-        "undo": leftovers.undo,
-        "move-back": leftovers.undo,
+        "continue": next_steps.continue_operation,
+        "rest": next_steps.continue_operation,
+        "undo": next_steps.undo,
+        "move-back": next_steps.undo,
         "approve": approvals.approve,
         "reject": approvals.reject,
         "submit-missing": submit_missing,

@@ -11,7 +11,7 @@ from awa.batch.kinds.base import KINDS, get
 from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting.plan import Count
-from awa.batch.submitting.drift import offer_rest
+from awa.batch.submitting.drift import offer_remaining
 from awa.core.errors import NotConfirmed
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output, confirm
@@ -65,7 +65,7 @@ def _confirm(out: Output, preview: Preview, planned: Count | None, max_jobs: int
         raise NothingToChange
     jobs = min(jobs, max_jobs or jobs)
     result = wording.prediction(preview["op_kind"], preview["spec"])
-    question = (planned and offer_rest(planned, jobs)) or "Submit"
+    question = (planned and offer_remaining(planned, jobs)) or "Submit"
     confirm(out, f"{quantity(jobs)} will be {result}. {question}?")
 
 
@@ -81,6 +81,6 @@ def within(planned: Count | None, preview: Preview) -> Preview:
         "total_matched": planned.jobs,
         "noop": planned.noop,
         "skipped": planned.skipped,
-        "times": {"before": [], "after": []},  # they are those of all matching jobs
+        "times": {"before": [], "after": []},  # they would include the later arrivals
         "warnings": [warning, *preview["warnings"]],
     }

@@ -21,7 +21,7 @@ from awa.batch.operation import (
     throttle_in_words,
     wait_in_words,
 )
-from awa.batch.records import story
+from awa.batch.records import chains
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
 from awa.batch.records.since import Since
@@ -205,8 +205,8 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
 
 
 async def show_remaining(session: Session, row: Operation) -> None:
-    """Show the other steps of an operation's story, what is left, and the commands for it."""
-    out, chain = session.out, await session.call(story.of, row)
+    """Show the other steps of an operation's chain, what is left, and the commands for it."""
+    out, chain = session.out, await session.call(chains.of, row)
     if not row["undo_of"] and (summary := chain.summary()):
         out.say(summary)
     out.warn(chain.left(row))
@@ -383,7 +383,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         )
         await show_remaining(session, row)
         if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
-            session.out.literally((await session.call(story.of, row)).undo_offer(row["id"]))
+            session.out.literally((await session.call(chains.of, row)).undo_offer(row["id"]))
     if row["state"] == OperationState.PAUSED and row["trial"]:
         name = short(row["id"])
         raise OperationFailed(

@@ -184,7 +184,7 @@ async def submit_one(
         return summary
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
-        await preview()  # which isn't shown
+        await preview()  # only to write the file of --unmatched
     send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
     async def submit(*declined: Consequence, **plan: str | None) -> Operation:
@@ -335,7 +335,7 @@ async def _send_previewed(
         try:
             summary = await preview()
         except TooSlow:
-            if out.as_json:  # which shows no preview, and so works for any number of jobs
+            if out.as_json:  # JSON output needs no preview, so it works for any number of jobs
                 return None
             raise
         if not out.as_json:

@@ -13,7 +13,7 @@ from awa.core import lazy
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
-    from awa.batch.continuing import rest
+    from awa.batch.continuing import continuation
     from awa.batch.previewing import preview
     from awa.batch.submitting import submit
     from awa.batch.undoing import undo
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from awa.core.query.filter import JobFilter
 else:
     preview = lazy.module("awa.batch.previewing.preview")
-    rest = lazy.module("awa.batch.continuing.rest")
+    continuation = lazy.module("awa.batch.continuing.continuation")
     submit = lazy.module("awa.batch.submitting.submit")
     undo = lazy.module("awa.batch.undoing.undo")
     remarks = lazy.module("awa.core.query.advising.remarks")
@@ -349,7 +349,9 @@ class SubmittingMethods(ClientBase):
             TooSlow: If counting the jobs takes more than a minute.
         """
         limits = self.settings.plan_limits
-        return await rest.preview_rest(self._databases, operation_id, plan_limits=limits)
+        return await continuation.preview_continuation(
+            self._databases, operation_id, plan_limits=limits
+        )
 
     async def continue_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
@@ -393,7 +395,7 @@ class SubmittingMethods(ClientBase):
             TooSlow: If recounting the jobs of `plan_token` takes too long.
         """
         overrides: Any = {name: value for name, value in options.items() if value is not None}
-        operation = await rest.submit_rest(
+        operation = await continuation.submit_continuation(
             self._databases, operation_id, plan_limits=self.settings.plan_limits, **overrides
         )
         return remarks.logged(operation)

@@ -1,4 +1,4 @@
-"""The form of the table of ties and effects. `table.py` has its contents."""
+"""The types for the table of ties and effects. `table.py` has its contents."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
@@ -9,7 +9,7 @@ from awa.batch.kinds.effects import Effect
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """A way in which a change stops jobs for good, so that a policy for `cancel` covers it."""
+    """A way in which a change stops jobs permanently, so that a policy for `cancel` covers it."""
 
     why: str
     would_run: str
@@ -27,7 +27,7 @@ class Case:
     text: str
     """The sentence. `{jobs}` is their number, and `{detail}` the `detail` of one of them."""
     when: str = "$tie"
-    """The condition. `$tie` is that of the tie."""
+    """The condition. `$tie` stands for the tie's own condition."""
     _: KW_ONLY
     skips: str | None = None
     """The reason that their items get."""
@@ -42,7 +42,7 @@ class Case:
     detail_in_words: Callable[[str], str] = str
     noun: str = "job"
     hint: str | None = None
-    """As that of the tie, if only this case looks up each job."""
+    """A cheap precondition, for a case that looks up each job although its tie doesn't."""
     instead_of_tie: str | None = None
     """The cheap condition for `$tie`, if the case is about similar jobs that lack the tie."""
     without: str | None = None

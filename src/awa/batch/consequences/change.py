@@ -13,7 +13,7 @@ from awa.batch.kinds.effects import Effect
 from awa.core.query.filter import JobFilter
 from awa.core.query.ties import TIES
 
-_NOBODY: Final = "NULL::text"
+_NO_SKIP_REASON: Final = "NULL::text"
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,13 +122,13 @@ class Change:
     @property
     def skips_jobs(self) -> bool:
         """True if `skip_reason` can be other than null."""
-        return self.skip_reason != _NOBODY
+        return self.skip_reason != _NO_SKIP_REASON
 
     @cached_property
     def skip_reason(self) -> str:
         """The SQL for the reason for which a chunk skips the job `j`, which is usually null."""
         reasons = [f"WHEN {a.when} THEN '{a.case.skips}'" for a in self.cases if a.is_enforced]
-        return f"CASE {' '.join(reasons)} END" if reasons else _NOBODY
+        return f"CASE {' '.join(reasons)} END" if reasons else _NO_SKIP_REASON
 
     def _sets(self, column: str) -> bool:
         """Return whether the spec has a new value for a column. An undo can restore any."""

@@ -1,1 +1,1 @@
-"""Continue an operation with the jobs that it has left."""
+"""Continue an operation with its remaining jobs."""

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from psycopg.types.json import Jsonb
 
-from awa.batch.erasing import leftovers
+from awa.batch.erasing import traces
 from awa.batch.erasing.remains import COPY, NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import BatchOperation
@@ -104,7 +104,7 @@ async def _page(
 async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
     """Remove retired schedules, if the filter says whose data is erased and not only which jobs."""
     job_filter = JobFilter.parse(operation.filter)
-    fields = leftovers.conditions(job_filter)
+    fields = traces.conditions(job_filter)
     if not (fields & _VALUE_FIELDS and fields <= _SCHEDULE_FIELDS):
         return
     predicate = compile_filter(job_filter.model_copy(update={"created_at_lt": None}))

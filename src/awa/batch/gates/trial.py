@@ -9,7 +9,7 @@
 - `failed`: the operation is paused. `errors` are those of the last count, until an erasure.
 - `overridden`: somebody has resumed it, and results no longer matter.
 
-Each part of a fleet's operation has a share of the jobs, and the verdict is that of their sum.
+Each part of a fleet's operation has a share of the jobs, and the verdict uses their totals.
 """
 
 import math

@@ -137,7 +137,7 @@ class Kind(BaseModel):
     on_request: ClassVar[Mapping[JobState, str]] = {}
     """Other states that it takes if the search names them, each with the field that this needs."""
     changes: ClassVar[Changes | None] = None
-    """What it changes of a job. Without it, the runner assumes that it can change anything."""
+    """The job columns and states that it changes. With None, the runner assumes any change."""
     source: ClassVar[JobSource] = WAITING
     undoable: ClassVar[bool] = True
     """If false, every confirmation warns about it, and by default it needs the role admin."""

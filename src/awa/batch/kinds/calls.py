@@ -128,7 +128,7 @@ class Comparison:
             )
 
     def _misfits(self, to: str | None, written: list[Path], sources: list[Path]) -> Iterator[str]:
-        """Describe what doesn't fit the task, unless it didn't before and the edit leaves it."""
+        """Describe arguments that don't fit the task, except old misfits that aren't edited."""
         by_misfit: dict[tuple[str, Misfit], list[_Call]] = defaultdict(list)
         for call in self._calls:
             kind, before = to or call.kind, self._tasks.get(call.kind)

@@ -1,4 +1,4 @@
-"""What a kind of operation changes of a job. The runner derives from it which ones may pass."""
+"""What an operation kind changes. The runner uses it to decide which operations may overtake."""
 
 from collections.abc import Iterable
 from typing import Final

@@ -14,7 +14,7 @@ class Effect(Flag):
     MERGES = auto()
     """Another job is to do the work of each stopped one."""
     DELETES = auto()
-    """Jobs are gone for good."""
+    """Jobs are deleted permanently."""
     RERUNS = auto()
     """Jobs that have ended or failed run again, or copies of them do."""
     RESTORES = auto()

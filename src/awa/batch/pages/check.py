@@ -31,7 +31,7 @@ from awa.batch.previewing.preview import MISSES_RUNNING
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.selecting.spelling import search_words
-from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_rest
+from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
@@ -85,7 +85,7 @@ class Check:
 
     @property
     def count(self) -> Count:
-        """The operation to compare with the plan token."""
+        """The counts to compare with the plan token."""
         summary, by = self.preview, self.preview["breakdown"]
         return Count(
             summary["total_matched"], summary["noop"], by["queue"], by["state"], summary["skipped"]
@@ -183,7 +183,7 @@ def form_context(
         planned = refusal.plan.count
         tolerance = served(request).settings.plan_limits.tolerance(planned.jobs)
         drift = drift or drift_between(planned, check.count, tolerance)
-        check = replace(check, button=offer_rest(planned, check.jobs) or check.button)
+        check = replace(check, button=offer_remaining(planned, check.jobs) or check.button)
     return {
         "check": check,
         "drift": drift,
@@ -266,13 +266,13 @@ def undo_commands(
     return _commands(request, like, line, f"/{id_text}/undo", body=body | options, python=python)
 
 
-def rest_commands(
+def continuation_commands(
     request: Request, operation_id: UUID | str, like: Mapping[str, Any] = _PLAIN
 ) -> list[Command]:
     """Return the commands that continue an operation, with the options of the operation `like`."""
     id_text, options = str(operation_id), _changed_options(like)
     arguments = ", ".join([repr(id_text), *_keywords(options)])
-    python = f"rest = await {_client(request, like)}.continue_batch_operation({arguments})"
+    python = f"continuation = await {_client(request, like)}.continue_batch_operation({arguments})"
     line = _cli(["bulk", "continue", id_text], options)
     return _commands(request, like, line, f"/{id_text}/continue", body=options, python=python)
 

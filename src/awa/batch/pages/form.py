@@ -115,7 +115,7 @@ class OperationForm:
 
     @property
     def url_texts(self) -> dict[str, str]:
-        """Those of `spec_texts` that may be part of a URL."""
+        """The entries of `spec_texts` that may be part of a URL."""
         return {name: text for name, text in self.spec_texts.items() if name not in PRIVATE_FIELDS}
 
     @property
@@ -231,7 +231,7 @@ def _read_spec(form: OperationForm, kind: type[Kind], now: datetime) -> None:
     prefix = f"{kind.name}."
     texts = {name.removeprefix(prefix): text for name, text in form.spec_texts.items()}
     if (length := times.duration(texts.get("run_at", ""))) is not None:
-        # The form keeps the time, so that the submission has that of the preview.
+        # The form stores the absolute time, so that the submission matches the preview.
         form.texts[f"{prefix}run_at"] = texts["run_at"] = (now + length).isoformat("T", "seconds")
     if texts.keys() == {"spread_seconds"} and "shift_seconds" in kind.model_fields:
         texts["shift_seconds"] = "0"

@@ -7,8 +7,8 @@ from fastapi import Request
 
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
+from awa.batch.records.chains import OperationChain
 from awa.batch.records.short_ids import short
-from awa.batch.records.story import Story
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
 from awa.core.query.listed import with_named_ids
@@ -60,13 +60,13 @@ def next_step(request: Request, advice: Advice) -> NextStep:
 
 
 def after_undo(
-    request: Request, story: Story, undone: UUID, preview: Preview
+    request: Request, chain: OperationChain, undone: UUID, preview: Preview
 ) -> dict[str, NextStep]:
     """Return the next step for each warning of an undo's preview that suggests a command."""
     scope = UndoScope.of(preview)
     steps = {
         str(advice): next_step(request, advice)
-        for advice in story.other_steps(undone, scope, is_whole=True)
+        for advice in chain.other_steps(undone, scope, is_whole=True)
     }
     for advice in scope.move_back_advice(preview["spec"], preview["ineligible"], is_whole=True):
         # With `also_ran`, the button would lead to the same preview.

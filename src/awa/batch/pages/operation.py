@@ -19,10 +19,10 @@ from awa.batch.api.operations import (
 from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
-from awa.batch.pages.check import Command, rest_commands, submit_commands, undo_commands
+from awa.batch.pages.check import Command, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.pages.next_steps import next_step, why_not_continue
-from awa.batch.records import story
+from awa.batch.records import chains
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
@@ -192,7 +192,7 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     led = await service.leaders(target)
     freeze = await service.present_hold(target)
     events = await service.events(target, operation)
-    chain = await story.of(target, operation)
+    chain = await chains.of(target, operation)
     return {
         "operation": operation,
         "hold": freeze,
@@ -205,7 +205,7 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "remaining": [next_step(request, advice) for advice in chain.advice(operation)],
         "cannot_continue": why_not_continue(request, operation),
         "follow_up": chain.offer(operation),
-        "story": chain,
+        "chain": chain,
         "missed_title": misses.TITLE,
         "trial_words": trial.of_operation(operation),
         "definition": KINDS.get(operation["op_kind"], Kind),
@@ -233,7 +233,7 @@ def _commands(request: Request, operation: Operation) -> list[Command]:
         also_ran = "also_ran" in operation["spec"]
         return undo_commands(request, operation["undo_of"], shown_filter, also_ran, like=operation)
     if operation["continues"] is not None:
-        return rest_commands(request, operation["continues"], like=operation)
+        return continuation_commands(request, operation["continues"], like=operation)
     return submit_commands(request, operation | {"filter": shown_filter})
 
 

@@ -10,14 +10,18 @@ from fastapi import APIRouter, Request, Response
 
 from awa.batch import kinds, service, wording
 from awa.batch.api.operations import check_may_continue
-from awa.batch.continuing.rest import Rest, preview_rest, submit_rest
+from awa.batch.continuing.continuation import (
+    Continuation,
+    preview_continuation,
+    submit_continuation,
+)
 from awa.batch.kinds.base import UNDO
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.pages import check as pages
 from awa.batch.pages.check import Refusal, form_context, submit_checked
 from awa.batch.pages.next_steps import after_undo
 from awa.batch.previewing.outline import with_fixed_search
-from awa.batch.records import story
+from awa.batch.records import chains
 from awa.batch.records.parts import as_known
 from awa.batch.rows import Preview
 from awa.batch.selecting.plan import PlanSubject
@@ -87,9 +91,9 @@ async def _undo_page(
 
 @router.get("/operations/{operation_id}/continue")
 @needs(Right.PREVIEW)
-async def check_rest(request: Request, operation_id: str) -> Response:
+async def check_continuation(request: Request, operation_id: str) -> Response:
     """Show what a continuation would change, with the options that it keeps."""
-    return await _rest_page(request, operation_id)
+    return await _continuation_page(request, operation_id)
 
 
 @router.post("/operations/{operation_id}/continue")
@@ -99,23 +103,25 @@ async def continue_operation(request: Request, operation_id: str) -> Response:
     form = await read_form(request)
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
-        subject = await (await Rest.of(target, operation_id)).subject(target)
-    outcome = await _submit(request, form, subject, partial(submit_rest, id_or_prefix=operation_id))
+        subject = await (await Continuation.of(target, operation_id)).subject(target)
+    outcome = await _submit(
+        request, form, subject, partial(submit_continuation, id_or_prefix=operation_id)
+    )
     if isinstance(outcome, Response):
         return outcome
-    return await _rest_page(request, operation_id, form=form, refusal=outcome)
+    return await _continuation_page(request, operation_id, form=form, refusal=outcome)
 
 
-async def _rest_page(
+async def _continuation_page(
     request: Request, operation_id: str, form: Form | None = None, **posted: Any
 ) -> Response:
     async with target_of(request) as target:
-        kept_options = Rest(await service.get(target, operation_id)).kept
+        kept_options = Continuation(await service.get(target, operation_id)).kept
     context: dict[str, Any] = {
         "hidden": {},
         "can_hold": kept_options["hold_jobs"],
         "hold_jobs": form is None or "hold_jobs" in form,
-        "commands": pages.rest_commands(request, operation_id),
+        "commands": pages.continuation_commands(request, operation_id),
     }
     if form is None:
         trial = kept_options.get("trial") or {}
@@ -123,7 +129,7 @@ async def _rest_page(
         texts = {name: str(value or "") for name, value in pace.items()}
         context |= {"reason": texts["reason"], "pace": texts}
     return await _page(
-        request, operation_id, "continue", preview_rest, context, form=form, **posted
+        request, operation_id, "continue", preview_continuation, context, form=form, **posted
     )
 
 
@@ -150,7 +156,11 @@ async def _page(
     limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)
-        chain = story.Story([]) if operation["undo_of"] else await story.of(target, operation)
+        chain = (
+            chains.OperationChain([])
+            if operation["undo_of"]
+            else await chains.of(target, operation)
+        )
         try:
             if preview is not None:
                 spec = (

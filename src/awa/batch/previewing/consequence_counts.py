@@ -67,7 +67,7 @@ async def _count_group(
     hint = group.hint
     if jobs.before_comparison and group.is_skipping:
         jobs = jobs.before_comparison
-    elif jobs.before_comparison:  # the tie may be that of the job that is kept
+    elif jobs.before_comparison:  # the tie may belong to the job that is kept
         hint, hinted = "true", total
     is_sampled = group.is_costly and not any(a.case.counts_others for a in group.cases)
     step = max(1, math.ceil(hinted / SAMPLE_MAX_JOBS)) if is_sampled else 1
@@ -78,7 +78,7 @@ async def _count_group(
 
 
 async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | None:
-    """Return how a change stops some job for good, or None. It never uses a sample."""
+    """Return how a change permanently stops a job, or None. It never uses a sample."""
     for stop in dict.fromkeys(applied.case.stops for applied in change.cases):
         if stop is not None:
             cases = [applied for applied in change.cases if applied.case.stops == stop]

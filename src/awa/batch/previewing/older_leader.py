@@ -1,4 +1,4 @@
-"""Warn if the maintenance leader is too old to keep the order of a part of the sequential jobs.
+"""Warn if the maintenance leader is too old to keep sequential jobs in order in a partial change.
 
 A preview doesn't know whether its submission will have a trial or a limit, so it always warns.
 """

@@ -1,4 +1,4 @@
-"""What people read of a preview: how many jobs change and how, the warnings, what is left out.
+"""The readable summary of a preview: the changes, the warnings, and the jobs that are left out.
 
 The console and the terminal show the same outline, for operations, undos and rules.
 """

@@ -119,7 +119,7 @@ class Part:
     findings: Sequence[str] = ()
     """The kind's own warnings, whose numbers can't be added to those of other databases."""
     why: str | None = None
-    """The reason for an approval that only the jobs give."""
+    """Why it needs an approval, if the reason depends on the selected jobs."""
     uncounted: frozenset[JobState] = frozenset()
     """The states that are missing from `ineligible`."""
     of_queues: Sequence[str] = ()

@@ -22,7 +22,7 @@ async def descendants(
 ) -> int:
     """Return how many other jobs an operation would change, because their workflows are selected.
 
-    `read` is that of its candidates. With `confirmed_for`, only that operation's jobs count.
+    `read` queries the selected jobs. With `confirmed_for`, only that operation's jobs count.
     """
     # An undo may undo another one, so it can go either way.
     is_undo = subject.op_kind == UNDO

@@ -1,4 +1,4 @@
-"""What a preview would have said, as warnings for changes that are made without one."""
+"""Warnings for changes that are made without a preview."""
 
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,6 +1,6 @@
 """Read operations, their items and events, and change their state.
 
-Every state change goes through `move`, which checks it and records an event.
+Every state change goes through `set_state`, which checks it and records an event.
 """
 
 from datetime import datetime

@@ -31,14 +31,14 @@ from awa.core.states import TERMINAL_STATES, JobState, state_in_words
 from awa.core.units.formatting import quantity
 
 COUNT_MAX_MS: Final = 5_000
-REST_MAX_MS: Final = 60_000
+LIST_MAX_MS: Final = 60_000
 IDS_MAX_COUNT: Final = 200
 # For more jobs, reading all items once is faster than looking up each.
 LOOKED_UP_MAX_JOBS: Final = 20_000
 
 
 def is_counted(operation: BatchOperation) -> bool:
-    """Return whether it has a search that has run. An erasure reports its `remains` instead."""
+    """Return whether its remaining jobs are counted. An erasure reports its `remains` instead."""
     is_erasure = KINDS.get(operation.op_kind, Kind).erases_records
     return operation.started_at is not None and operation.undo_of is None and not is_erasure
 
@@ -58,9 +58,9 @@ async def store(conn: Connection, operation: BatchOperation) -> None:
     await run.count(conn, "records/store_remaining", params)
 
 
-async def rest(conn: Connection, operation: BatchOperation) -> str:
+async def job_ids(conn: Connection, operation: BatchOperation) -> str:
     """Return the ids of the jobs that remain now, as a multirange. Raises Conflict, TooSlow."""
-    ids: str = (await _read(conn, operation, REST_MAX_MS, whole=True))["all_ids"]
+    ids: str = (await _read(conn, operation, LIST_MAX_MS, whole=True))["all_ids"]
     return ids
 
 
@@ -146,7 +146,7 @@ def merged(details: Sequence[Row]) -> Row | None:
 
 
 def sentences(operation: Operation) -> list[str]:
-    """Describe the remaining jobs of an operation, if there are any or nobody knows."""
+    """Describe the remaining jobs of an operation, or report that they couldn't be counted."""
     by_state, facts = operation.get("remaining"), []
     if by_state:
         jobs = sum(by_state.values())
@@ -166,7 +166,7 @@ def offer(operation: Operation) -> str | None:
     """Return the title of a continuation, such as "Retry the rest", if it has jobs to change."""
     kind = KINDS.get(operation["op_kind"])
     never_began = operation.get("continues") and operation["started_at"] is None
-    has_rest = operation.get("remaining") or (never_began and operation["finalized_at"])
-    if kind is None or not has_rest or operation.get("undos"):
+    has_remaining = operation.get("remaining") or (never_began and operation["finalized_at"])
+    if kind is None or not has_remaining or operation.get("undos"):
         return None
     return f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the rest"

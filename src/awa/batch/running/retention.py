@@ -18,7 +18,8 @@ CHUNK_ITEMS: Final = 5_000
 async def delete_expired(conn: Connection, now: datetime | None = None) -> int:
     """Delete one chunk of expired data. Returns the number of deleted rows.
 
-    The duty runs again at once if that is `CHUNK_ITEMS`. Deleted operations count too.
+    Deleted operations count as rows too. If the result is `CHUNK_ITEMS`, the leader repeats this
+    maintenance task at once.
     """
     await run.row(conn, "awa.drop_unused_lists", {"names": []})
     deleted = 0

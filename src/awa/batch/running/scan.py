@@ -20,7 +20,7 @@ A filter with ids or an operation needs only the phase `ids`, which looks up the
 
 An undo has a single phase, `undone`, which lists the items that the other operation has
 changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
-erasure has two more phases: see `leftovers`. A kind that compares the matching jobs with each other
+erasure has two more phases: see `traces`. A kind that compares the matching jobs with each other
 has to see all of them at once, and lists them in one statement (`compared`).
 """
 
@@ -33,7 +33,7 @@ from typing import Any, Final
 from psycopg import sql
 
 from awa.batch.consequences.change import Change
-from awa.batch.erasing import leftovers
+from awa.batch.erasing import traces
 from awa.batch.operation import BatchOperation
 from awa.batch.running import oldest, unmatched
 from awa.batch.selecting import unchecked
@@ -164,11 +164,11 @@ class Scan:
             case "compared":
                 return await self._compared()
             case "mentions":
-                await leftovers.erase_mentions(self._conn, self._operation.id)
+                await traces.erase_mentions(self._conn, self._operation.id)
                 return Walked(0, 0, None)
             case "edits":
                 erasure = self._operation.id
-                next_cursor = await leftovers.erase_edits(
+                next_cursor = await traces.erase_edits(
                     self._conn, erasure, self._filter, cursor, rows
                 )
                 return Walked(rows if next_cursor and next_cursor["after"] else 0, 0, next_cursor)
@@ -239,11 +239,9 @@ class Scan:
         params = {"ids": ids, "states": sorted(self._spec.states)}
         scanned = await self._list("running/scan_stored", params)
         if "mentions" in self._phases:
-            only_ids = leftovers.conditions(self._filter) == {"ids"} and scanned["listed"] < len(
-                ids
-            )
+            only_ids = traces.conditions(self._filter) == {"ids"} and scanned["listed"] < len(ids)
             unlisted = ids if only_ids else scanned["leftovers"]
-            await leftovers.erase_copies(self._conn, self._operation.id, unlisted)
+            await traces.erase_copies(self._conn, self._operation.id, unlisted)
         return int(scanned["listed"])
 
     async def _compared(self) -> Walked:

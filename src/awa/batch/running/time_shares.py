@@ -1,8 +1,9 @@
 """Share the leader's time among the due operations of a priority.
 
-The oldest ones have the places, and take turns. The time that they use earns the same time for
-*passing*, which goes to the operation that has used the least. So a short operation needs no place,
-and takes at most twice as long as alone. Long ones keep half of the time, however many pass.
+The oldest operations, up to `batch_concurrency`, take turns. The time that they use earns an equal
+credit for *passing*, which goes to the operation that has used the least time. So a short operation
+doesn't wait for the oldest ones to end, and takes at most twice as long as it would alone. The
+oldest operations keep half of the time, however many others pass them.
 
 Nothing is estimated. The times are in the leader's memory, and the next leader starts from zero.
 """
@@ -17,7 +18,7 @@ SMALL_MAX_JOBS: Final = 5_000
 # Times are multiples of `batch_chunk_ms`. A leader starts with this debt, so that a few quick
 # operations simply run in order.
 DEBT_MAX_CHUNKS: Final = 1.0
-# The longest time for which the operations with a place get no step.
+# The longest time for which the oldest operations get no step.
 CREDIT_MAX_CHUNKS: Final = 100.0
 REMEMBERED_MAX_OPERATIONS: Final = 200
 
@@ -26,7 +27,7 @@ class TimeShares:
     """The time that each operation has used, and the time that is left for passing."""
 
     def __init__(self, settings: Settings) -> None:
-        self._places = settings.batch_concurrency
+        self._concurrency = settings.batch_concurrency
         self._chunk_s = settings.batch_chunk_ms / 1000
         self._credit_chunks = -DEBT_MAX_CHUNKS
         self._used_chunks: dict[UUID, float] = {}
@@ -35,8 +36,8 @@ class TimeShares:
         """Return the parameters of `running/next`."""
         used = {key: int(chunks) for key, chunks in self._used_chunks.items() if chunks >= 1}
         return {
-            "side_by_side": self._places,
-            "may_pass": self._places > 1 and self._credit_chunks > 0,
+            "side_by_side": self._concurrency,
+            "may_pass": self._concurrency > 1 and self._credit_chunks > 0,
             "small_jobs": SMALL_MAX_JOBS,
             "used_ids": list(used),
             "used": list(used.values()),

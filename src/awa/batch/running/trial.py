@@ -49,7 +49,7 @@ def is_due(operation: BatchOperation) -> bool:
 
 
 def is_shared(operation: BatchOperation) -> bool:
-    """Return whether the verdict is that of several databases, which this process can reach."""
+    """Return whether the verdict covers several databases, which this process can reach."""
     return "shared" in operation.trial and FLEET.get() is not None
 
 
@@ -59,13 +59,12 @@ async def step(
     """Change the next job of the sample, or count results and apply the verdict."""
     if operation.trial["state"] == "sampling":
         return await _sample(conn, operation, context)
-    if operation.trial["state"] == "failed":  # resumed by a program that knows no trials
+    if operation.trial["state"] == "failed":  # resumed by a release without trials
         await trial.override(conn, operation, context.actor)
         return None
     if not operation.pending and not (is_shared(operation) and operation.processed):
-        await context.set_state(
-            conn, operation, OperationState.COMPLETED
-        )  # nothing is left to protect
+        # No jobs remain that the verdict could protect.
+        await context.set_state(conn, operation, OperationState.COMPLETED)
         return None
     count = _count_recent if operation.trial["state"] == "passed" else _count_sample
     operation = await count(conn, operation, context)

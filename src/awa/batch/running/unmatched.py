@@ -51,6 +51,6 @@ async def page(
 async def note_ids(
     conn: Connection, operation: BatchOperation, job_filter: JobFilter, ids: list[int]
 ) -> None:
-    """Note the unmatched ones of a page of `ids`, which need no phase of their own."""
+    """Record the unmatched IDs of a page, so that the filter field `ids` needs no extra phase."""
     if job_filter.args_in is None:
         await run.count(conn, "running/unmatched_ids", {"id": operation.id, "ids": ids})

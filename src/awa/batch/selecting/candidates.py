@@ -41,12 +41,12 @@ class Candidates:
     counts: str = "selecting/preview_counts"
     sample: str = "selecting/sample"
     renames: object = None
-    """Those of an edit, whose values may have to be hidden under both names."""
+    """The arguments that an edit renames. A hidden value must be masked under both names."""
     by_hash_join: bool = False
     """True if the planner has to be kept from looking up each job on its own."""
     if_slow: str = "narrow the filter by queue, state or priority"
     since: sql.Composable | None = None
-    """The time at which a job began to match, if its state tells."""
+    """The time at which a job began to match, if its state records that time."""
     ended_at: sql.Composable = field(default_factory=lambda: sql.SQL("j.finalized_at"))
     why_not: sql.Composable | None = None
     """The reason for which `where` rejects a job, if a preview counts those jobs too."""
@@ -76,7 +76,7 @@ class Candidates:
         return jobs.only(self.among)
 
     def only(self, ids: str | None) -> "Candidates":
-        """Return those of the jobs whose ids are in a multirange. None keeps all."""
+        """Return the jobs whose ids are in a multirange. None keeps all."""
         if ids is None:
             return self
         jobs = run.statement("selecting/among").format(jobs=self.jobs)

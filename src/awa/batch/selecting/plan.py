@@ -126,7 +126,7 @@ class ParsedOperation:
 
     @property
     def follows_attempts(self) -> bool:
-        """True if a job that it means can leave its search for an attempt, and return."""
+        """True if a selected job can stop matching during an attempt, and match again later."""
         return JobState.AVAILABLE in self.spec.states and not self.spec.effects & Effect.RERUNS
 
     def continued(self) -> Self:

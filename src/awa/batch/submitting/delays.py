@@ -32,7 +32,7 @@ async def added_to(target: Target, operation: Operation) -> Operation:
 
 
 def about_leader(operation: Operation) -> list[str]:
-    """Return those of the warnings that no preview has shown."""
+    """Return the warnings about a missing leader, which previews don't show."""
     return [text for text in operation.get("warnings", ()) if text.endswith(NO_LEADER)]
 
 

@@ -115,7 +115,7 @@ def drift_between(planned: Count, now: Count, tolerance: int) -> Drift | None:
     return Drift(planned, now, tolerance, queues[:PLACES_MAX], _shares(planned.states, now.states))
 
 
-def offer_rest(planned: Count, now: int) -> str | None:
+def offer_remaining(planned: Count, now: int) -> str | None:
     """Return "Change the 4,318 that are left" if fewer jobs need a change than planned."""
     if now >= planned.changing:
         return None

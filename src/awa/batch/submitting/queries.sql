@@ -79,7 +79,7 @@ SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 TH
 
 -- name: has_run
 -- True for a job `j` that existed at a preview, and that a worker has handed back since: it has a
--- new error or waits anew, and no operation has changed it.
+-- new error or waits again, and no operation has changed it.
 -- index: batch_operation_items primary key
 -- bound: the operations, and the items of those that have run since the preview
 -- params: counted_at

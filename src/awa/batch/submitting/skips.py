@@ -1,6 +1,6 @@
 """Store the jobs that a preview has announced as skipped, so that no chunk changes them.
 
-The reason for a skip can pass while an operation runs. For example, a retry of two jobs with the
+The reason for a skip can end while an operation runs. For example, a retry of two jobs with the
 same unique key skips the second. But if the first has completed by then, the key is free again.
 """
 

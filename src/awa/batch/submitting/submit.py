@@ -152,7 +152,7 @@ class _Checked:
     plan_token: str | None = None
     subject: Row = field(default_factory=dict)
     why: str | None = None
-    """The reason for an approval that only the jobs give."""
+    """Why it needs an approval, if the reason depends on the selected jobs."""
 
 
 @dataclass(frozen=True, slots=True)

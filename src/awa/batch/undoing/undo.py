@@ -36,7 +36,7 @@ from awa.batch.previewing.preview import (
     whole_preview,
     with_policy,
 )
-from awa.batch.records import parts, read, story
+from awa.batch.records import chains, parts, read
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve
 from awa.batch.records.undo_advice import UndoScope
@@ -212,7 +212,7 @@ async def undo(
         prepare = partial(undo_submission, operation_id=operation_id, options=options, **selection)
         warnings += await remarks.about(databases, selection["filter"])
         row = await submit_to(target, databases, prepare, options)
-        chain = await story.of(target, row)
+        chain = await chains.of(target, row)
     is_whole = options.get("max_jobs") is None
     chain_warnings = chain.other_undos(operation_id, UndoScope.of(row), is_whole=is_whole)
     return remarks.added(row, [*warnings, *row.get("warnings", ()), *chain_warnings])
@@ -294,7 +294,7 @@ async def preview_restored(
     search = search_of(filter)
     async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, search)
-        chain = await story.of(target, await parts.get(databases, operation_id))
+        chain = await chains.of(target, await parts.get(databases, operation_id))
         gathered = await gather(
             databases, lambda name, conn: _preview_part(name, conn, operation_id, search, **limits)
         )

@@ -1,4 +1,4 @@
--- name: story
+-- name: chain
 -- Returns an operation and its continuations, with the number of jobs that undos have restored.
 -- `whole_undos` has the filter and the spec of the undos that no limit, stop or error has cut short.
 -- index: batch_operations primary key, (first_operation) and (undo_of)

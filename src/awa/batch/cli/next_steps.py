@@ -21,10 +21,10 @@ from awa.batch.cli.submit import (
     refuse_unattended,
     show_preview,
 )
-from awa.batch.continuing.rest import preview_rest, submit_rest
+from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.operation import FINAL_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
-from awa.batch.records import story
+from awa.batch.records import chains
 from awa.batch.records.parts import has_nothing_to_undo
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import UndoScope
@@ -66,12 +66,12 @@ def continue_operation(
         del options["priority"]
 
     async def work(session: Session) -> None:
-        preview = bound(session, preview_rest, operation_id, options)
+        preview = bound(session, preview_continuation, operation_id, options)
         if only_preview:
             again = ["bulk", "continue", operation_id, *_spelled(context)]
             show_preview(session.out, with_fixed_search(await preview()), again, flags.max_jobs)
         else:
-            submit = bound(session, submit_rest, operation_id, **options)
+            submit = bound(session, submit_continuation, operation_id, **options)
             await confirm_and_submit(
                 session, partial(_unless_empty, session, preview), submit, flags
             )
@@ -153,12 +153,12 @@ def undo(
 async def _other_steps(
     session: Session, operation_id: str, scope: UndoScope
 ) -> tuple[list[UUID], list[UUID]]:
-    """Return the earlier and the later ended operations of a story that have jobs to restore."""
+    """Return the earlier and the later ended operations of a chain that have jobs to restore."""
     async with undos.located(session.databases, operation_id) as (undone_id, _):
         operation = await session.call(service.get, undone_id)
     if operation["undo_of"]:
         return [], []
-    chain = await session.call(story.of, operation)
+    chain = await session.call(chains.of, operation)
     steps = [step for step in chain.to_undo(scope) if step["state"] in FINAL_OPERATION_STATES]
     earlier = [step["id"] for step in chain.to_undo_before(undone_id, scope) if step in steps]
     return earlier, [step["id"] for step in steps if step["id"] not in (*earlier, undone_id)]

@@ -1,4 +1,4 @@
-"""An operation and its continuations as one story, and what their undos have left of it."""
+"""Operation chains: an operation with its continuations, and the changes not yet undone."""
 
 from dataclasses import dataclass
 from itertools import takewhile
@@ -18,7 +18,7 @@ from awa.toolkit.fleet import Target
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class OperationChain:
     """The steps of one change, oldest first. Each has `id`, `state`, `processed` and `restored`."""
 
     steps: list[Row]
@@ -58,7 +58,8 @@ class Story:
 
     def to_undo_before(self, undone: UUID, scope: UndoScope) -> list[Row]:
         """Return the steps that should be undone before this one."""
-        return Story(list(takewhile(lambda step: step["id"] != undone, self.steps))).to_undo(scope)
+        earlier = takewhile(lambda step: step["id"] != undone, self.steps)
+        return OperationChain(list(earlier)).to_undo(scope)
 
     def undo_offer(self, operation_id: UUID) -> str:
         """Return the sentence with the command that begins to undo an operation."""
@@ -141,15 +142,15 @@ def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> Advice:
     return Advice(f"{same} has changed {jobs}.", Offer("undo it too", step["id"], scope))
 
 
-async def of(target: Target, operation: Operation) -> Story:
-    """Return the story of an operation. That of an undo is the story of what it undoes."""
+async def of(target: Target, operation: Operation) -> OperationChain:
+    """Return the chain of an operation. For an undo, return the undone operation's chain."""
     if (undone := operation["undo_of"]) is not None:
         try:
             operation = await parts.get(as_databases(target), undone)
         except NotFound:  # it was purged
-            return Story([])
+            return OperationChain([])
     params = {"first": operation.get("first_operation") or operation["id"]}
-    gathered = await gather(target, lambda _, conn: run.rows(conn, "records/story", params))
+    gathered = await gather(target, lambda _, conn: run.rows(conn, "records/chain", params))
     rows = [row for part in gathered.check().results.values() for row in part]
     steps = [
         min(same, key=lambda row: parts.STATE_ORDER.index(row["state"]))
@@ -157,4 +158,4 @@ async def of(target: Target, operation: Operation) -> Story:
         | {"parts": same}
         for same in parts.grouped(rows, "id")
     ]
-    return Story(sorted(steps, key=lambda step: step["submitted_at"]))
+    return OperationChain(sorted(steps, key=lambda step: step["submitted_at"]))

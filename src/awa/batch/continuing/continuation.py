@@ -35,14 +35,14 @@ from awa.toolkit.fleet import Target
 
 
 @dataclass(frozen=True, slots=True)
-class Rest:
-    """The continuation of an operation, which is given with its parts added up."""
+class Continuation:
+    """The continuation of an operation. In a fleet, `operation` is the sum of all parts."""
 
     operation: Operation
 
     @classmethod
-    async def of(cls, target: Target, id_or_prefix: UUID | str) -> "Rest":
-        """Read the operation. Raises `NotFound`, and `Conflict` if its kind has no rest."""
+    async def of(cls, target: Target, id_or_prefix: UUID | str) -> "Continuation":
+        """Read the operation. Raises `NotFound`, and `Conflict` if it can't be continued."""
         operation = await parts.get(as_databases(target), await resolve(target, id_or_prefix))
         kind, undone = KINDS.get(operation["op_kind"]), operation["undo_of"]
         if kind is None or kind.erases_records:
@@ -55,7 +55,7 @@ class Rest:
 
     @property
     def first_id(self) -> UUID:
-        """The operation with which the continuations began."""
+        """The ID of the first operation in the chain."""
         return self.operation["first_operation"] or self.operation["id"]
 
     @property
@@ -97,8 +97,8 @@ class Rest:
         # A repeated request returns the existing continuation instead of conflicting with it.
         repeated = key is not None and await read.submitted_with(conn, key)
         parsed, ids = await self._remaining(conn, check=not repeated)
-        ids_of_story = {"continues": self.operation["id"], "first_operation": self.first_id}
-        params = submit_params(parsed.subject, options) | ids_of_story
+        chain_ids = {"continues": self.operation["id"], "first_operation": self.first_id}
+        params = submit_params(parsed.subject, options) | chain_ids
         jobs = candidates(parsed.spec, parsed.filter).only(ids)
         return Submission(parsed.subject, jobs, options, params, await self._approval_reason(conn))
 
@@ -127,39 +127,39 @@ class Rest:
                 f"operation {active[0]} makes this change, and hasn't ended",
                 hint=f"wait for it: awa bulk watch {active[0]}",
             )
-        return await self._parsed(conn), await remaining.rest(conn, operation_from_row(first))
+        return await self._parsed(conn), await remaining.job_ids(conn, operation_from_row(first))
 
     async def _approval_reason(self, conn: Connection) -> str | None:
-        """Keep the rest from passing below a policy's threshold that the whole has exceeded."""
+        """Require an approval if the earlier operation needed one, however few jobs remain."""
         request = self.operation["approval"]
         if request and request["state"] != "not_needed" and await approval.policy(conn):
             return "it continues an operation that needed an approval"
         return None
 
 
-async def preview_rest(
+async def preview_continuation(
     target: Target, id_or_prefix: UUID | str, options: Options | None = None, **limits: Any
 ) -> Preview:
     """Count and sample the jobs that a continuation with these options would change now."""
-    rest = await Rest.of(target, id_or_prefix)
-    options = rest.kept | (options or {})
-    preview = await rest.preview(target, max_jobs=options.get("max_jobs"), **limits)
+    continuation = await Continuation.of(target, id_or_prefix)
+    options = continuation.kept | (options or {})
+    preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
     preview = await with_policy(target, preview)
     description = wording.continuation(
-        rest.operation["id"], options, in_fleet="databases" in preview
+        continuation.operation["id"], options, in_fleet="databases" in preview
     )
     return preview | {"warnings": [description, *preview["warnings"]]}
 
 
-async def submit_rest(
+async def submit_continuation(
     target: Target, id_or_prefix: UUID | str, **options: Unpack[Options]
 ) -> Operation:
-    """Submit the continuation of an operation, and return it. `options` replace those it keeps.
+    """Submit the continuation of an operation, and return it. `options` override the old ones.
 
     Raises `NotFound`, `Conflict` if the change hasn't ended, and the errors of `submit`.
     """
-    rest = await Rest.of(target, id_or_prefix)
-    options = rest.kept | options
-    prepare = partial(rest.submission, options=options)
-    async with located(target, rest.first_id) as (_, databases):
+    continuation = await Continuation.of(target, id_or_prefix)
+    options = continuation.kept | options
+    prepare = partial(continuation.submission, options=options)
+    async with located(target, continuation.first_id) as (_, databases):
         return await submit_to(target, databases, prepare, options)
