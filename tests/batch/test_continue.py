@@ -128,7 +128,7 @@ async def test_continuation_of_an_approved_operation_needs_an_approval(conn, cli
 
 async def test_undo_of_either_operation_offers_the_other(conn, runner, begun, command, console):
     rest = await continued(conn, runner, begun)
-    assert f"rest of {str(begun['id'])[:8]}" in (await command("bulk list")).out
+    assert f"continues {str(begun['id'])[:8]}" in (await command("bulk list")).out
     for viewed, other in ((begun, rest), (rest, begun)):
         offer = f"awa bulk undo {other['id']}"
         assert offer in " ".join((await undoing.preview_undo(conn, viewed["id"]))["warnings"])

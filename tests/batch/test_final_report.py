@@ -93,7 +93,7 @@ async def test_offered_command_changes_the_remaining_jobs(raced, conn, runner, a
 async def test_page_links_to_a_preview_of_the_remaining_jobs(raced, console):
     page = await console.get(f"/operations/{raced['id']}")
     assert ("order" in page.text, "hunter22" in page.text) == (True, False)
-    (link,) = (a for a in page.all("a") if a.text.startswith("Cancel the rest"))
+    (link,) = (a for a in page.all("a") if a.text.startswith("Cancel the remaining jobs"))
     assert "Cancel 3 jobs" in (await console.follow(link.attributes["href"])).text
 
 

@@ -114,8 +114,8 @@ async def test_undo_warns_about_ordering_keys_only_if_a_job_has_one(conn, client
 @pytest.mark.parametrize(
     ("kind", "spec", "offer"),
     [
-        ("set_priority", {"priority": 1}, "To change the rest"),
-        ("cancel", {"reason": "outage"}, "To cancel the rest: awa bulk continue"),
+        ("set_priority", {"priority": 1}, "To change the remaining jobs"),
+        ("cancel", {"reason": "outage"}, "To cancel the remaining jobs: awa bulk continue"),
     ],
 )
 async def test_report_has_one_offer_and_no_json(conn, runner, command, *, kind, spec, offer):

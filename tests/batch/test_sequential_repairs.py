@@ -77,7 +77,7 @@ async def test_single_jobs_explain_the_halt_and_its_end(world):
         assert f"awa job retry {first}" in await shown(world, job)
     warnings = []
     await cancel_job(world.conn, first, warn=warnings.extend)
-    assert warnings == ["This releases 3 jobs waiting behind it, to run without it."]
+    assert warnings == ["This releases 3 jobs, which will run without the cancelled job."]
     assert await shown(world, last) is None
 
 

@@ -1,6 +1,7 @@
 """Operations are described in words, whatever their kind and state."""
 
 import re
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from awa.batch import kinds, wording
 from awa.batch.kinds import base
 from awa.batch.kinds.base import Kind
+from awa.batch.previewing import times
 
 MOVE = {"queue": "escalations"}
 MOVE_FIRST = {"queue": "escalations", "priority": 1}
@@ -76,3 +78,37 @@ def test_old_times_and_lists_are_formatted() -> None:
     assert wording.old_value("run_at", "2026-06-01T11:55:54.48+02:00") == "2026-06-01 09:55:54 UTC"
     assert wording.old_value("run_at", "infinity") == "infinity"
     assert wording.old_value("without_tags", ["slow", "acme"]) == "slow, acme"
+
+
+@pytest.mark.parametrize(
+    ("op_kind", "spec", "jobs", "expected"),
+    [
+        ("move_queue", MOVE, 0, "Moved 0 jobs to escalations in 2.0 s."),
+        ("set_priority", {"priority": 1}, 2, "Gave 2 jobs priority 1 in 2.0 s."),
+        ("retry", {}, 2, "Retried 2 jobs in 2.0 s."),
+        ("retry", {"max_attempts": 1}, 1, "Retried 1 job with at most 1 attempt. It took 2.0 s."),
+        ("rerun", {}, 1, "Copied 1 job to run again. It took 2.0 s."),
+    ],
+)
+def test_report_keeps_its_duration_apart_from_the_due_time(
+    op_kind: str, spec: Any, jobs: int, expected: str
+) -> None:
+    started_at = datetime(2026, 6, 1, tzinfo=UTC)
+    row = {
+        "op_kind": op_kind,
+        "spec": spec,
+        "state": "completed",
+        "processed": jobs,
+        "pending": 0,
+        "started_at": started_at,
+        "finalized_at": started_at + timedelta(seconds=2),
+    }
+    assert wording.report(row) == expected
+
+
+@pytest.mark.parametrize(
+    ("jobs", "expected"), [(1, "1 job when its wait ends"), (2, "2 jobs when their waits end")]
+)
+def test_waiting_workflows_are_due_when_their_waits_end(jobs: int, expected: str) -> None:
+    period = {"when": "waiting", "jobs": jobs, "first_at": None, "last_at": None}
+    assert times.in_words([period]) == expected

@@ -152,7 +152,7 @@ async def test_console_sends_a_payload_and_keeps_it_out_of_links(console, shop):
     await shop.started(shop.asking)
     fields = "signal.name=approved&signal.payload=%22s3cret%22"
     page = await console.get(f"/operations/new?q=kind:asking&op_kind=signal&{fields}&check=1")
-    assert "Signal 1 job with approved" in page.one(id="check").text
+    assert "Signal 1 job with “approved”" in page.one(id="check").text
     assert not [link for link in page.all("a") if "s3cret" in link.attributes.get("href", "")]
 
 

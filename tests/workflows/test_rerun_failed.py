@@ -205,4 +205,4 @@ async def test_console_reruns_failed_workflows_only_from_a_step(shop, console):
     url = "/operations/new?q=kind:flow+state:failed&op_kind=rerun&check=1"
     assert "required for failed workflows" in (await console.get(url)).text
     page = await console.get(f"{url}&rerun.from_step=invoice")
-    assert "Rerun 1 job as new jobs from the step invoice" in page.one(id="check").text
+    assert "Rerun 1 job from the step invoice" in page.one(id="check").text

@@ -13,6 +13,7 @@ from typing import Any, Final
 from awa.batch import kinds
 from awa.batch.erasing import remains
 from awa.batch.kinds.base import Kind, number_of_jobs
+from awa.batch.kinds.effects import Effect
 from awa.batch.operation import FINAL_OPERATION_STATES, changes_in_words
 from awa.batch.rows import Operation
 from awa.core.errors import ValidationError
@@ -40,26 +41,26 @@ _REASONS: Final = {
     "workflow_started": "a workflow that has started",
     "workflow_continued": "its workflow has gone on without it",
     "workflow_cancelled": "its workflow is cancelled",
-    "workflow_compensated": "its jobs of on_cancel were enqueued",
+    "workflow_compensated": "its on_cancel jobs were enqueued",
     "children_started": "a child that the retry revived has started",
     "workflow_child": "a child of a workflow",
     "children_open": "with children that haven't ended",
     "failure_caught": "caught a failure and went on",
     "step_not_found": "without that step",
-    "step_overlaps": "unknown what had ended before the step",
+    "step_overlaps": "its journal doesn't show what ended before the step",
     "not_a_workflow": "not known as a workflow",
     "too_many_signals": "with 10,000 signals already",
     "workflow_gone": "its workflow was deleted",
     "kept_job_ended": "the job to keep has failed or was cancelled",
     "no_longer_duplicate": "no longer a duplicate",
     "duplicate": "its work was left to another job",
-    "compensation": "a job of on_cancel",
+    "compensation": "an on_cancel job",
     "forgotten": "previous values unknown",
 }
 _DESTINATIONS: Final = {
     "set_kind": ("kind", "moved to the kind {to}"),
-    "retry_from_dlq": ("queue", "moved to the queue {to} and {rest}"),
-    "rerun": ("queue", "{rest}, which move to the queue {to}"),
+    "retry_from_dlq": ("queue", "moved to the queue {to} and {change}"),
+    "rerun": ("queue", "{change}, with each copy moved to the queue {to}"),
 }
 _FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}
 
@@ -94,19 +95,19 @@ def report(operation: Operation) -> str:
         spec = kinds.parse(operation["op_kind"], operation["spec"])
     except ValidationError:
         return f"{headline(operation)}."
-    verb = "Gave" if spec.verbs[2] == "given" else spec.verbs[2].capitalize()
     jobs = number_of_jobs(changed)
     if operation["pending"]:
         jobs = f"{changed:,} of {number_of_jobs(operation['total_matched'])}"
-    sentence = f"{verb} {jobs} {spec.target()}".rstrip()
+    sentence = spec.report(jobs)
     if operation["state"] != "completed" or began is None or ended is None:
-        return (
-            f"{sentence} before it {'failed' if operation['state'] == 'failed' else 'was stopped'}."
-        )
+        ending = "failed" if operation["state"] == "failed" else "was stopped"
+        return f"{sentence} before it {ending}."
     seconds = (ended - began).total_seconds()
-    return (
-        f"{sentence} in {f'{max(seconds, 0.1):.1f} s' if seconds < 10 else format_span(seconds)}."
-    )
+    duration = f"{max(seconds, 0.1):.1f} s" if seconds < 10 else format_span(seconds)
+    if spec.effect & (Effect.RERUNS | Effect.TIMES) and not sentence.endswith(jobs):
+        # After words such as "to run again", "in 2 s" would read as the jobs' due time.
+        return f"{sentence}. It took {duration}."
+    return f"{sentence} in {duration}."
 
 
 def not_changed(operation: Operation) -> list[str]:
@@ -152,8 +153,8 @@ def prediction(op_kind: str, spec: Mapping[str, Any]) -> str:
     field, sentence = _DESTINATIONS[op_kind]
     if spec.get(field) is None:
         return result(op_kind, spec)
-    rest = result(op_kind, {name: value for name, value in spec.items() if name != field})
-    return sentence.format(to=spec[field], rest=rest)
+    change = result(op_kind, {name: value for name, value in spec.items() if name != field})
+    return sentence.format(to=spec[field], change=change)
 
 
 def effects(spec: Kind, jobs: int) -> list[str]:
@@ -216,7 +217,7 @@ def paused_by(operation: Operation) -> str:
 def pace(operation: Operation) -> str:
     """Return the rate limit and the priority of an operation."""
     limit = operation["max_rows_per_second"]
-    rate = "no rate limit" if limit is None else f"at most {limit:,} jobs per second"
+    rate = "no rate limit" if limit is None else f"at most {number_of_jobs(limit)} per second"
     return f"{rate}, operation priority {operation['priority']}"
 
 
@@ -245,7 +246,7 @@ def selection(operation: Operation) -> str:
         changed = f"changed by operation {str(undone)[:8]}"
         return f"{words}, {changed}" if operation["filter"] else f"jobs {changed}"
     continued = operation.get("continues")
-    return f"the rest of operation {str(continued)[:8]}: {words}" if continued else words
+    return f"the remaining jobs of operation {str(continued)[:8]}: {words}" if continued else words
 
 
 def outcome_in_words(outcome: str) -> str:

@@ -102,7 +102,7 @@ async def test_command_for_dead_letters_keeps_the_search(world, printed, follow)
     await follow(text, "the dead letters:", source="batch/cli/letters.py", changes=letters)
 
 
-@pytest.mark.parametrize(("lead", "nth"), [("To undo it", 0), ("the rest", 1)])
+@pytest.mark.parametrize(("lead", "nth"), [("To undo it", 0), ("the remaining jobs", 1)])
 async def test_result_suggests_commands_in_the_database_of_the_url(
     *, conn, runner, printed, follow, database_url, second_url, monkeypatch, lead, nth
 ):
@@ -167,7 +167,9 @@ async def test_missing_part_is_submitted_with_the_same_search(two, printed, foll
     with two.down("us"):
         text = await printed("bulk cancel queue:email --yes")
     await follow.finish_operations()
-    await follow(text, "To submit the rest", source="batch/cli/render.py", changes=[missed])
+    await follow(
+        text, "To submit the missing parts", source="batch/cli/render.py", changes=[missed]
+    )
 
 
 async def test_unfreezing_stays_in_the_chosen_database(two, printed, follow):

@@ -198,9 +198,7 @@ def _pace(body: OperationChange) -> dict[str, Any]:
     changed_fields = body.model_fields_set & {"max_rows_per_second"}
     changed_fields |= {"priority"} if body.priority is not None else set()
     if not changed_fields and body.state is None:
-        raise invalid_field(
-            "state", "is required where neither max_rows_per_second nor priority is"
-        )
+        raise invalid_field("state", "is required unless you pass max_rows_per_second or priority")
     if changed_fields and body.state == "cancelling":
         raise invalid_field(min(changed_fields), "can't be combined with a cancellation")
     return (
@@ -246,7 +244,7 @@ _AS_BEFORE = ContinueRequest()
 @router.post(
     "/{id}/continue/preview",
     name="preview_of_rest",  # generated clients depend on the OpenAPI ID that this name gives
-    summary="Preview the rest",
+    summary="Preview a continuation",
     response_model=Preview,
     responses=problems(404, 409, 413),
 )
@@ -270,10 +268,10 @@ async def preview_of_continuation(request: Request, id: OperationId) -> rows.Pre
 async def continue_operation(
     request: Request, id: OperationId, body: Annotated[ContinueRequest, Body()] = _AS_BEFORE
 ) -> rows.Operation:
-    """Submit an operation for the jobs that an ended one has left. `continues` is its id.
+    """Submit an operation for the remaining jobs of an ended operation, whose ID is `continues`.
 
     It keeps the filter, spec, reason, rate, priority and gates. Returns 409 if the operation or its
-    rest is still active.
+    continuation is still active.
     """
     async with target_of(request, Use.CHANGE) as target:
         await check_may_continue(request, target, id)

@@ -84,7 +84,7 @@ def policy(
         typer.Option(
             "--trust-role",
             metavar="ROLE",
-            help="A database role that may name its callers: that of awa serve.",
+            help="A database role that may act for named callers, such as the role of awa serve.",
         ),
     ] = None,
     off: Annotated[bool, typer.Option("--off", help="Require no approvals.")] = False,

@@ -109,7 +109,7 @@ class SpecOption:
             case "object" if any(
                 _MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(option_value)
             ):
-                problem = f"{name} can set one argument to a text with a comma, or several"
+                problem = f"{name} is ambiguous: the comma may be in a value, or between arguments"
                 hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
                 raise wrong(name, problem, hint)
             case "array" | "names" | "object":

@@ -74,7 +74,7 @@ def change(
 
 @in_session
 async def stop(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
-    """Stop an operation for good, after its current chunk.
+    """Stop an operation permanently, after its current chunk.
 
     Its state becomes cancelled. Changed jobs stay changed, unless you undo it.
     """

@@ -45,7 +45,9 @@ FilterJson = Annotated[
 ]
 AlsoRan = Annotated[
     bool,
-    typer.Option("--also-ran", help="After a move, also return jobs that have run and wait again."),
+    typer.Option(
+        "--also-ran", help="After a move, also return jobs that ran and are waiting again."
+    ),
 ]
 
 
@@ -57,7 +59,7 @@ def continue_operation(
     only_preview: OnlyPreview = False,
     flags: SubmitFlags,
 ) -> None:
-    """Continue an ended operation with the jobs that it has left.
+    """Continue an ended operation with its remaining jobs.
 
     It keeps the search, reason, rate, priority and gates, unless an option replaces them.
     """

@@ -104,7 +104,7 @@ def _search(row: Operation) -> str:
     if undone := row.get("undo_of"):
         text = f"operation {short(undone)}" + (f": {text}" if row["filter"] else "")
     elif continued := row.get("continues"):
-        text = f"rest of {short(continued)}: {text}"
+        text = f"continues {short(continued)}: {text}"
     return text if len(text) <= SEARCH_MAX_CHARS else text[: SEARCH_MAX_CHARS - 1] + "…"
 
 
@@ -271,7 +271,9 @@ def missing_lines(row: Operation) -> list[Text]:
     if stopped(row) in ("cancelled", "undone"):
         return [Text(f"Not submitted to {', '.join(row['missing'])}, so nothing changed there.")]
     return [
-        Text(f"Not submitted to {', '.join(row['missing'])}. To submit the rest:", "yellow"),
+        Text(
+            f"Not submitted to {', '.join(row['missing'])}. To submit the missing parts:", "yellow"
+        ),
         Text(f"awa bulk submit-missing {row['id']}"),
     ]
 

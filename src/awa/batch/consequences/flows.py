@@ -49,7 +49,7 @@ _CHILD_REFUSED: Final[Cell] = tuple(
     )
 )
 _COMPENSATED: Final = Case(
-    "This skips {jobs} whose jobs of awa.on_cancel have been enqueued.",
+    "This skips {jobs} whose awa.on_cancel jobs have been enqueued.",
     "$tie AND j.state = 'cancelled' AND awa.compensated(ARRAY[j.id]) <> '{}'",
     skips="workflow_compensated",
     is_checked_by_kind=True,

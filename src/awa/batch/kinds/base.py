@@ -143,7 +143,7 @@ class Kind(BaseModel):
     """If false, every confirmation warns about it, and by default it needs the role admin."""
     erases_records: ClassVar[bool] = False
     """True if it also removes what is stored about the jobs, even if they no longer exist."""
-    undo_summary: ClassVar[str] = "Restores all jobs that have not changed since."
+    undo_summary: ClassVar[str] = "An undo restores the jobs that haven't changed since."
     undo_sql: ClassVar[str] = "undo"
     """The name of the statement that restores the jobs."""
     undo_source: ClassVar[JobSource] = UNDONE
@@ -259,6 +259,11 @@ class Kind(BaseModel):
     def result(self) -> str:
         """Return what becomes of the jobs: "moved to escalations"."""
         return f"{self.verbs[2]} {self.target()}".rstrip()
+
+    def report(self, jobs: str) -> str:
+        """Return what was done to `jobs`: "Moved 3 of 5 jobs to escalations"."""
+        verb = "Gave" if self.verbs[2] == "given" else self.verbs[2].capitalize()
+        return f"{verb} {jobs} {self.target()}".rstrip()
 
     @classmethod
     def spec_fields(cls) -> dict[str, FieldInfo]:

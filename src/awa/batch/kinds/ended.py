@@ -145,8 +145,8 @@ class Discard(EndedKind):
     for_dead_letters: ClassVar[str | None] = "purge_dlq"
     descendants = "cancelled"
     relatives: ClassVar[Sentences] = {
-        "open": "Unless they are running, {open} of the selected workflows will be cancelled for "
-        "good, with their own descendants.",
+        "open": "Unless they are running, {open} of the selected workflows will be cancelled "
+        "permanently, with their own descendants.",
     }
 
     def params(self) -> dict[str, Any]:

@@ -29,7 +29,7 @@ from awa.core.pydantic_errors import checked_by
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
 from awa.core.states import TERMINAL_STATES, JobState
-from awa.core.units.formatting import quantity
+from awa.core.units.formatting import format_span, quantity
 from awa.toolkit import hints
 
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
@@ -75,10 +75,10 @@ class Rerun(Kind):
     on_request: ClassVar[Mapping[JobState, str]] = {JobState.FAILED: "from_step"}
     source = COMPLETED
     undo_source = UNDONE_COPIES
-    undo_summary = "Cancels the new jobs that haven't started."
+    undo_summary = "An undo cancels the new jobs that haven't started."
     undo_sql = "undo_rerun"
     undo_verb = ("Cancel", "Cancelling", "cancelled")
-    undo_target = "of a rerun"
+    undo_target = "to undo a rerun"
     undo_acts_as = "cancel"
     has_noops = can_hold = undo_moves_jobs = False
     expects_conflicts = True
@@ -168,10 +168,22 @@ class Rerun(Kind):
         )
 
     def target(self) -> str:
-        queue = f" in {self.queue}" if self.queue else ""
-        priority = f" with priority {self.priority}" if self.priority else ""
-        step = f" from the step {self.from_step}" if self.from_step else ""
-        return f"as new jobs{step}{queue}{priority}{spread_words(self.spread_seconds)}"
+        details = []
+        if self.from_step:
+            details.append(f"from the step {self.from_step}")
+        if self.queue:
+            details.append(f"in the queue {self.queue}")
+        if self.priority:
+            details.append(f"with priority {self.priority}")
+        if self.spread_seconds and not details:
+            return f"over a period of {format_span(self.spread_seconds)}"
+        return " ".join(details) + spread_words(self.spread_seconds)
+
+    def result(self) -> str:
+        return f"copied to run again {self.target()}".rstrip()
+
+    def report(self, jobs: str) -> str:
+        return f"Copied {jobs} to run again {self.target()}".rstrip()
 
 
 def _about_steps(steps: list[Row]) -> list[str]:

@@ -19,7 +19,7 @@ from awa.batch.kinds.effects import SPREAD, Effect, values
 from awa.batch.kinds.sources import RETRIABLE, RETRIABLE_OR_AVAILABLE, JobSource
 from awa.core.query.finding import variants
 from awa.core.states import JobState
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import format_span, quantity
 
 
 async def retry_warnings(read: Read) -> list[str]:
@@ -102,7 +102,9 @@ class Retry(Kind):
         return await retry_warnings(read)
 
     def target(self) -> str:
-        limit = "" if self.max_attempts is None else f"with at most {self.max_attempts} attempts"
+        limit = ""
+        if self.max_attempts is not None:
+            limit = f"with at most {quantity(self.max_attempts, 'attempt')}"
         if self.spread_seconds and not limit:
             return f"over a period of {format_span(self.spread_seconds)}"
         return limit + spread_words(self.spread_seconds)

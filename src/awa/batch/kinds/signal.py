@@ -73,7 +73,7 @@ class Signal(Kind):
         return {"signal": self.signal, "payload": Jsonb(self.payload)}
 
     def target(self) -> str:
-        return f"with {self.signal}"
+        return f"with “{self.signal}”"
 
     async def findings(self, read: Read) -> list[str]:
         (row,) = await read("kinds/signal_receivers")

@@ -128,7 +128,7 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
     if preview.get("op_kind") == UNDO:
         for reason, jobs in sorted(ineligible.items()):
             ends = " The report counts each as an error." if reason == "unique_conflict" else ""
-            yield f"{quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
+            yield f"Can't restore {quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
         only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
         yield next(only, f"Because of their state: {other_states.in_words(ineligible)}.")

@@ -13,7 +13,7 @@ _WORDS: Final = {
     "running": "running",
     "now": "now",
     "later": "in {}",
-    "waiting": "when woken",
+    "waiting": "jobs when their waits end",
     ENDED: "({} ago)",
 }
 
@@ -67,6 +67,8 @@ def in_words(periods: Iterable[Period]) -> str:
 
 
 def _when(period: Period) -> str:
+    if period["when"] == "waiting" and period["jobs"] == 1:
+        return "job when its wait ends"
     first, last = period["first_at"], period["last_at"]
     if first is None or last is None:
         return _WORDS[period["when"]]

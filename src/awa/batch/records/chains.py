@@ -29,7 +29,7 @@ class OperationChain:
             return None
         shares = ", ".join(f"{step['processed']:,} by {short(step['id'])}" for step in self.steps)
         jobs = quantity(parts.total(self.steps, "processed"))
-        return f"The operation and its rest have changed {jobs}: {shares}."
+        return f"The operations of this chain have changed {jobs}: {shares}."
 
     def offer(self, operation: Operation) -> str | None:
         """Return the title of a continuation, unless the operation has one or was undone."""
@@ -109,7 +109,7 @@ class OperationChain:
         jobs -= undo["skipped"] + undo["errored"]
         if jobs > 0:
             unrestored = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
-            text = f"The undo leaves {unrestored} as changed."
+            text = f"The undo didn't restore {unrestored}."
             if not is_whole:  # the later steps have to wait for the rest of this one
                 again = Offer("see which can be restored", undone, scope, is_preview=True)
                 return [*advice, Advice(text, again)]

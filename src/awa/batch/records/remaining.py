@@ -163,10 +163,10 @@ def sentences(operation: Operation) -> list[str]:
 
 
 def offer(operation: Operation) -> str | None:
-    """Return the title of a continuation, such as "Retry the rest", if it has jobs to change."""
+    """Return the title of a continuation, such as "Retry the remaining jobs", if any remain."""
     kind = KINDS.get(operation["op_kind"])
     never_began = operation.get("continues") and operation["started_at"] is None
     has_remaining = operation.get("remaining") or (never_began and operation["finalized_at"])
     if kind is None or not has_remaining or operation.get("undos"):
         return None
-    return f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the rest"
+    return f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the remaining jobs"

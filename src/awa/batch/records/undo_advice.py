@@ -52,13 +52,13 @@ class UndoScope:
             text = f"The undo leaves {quantity(jobs, 'running job')} in the new queue."
         else:
             text = (
-                f"The undo leaves {quantity(jobs)} in the new queue, because of an attempt or a "
-                "change since the move."
+                f"The undo leaves {quantity(jobs)} in the new queue. It skips any job that has "
+                "started or changed since the move."
             )
         if not is_whole:
             return [Advice(text)]
         scope = replace(self, also_ran=True)
-        return [Advice(text, Offer("return those that wait again", spec["operation_id"], scope))]
+        return [Advice(text, Offer("move back the waiting jobs", spec["operation_id"], scope))]
 
 
 @dataclass(frozen=True, slots=True)

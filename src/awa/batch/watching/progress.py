@@ -12,6 +12,7 @@ from uuid import UUID
 
 from awa.batch import service, wording
 from awa.batch.gates import approval, trial
+from awa.batch.kinds import number_of_jobs
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
@@ -202,7 +203,7 @@ def _held(
         return _waits(operation)
     limit, paced_until = operation.get("max_rows_per_second"), operation.get("paced_until")
     if limit and paced_until is not None and paced_until > now:
-        return f"Limited to {limit:,} jobs per second, as requested."
+        return f"Limited to {number_of_jobs(limit)} per second, as requested."
     silent_s = (now - operation["updated_at"]).total_seconds()
     if silent_s > SILENT_AFTER_S and state is not OperationState.CANCELLING:
         return turn or f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
