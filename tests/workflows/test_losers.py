@@ -138,6 +138,33 @@ async def test_refund_waits_for_a_loser_while_another_branch_runs_a_step(
     assert bank.effects == ["charge", "refund"]
 
 
+@pytest.mark.long
+async def test_refund_waits_for_a_timed_out_child_after_another_branch_has_continued(client):
+    bank = Bank(client, "task")
+
+    async def pay():
+        async with asyncio.timeout(600):
+            await bank.charge.run()
+
+    async def remind():
+        await awa.sleep(630)
+        await awa.patched("reminder")  # adds to the journal between the timeout and the refund
+
+    @client.workflow(queue="flows")
+    async def order():
+        await awa.gather(pay(), remind(), return_exceptions=True)
+        await awa.step(bank.effects.append, "refund")
+
+    bank.flow = order
+    try:
+        await bank.charging()
+        assert not await bank.has_refunded(later(minutes=11))
+    finally:
+        bank.may_end.set()
+    await eventually(bank.has_refunded)
+    assert bank.effects == ["charge", "refund"]
+
+
 class Bank:
     """A workflow that refunds if its charge fails. The charge runs until `may_end` is set."""
 

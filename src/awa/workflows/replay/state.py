@@ -357,7 +357,6 @@ class Replay:
         if not entry.is_kept and not entry.key.endswith(OUTCOME):
             self.check_room(entry.key)
         self.journal.entries[entry.key] = self.new[entry.key] = entry
-        self.may_have_losers = False  # also those of earlier replays
         self.has_added = True
         if (entry.child_count or 0) > 1:
             self._index(entry)
