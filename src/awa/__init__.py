@@ -18,7 +18,8 @@ Call `help()` on these names to learn more:
 - Handle errors: `AwaError`.
 
 The examples in these docstrings use top-level `await`, so try them in `python -m asyncio`. They
-assume `import awa` and a `client` like the one below.
+assume `import awa` and a `client` like the one below. If you have no PostgreSQL server, the command
+`awa dev` starts an embedded server with example jobs, and prints its URL.
 
 Example:
     >>> import awa

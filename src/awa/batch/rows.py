@@ -247,7 +247,8 @@ class Item(Result):
         operation_id: The operation ID.
         job_id: The job ID.
         state: "pending", "processed", "skipped" or "errored".
-        reason: The reason for that outcome, such as "changed", "claimed" or "unique_conflict".
+        reason: The reason for that outcome, such as "claimed" or "unique_conflict". It is None if
+            the job was changed.
         error: The error message, if the change failed.
         processed_at: When the operation reached the job.
         before: The job's values before the change.

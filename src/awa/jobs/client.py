@@ -273,7 +273,8 @@ class JobMethods(ClientBase):
 
         Yields:
             An `awa.Transaction`. Use its methods inside the block, because `client.insert` doesn't
-            take part in the transaction.
+            take part in the transaction. To enqueue a task in it, call
+            `task.options(connection=transaction).enqueue(…)`.
 
         Example:
             >>> async with client.transaction() as transaction:
