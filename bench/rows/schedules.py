@@ -40,7 +40,7 @@ LINES = (
     ),
     Line("schedules-due", "schedules", "100,000 schedules are due"),
     Line("schedules-once", "schedules", "ticks lost or repeated by a killed leader", (at_most(0),)),
-    Line("schedules-duties", "schedules", "lateness of a delayed job meanwhile"),
+    Line("schedules-maintenance", "schedules", "lateness of a delayed job meanwhile"),
     Line(
         "schedules-pause",
         "schedules",
@@ -189,7 +189,7 @@ def _all_due(testbed: Testbed, url: str, count: int, leader_pid: int) -> dict[st
     return {
         "schedules-due": Figure(rate, "jobs/s"),
         "schedules-once": Figure(count - customers + jobs - customers, ""),
-        "schedules-duties": Figure((ready_at - run_at).total_seconds() * 1000, "ms"),
+        "schedules-maintenance": Figure((ready_at - run_at).total_seconds() * 1000, "ms"),
     }
 
 

@@ -1,2 +1,2 @@
--- The jobs that have failed for good.
+-- The jobs that have failed permanently.
 select count(*) from awa.finished_jobs where state = 'failed'

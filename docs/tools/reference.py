@@ -22,7 +22,7 @@ from fastapi.routing import APIRoute
 import awa
 from awa.apps.commands import older
 from awa.apps.commands.main import app
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.server.app import create_app
 from awa.batch.consequences.change import cases_of
 from awa.batch.kinds import KINDS, Undo
@@ -267,9 +267,9 @@ def metrics(_full: bool) -> str:
 
 
 def maintenance(_full: bool) -> str:
-    """Return the duties of the maintenance leader with their intervals."""
+    """Return the maintenance tasks of the maintenance leader with their intervals."""
     return wrapped(
-        ", ".join(f"`{one.name}` ({one.interval_s:g})" for one in duties(awa.Settings()))
+        ", ".join(f"`{one.name}` ({one.interval_s:g})" for one in maintenance_tasks(awa.Settings()))
     )
 
 

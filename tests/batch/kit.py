@@ -18,8 +18,8 @@ from awa.batch.undoing.undo import undo
 from awa.core.db.pool import Pool, make_pool
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.engine.maintaining import leases
-from awa.core.engine.maintaining.duties import promote as promote_due
 from awa.core.engine.maintaining.leases import LEASE_NAME, LeaseGuard
+from awa.core.engine.maintaining.maintenance_tasks import promote as promote_due
 from awa.core.engine.working.claim import ClaimedJob, claim
 from awa.core.settings import Settings
 from tests.fixtures.engine import new_job

@@ -7,6 +7,4 @@ from awa.core.query.filter import JobFilter
 def test_summary_says_that_the_jobs_of_a_value_cannot_be_changed() -> None:
     given = JobFilter.parse({"args_in": {"path": "order", "values": ["7"]}})
     report = {"path": "order", "no_job": [], "not_eligible": ["7"], "unchecked": []}
-    assert lists.summary(given, report) == [
-        "This operation can't change the jobs for 1 value: 7."
-    ]
+    assert lists.summary(given, report) == ["This operation can't change the jobs for 1 value: 7."]

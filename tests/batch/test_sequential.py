@@ -6,7 +6,7 @@ import pytest
 import awa
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.dead_letters import service as dead_letters
 from awa.jobs.change import cancel_job
 from awa.testing import drain
@@ -22,7 +22,7 @@ def said(seen):
 @pytest.mark.parametrize("repair", ["retry", "cancel", "discard", "erase"])
 async def test_failed_job_halts_its_key_until_it_is_repaired(world, runner, repair):
     first, second, *_ = await halt(world)
-    assert await duties.retain_finished(world.conn, keep_s=0, completed_keep_s=0) == 0
+    assert await maintenance_tasks.retain_finished(world.conn, keep_s=0, completed_keep_s=0) == 0
     assert (await world.admit(), await world.claim_ids()) == (0, [])
     if repair == "cancel":
         assert (await cancel_job(world.conn, first)).state == "cancelled"

@@ -118,14 +118,16 @@ async def test_two_ending_attempts_admit_a_waiting_job_once(stage: Stage) -> Non
     await settled(stage, producer, left=[job], limit=2)
 
 
-async def test_admission_duty_and_an_enqueue_admit_a_waiting_job_once(stage: Stage) -> None:
+async def test_admission_maintenance_task_and_an_enqueue_admit_a_waiting_job_once(
+    stage: Stage,
+) -> None:
     """No job has a place at that time, as after a rollback."""
-    duty, producer = await stage.actors(2)
-    async with duty.rolled_back():
+    maintenance_task, producer = await stage.actors(2)
+    async with maintenance_task.rolled_back():
         for _ in range(3):
-            await duty.enqueue_keyed(limit=3)
+            await maintenance_task.enqueue_keyed(limit=3)
         (parked,) = await producer.enqueue_keyed(limit=3)
-    async with duty.stopped_at("admit.after_parked", duty.admit()):
+    async with maintenance_task.stopped_at("admit.after_parked", maintenance_task.admit()):
         (late,) = await producer.enqueue_keyed(limit=3)
     assert await stage.fetch(PLACES) == (2, 2, 0)
     await settled(stage, producer, left=[parked, late], limit=3)

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from awa.core.db import run
-from awa.core.engine.maintaining.duties import record_on_failed_kinds, take_pending_hooks
+from awa.core.engine.maintaining.maintenance_tasks import record_on_failed_kinds, take_pending_hooks
 from awa.jobs import read
 from tests.concurrency.stage import Actor, Stage
 

@@ -1,6 +1,6 @@
 """An attempt ends once: finish against finish, rescue, cancel and heartbeat, in both orders."""
 
-from awa.core.engine.maintaining.duties import record_on_failed_kinds, take_pending_hooks
+from awa.core.engine.maintaining.maintenance_tasks import record_on_failed_kinds, take_pending_hooks
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import complete
 from tests.concurrency.stage import Actor, Stage

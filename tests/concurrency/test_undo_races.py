@@ -53,7 +53,7 @@ async def ended(leader: Leader, begun: Row) -> Any:
 
 
 async def purge(actor: Actor) -> int:
-    """Run the retention duty long after everything has ended."""
+    """Run the retention maintenance task long after everything has ended."""
     return await retention.delete_expired(actor.conn, await actor.now(later_s=86_400.0 * 365))
 
 
@@ -171,18 +171,16 @@ async def test_undo_skips_a_job_that_has_been_attempted_since(stage: Stage) -> N
 
 async def test_undo_restores_a_job_that_is_promoted_meanwhile(stage: Stage) -> None:
     async with leading(stage) as leader:
-        leader_of_duties = await stage.actor()
-        (job,) = await leader_of_duties.enqueue(run_at=await leader_of_duties.now(later_s=3600))
+        maintainer = await stage.actor()
+        (job,) = await maintainer.enqueue(run_at=await maintainer.now(later_s=3600))
         begun = await listed(leader, await moved(leader, [job]))
-        later = await leader_of_duties.now(later_s=3601)
-        promotion = leader_of_duties.stopped_at(
-            "promote.after_locks", leader_of_duties.promote(now=later)
-        )
+        later = await maintainer.now(later_s=3601)
+        promotion = maintainer.stopped_at("promote.after_locks", maintainer.promote(now=later))
         async with promotion:
             assert await leader.runner.step()
             assert (await leader.sums(begun))["pending"] == 1
         assert await ended(leader, begun) == {"processed": {"changed": 1}}
-        await served_once(job, leader_of_duties, queues=("esc", "default"))
+        await served_once(job, maintainer, queues=("esc", "default"))
     await stage.audit()
 
 

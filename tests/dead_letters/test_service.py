@@ -4,13 +4,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from awa.core.engine.maintaining.duties import retain_finished
+from awa.core.engine.maintaining.maintenance_tasks import retain_finished
 from awa.core.errors import Conflict, NotFound, ValidationError
 from awa.dead_letters import service as dead_letters
 from awa.dead_letters.service import DeadLetterFilter
 from tests.batch.kit import letter_ids
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import Connection, World
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.refusals import details
 
 
@@ -171,7 +171,7 @@ async def test_dead_letters_have_their_own_retention(world: World) -> None:
     assert await letter_ids(world.conn) == [dead]
     with pytest.raises(NotFound):
         await dead_letters.retry_one(world.conn, plain)
-    retain = duty("dlq-retention", dlq_retention_days=11)
+    retain = maintenance_task("dlq-retention", dlq_retention_days=11)
     assert await retain(world.conn, now=late) == 0
     assert await retain(world.conn, now=await world.now(later_s=12 * 86_400)) == 1
     assert await world.audit() == {}

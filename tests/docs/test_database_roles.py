@@ -9,11 +9,11 @@ import pytest
 
 import awa
 from awa.core.db import catalog, run
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from tests.conftest import STORAGE
 from tests.docs.roles import GUIDE, PURPOSES, as_role, url_as
 from tests.fixtures.commands import Awa
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.refusals import details
 from tests.fixtures.waiting import eventually
 from tests.upgrades.releases import PROGRAM, newer
@@ -155,7 +155,7 @@ def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:
 
 async def test_runtime_can_delete_expired_sessions(granted: str) -> None:
     async with as_role(granted, "jobs_runtime") as client, client.connection() as conn:
-        assert await duty("session-retention")(conn) == 0
+        assert await maintenance_task("session-retention")(conn) == 0
 
 
 def test_producer_has_no_rights_on_any_table(granted: str) -> None:
@@ -295,10 +295,16 @@ async def test_runtime_can_run_jobs_and_maintenance(granted: str) -> None:
         await client.retry(jobs[1].id)
         later = datetime.now(UTC) + timedelta(days=30)
         async with client.connection() as conn:
-            before = await duties.ring_state(conn)
-            assert await duties.rotate(conn, max_age_s=1, max_bytes=1, now=later) == "rotated"
+            before = await maintenance_tasks.ring_state(conn)
+            assert (
+                await maintenance_tasks.rotate(conn, max_age_s=1, max_bytes=1, now=later)
+                == "rotated"
+            )
             slot = before["current_slot"]
-            steps = [await duties.prune_slot(conn, slot, keep_s=1, now=later) for _ in range(3)]
+            steps = [
+                await maintenance_tasks.prune_slot(conn, slot, keep_s=1, now=later)
+                for _ in range(3)
+            ]
             assert steps == ["more", "more", "pruned"]
 
 

@@ -5,7 +5,7 @@ from uuid import UUID
 
 from psycopg import AsyncClientCursor, AsyncConnection
 
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
 from awa.core.settings import Settings
@@ -42,8 +42,8 @@ async def _write(conn: Connection, script: str, **params: object) -> None:
 
 async def _catch_up(conn: Connection) -> None:
     """Do the work that a leader would have done while the history was written."""
-    for duty in duties(Settings(runtime_stale_s=3600)):
-        count = duty.bound
-        while count >= duty.bound:
+    for maintenance_task in maintenance_tasks(Settings(runtime_stale_s=3600)):
+        count = maintenance_task.bound
+        while count >= maintenance_task.bound:
             async with conn.transaction():
-                count = await duty.run_once(conn, now=None)
+                count = await maintenance_task.run_once(conn, now=None)

@@ -4,12 +4,12 @@ from itertools import combinations
 
 import pytest
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.monitoring import api as monitoring
 from awa.monitoring.figures import finished
 from tests.fixtures.api import local_app
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 DAY_S = 86_400
 ERROR = {"error": "refused"}
@@ -41,24 +41,31 @@ async def test_used_lanes_are_the_given_ones_that_have_rows(world):
 async def test_aged_lane_gets_its_priority_back_after_its_last_row_is_gone(world):
     await world.fetch("SELECT awa.lane_for('former', 3, 0)")
     await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
-    assert await duties.age_lanes(world.conn, step_s=60) == 1
+    assert await maintenance_tasks.age_lanes(world.conn, step_s=60) == 1
     assert await world.fetch("SELECT effective_priority FROM awa.lanes") == (3,)
 
 
 async def test_former_dead_letter_expires_like_other_failed_jobs(world, client, monkeypatch):
-    monkeypatch.setattr(duties, "DELETE_MAX_JOBS", 1)
+    monkeypatch.setattr(maintenance_tasks, "DELETE_MAX_JOBS", 1)
     await client.set_dlq("default", True)
     letter, retried = await fail(world, 2)
     expired = await world.now(later_s=31 * DAY_S)
-    assert [await duty("job-retention")(world.conn, now=expired) for _ in range(3)] == [1, 1, 0]
+    assert [await maintenance_task("job-retention")(world.conn, now=expired) for _ in range(3)] == [
+        1,
+        1,
+        0,
+    ]
     assert set(await world.audit()) == {letter, retried}
 
     await client.set_dlq("default", False)
     await world.retry([retried])
     await world.finish(await world.claim(), "failed", error=ERROR)
-    assert await duty("job-retention")(world.conn, now=expired) == 1
+    assert await maintenance_task("job-retention")(world.conn, now=expired) == 1
     assert set(await world.audit()) == {letter}
-    assert await duty("dlq-retention")(world.conn, now=await world.now(later_s=91 * DAY_S)) == 1
+    assert (
+        await maintenance_task("dlq-retention")(world.conn, now=await world.now(later_s=91 * DAY_S))
+        == 1
+    )
 
 
 @pytest.mark.lanes

@@ -14,7 +14,7 @@ import pytest
 from psycopg import AsyncConnection
 
 import awa
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.core.db import run
 from awa.core.db.pool import Pool, make_pool
 from awa.core.engine.working import runtimes
@@ -36,8 +36,8 @@ EXCEPTIONS = {
 }
 # Limits that the small history has to reach, as that of a real installation does.
 LIMITS = {
-    "awa.core.engine.maintaining.statistics_duty.OVERLAP_BLOCKS": 1,
-    "awa.workflows.duties.ORPHANS_MAX_IDS": 20,
+    "awa.core.engine.maintaining.statistics_task.OVERLAP_BLOCKS": 1,
+    "awa.workflows.maintenance_tasks.ORPHANS_MAX_IDS": 20,
 }
 SETTINGS = awa.Settings(runtime_stale_s=3600)
 
@@ -57,7 +57,7 @@ async def test_routine_work_does_not_grow_with_history(histories, databases, mon
         monkeypatch.setattr(name, limit)
     # test_bounds.py checks how often an open overview counts finished jobs.
     monkeypatch.setattr("awa.monitoring.figures.finished.monotonic", lambda: 0.0)
-    monkeypatch.setattr("awa.core.engine.maintaining.statistics_duty.LAG_S", 0.0)
+    monkeypatch.setattr("awa.core.engine.maintaining.statistics_task.LAG_S", 0.0)
     with databases.copy_of(histories[0]) as url:
         small = await reads_of_routine_work(url, plans)
     with databases.copy_of(histories[1]) as url:
@@ -122,7 +122,7 @@ async def run_jobs(meter: Meter, world: World) -> None:
 
 
 async def leave_work_for_the_leader(world: World, url: str) -> None:
-    """Cause the events without which duties return at once."""
+    """Cause the events without which maintenance tasks return at once."""
     await world.expire((await world.waiting())[1])
     await world.enqueue()
     await world.heartbeat(await world.claim(deadline_s=0.001))
@@ -148,17 +148,17 @@ async def leave_work_for_the_leader(world: World, url: str) -> None:
 
 
 async def run_maintenance(meter: Meter, world: World, name: str, now: datetime | None) -> None:
-    """Run a round of the leader in which every duty is due."""
+    """Run a round of the leader in which every maintenance task is due."""
     conn = world.conn
     with meter.step(f"{name} round"):
         params = {"stale_after_s": 3600, "check_s": 5, "keep_rules_s": 86_400, "undo_s": 600}
         await run.row(conn, "maintenance/agenda", params)
     # The statistics skip their work after a long pause, such as the time since the setup.
     await conn.execute("UPDATE awa.activity_state SET until = now() - interval '1 minute'")
-    for duty in duties(SETTINGS):
-        with meter.step(f"{name} round, {duty.name}"):
+    for maintenance_task in maintenance_tasks(SETTINGS):
+        with meter.step(f"{name} round, {maintenance_task.name}"):
             async with conn.transaction():
-                await duty.run_once(conn, now=now)
+                await maintenance_task.run_once(conn, now=now)
 
 
 async def watch(meter: Meter, pool: Pool) -> None:

@@ -9,7 +9,7 @@ from uuid import uuid4
 
 import orjson
 
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.contrib.celery.effects import store_results
 from awa.core.engine.maintaining import leases
 from awa.core.engine.working import runtimes
@@ -22,7 +22,15 @@ from tests.incidents.simulated import EVENING
 from tests.rules import kit
 
 TICK_S = 10
-DUTIES = {"promotion", "workflows", "admission", "rules", "cron", "callback-time-outs", "activity"}
+MAINTENANCE_TASKS = {
+    "promotion",
+    "workflows",
+    "admission",
+    "rules",
+    "cron",
+    "callback-time-outs",
+    "activity",
+}
 STEP = "INSERT INTO awa.workflow_steps (workflow_id, type, key) VALUES (%s, 'step', %s)"
 
 
@@ -43,7 +51,11 @@ class Installation:
         self.ended = 0
         self.problems = {}
         """By title, when the diagnosis first had each problem. Notices and alerts follow it."""
-        self.duties = [duty for duty in duties(Settings()) if duty.name in DUTIES]
+        self.maintenance_tasks = [
+            maintenance_task
+            for maintenance_task in maintenance_tasks(Settings())
+            if maintenance_task.name in MAINTENANCE_TASKS
+        ]
 
     async def begin(self):
         await self.skip(0)
@@ -93,8 +105,8 @@ class Installation:
         await self.world.heartbeat()
         await leases.take(self.conn, "maintenance", self.world.runtime_id, ttl_s=15)
         await self.world.rescue()
-        for duty in self.duties:
-            await duty.run_once(self.conn)
+        for maintenance_task in self.maintenance_tasks:
+            await maintenance_task.run_once(self.conn)
 
     async def claim(self, worker):
         slots, queues = self.workers[worker]

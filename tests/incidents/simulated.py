@@ -1,6 +1,6 @@
 """Play a night on a simulated clock, so that it is quick and has the same result on any machine.
 
-The database is real, and so are the claims, the leader's duties, the diagnosis and the notices.
+The database is real, and so are the claims, the leader's maintenance tasks, the diagnosis and the notices.
 Only the two workers are simulated. They share one session, whose setting `night.now` is the time.
 """
 
@@ -11,7 +11,7 @@ from uuid import uuid4
 import orjson
 import psycopg
 
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.worker.attempts.attempt import AttemptResult
 from awa.apps.worker.attempts.expiry import Expired
 from awa.apps.worker.running.execution import decide
@@ -29,7 +29,14 @@ from tests.rules import kit
 
 EVENING = datetime(2026, 1, 15, 1, tzinfo=UTC)
 CLAIMS_PER_TICK = 3
-DUTIES = {"promotion", "rules", "rule-retention", "rule-records", "declared-rules", "activity"}
+MAINTENANCE_TASKS = {
+    "promotion",
+    "rules",
+    "rule-retention",
+    "rule-records",
+    "declared-rules",
+    "activity",
+}
 
 # Functions belong to one database, so this changes no other.
 REPLACE_CLOCK = """
@@ -61,7 +68,11 @@ class SimulatedStage(Stage):
         self.evening = EVENING
         self.workers = []
         self.running = []  # the worker, the claimed job and the call of each attempt
-        self.duties = [duty for duty in duties(Settings()) if duty.name in DUTIES]
+        self.maintenance_tasks = [
+            maintenance_task
+            for maintenance_task in maintenance_tasks(Settings())
+            if maintenance_task.name in MAINTENANCE_TASKS
+        ]
 
     async def begin(self):
         await self.conn.execute("SELECT setseed(0)")
@@ -104,10 +115,10 @@ class SimulatedStage(Stage):
         if self.is_due("heartbeat", 5):
             await self.conn.execute("UPDATE awa.runtimes SET heartbeat_at = now()")
             await leases.take(self.conn, "maintenance", self.workers[0].runtime_id, ttl_s=15)
-        for duty in self.duties:
-            is_needed = self.night.rules or duty.name == "promotion"
-            if is_needed and self.is_due(duty.name, duty.interval_s):
-                while await duty.run_once(self.conn) >= duty.bound:
+        for maintenance_task in self.maintenance_tasks:
+            is_needed = self.night.rules or maintenance_task.name == "promotion"
+            if is_needed and self.is_due(maintenance_task.name, maintenance_task.interval_s):
+                while await maintenance_task.run_once(self.conn) >= maintenance_task.bound:
                     pass
 
     async def begin_calls(self):

@@ -90,7 +90,7 @@ class Stage:
         cursor = self.conn.cursor(row_factory=dict_row)
         await cursor.execute("SELECT * FROM awa.notices ORDER BY id")
         self.played.notices = await cursor.fetchall()
-        events, more = await timeline.page(kit.on(self.conn), timeline.Wanted(), limit=1000)
+        events, more = await timeline.page(kit.on(self.conn), timeline.EventFilter(), limit=1000)
         assert more is None
         self.played.timeline = [
             {**event, "at_s": (event["at"] - self.evening).total_seconds()}

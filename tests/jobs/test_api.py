@@ -6,7 +6,7 @@ import httpx
 import pytest
 from psycopg import AsyncConnection
 
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import walk
 from awa.core.settings import Settings
@@ -98,7 +98,7 @@ async def test_counts_state_whether_they_are_exact(api: httpx.AsyncClient, world
     counts = (await api.get("/api/jobs/counts", params={"queue": "email"})).json()
     assert counts["available"] == {"jobs": 3, "exact": True, "bound": "exact"}
     await world.finish(await world.claim(1, "email"))
-    await statistics_duty.run_once(world.conn, await world.now(later_s=60))
+    await statistics_task.run_once(world.conn, await world.now(later_s=60))
     counts = (await api.get("/api/jobs/counts", params={"queue": "email"})).json()
     assert counts["completed"] == {"jobs": 1, "exact": False, "bound": "about"}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count as query_count
 from awa.core.query.finding import sample, walk
@@ -14,7 +14,7 @@ from tests.fixtures.filters import FILTERS, matching_ids, matching_states
 
 
 async def test_counts_by_state_agree_with_the_view_of_all_jobs(mixed: World) -> None:
-    await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
+    await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
     for given in FILTERS:
         wanted = await matching_states(mixed, given)
         seen = await query_count.counts_by_state(mixed.conn, JobFilter.parse(given))
@@ -30,7 +30,7 @@ async def test_counts_reuse_the_number_of_waiting_jobs_from_the_page(
     mixed: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(walk, "NEWEST_FEW_ROWS", 1)
-    await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
+    await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
     for given in FILTERS:
         wanted = JobFilter.parse(given)
         counts = await query_count.counts_by_state(mixed.conn, wanted)
@@ -58,7 +58,7 @@ async def test_page_that_read_the_whole_backlog_returns_the_number_of_matching_j
 
 
 async def test_count_agrees_with_the_filter(mixed: World) -> None:
-    await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
+    await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
     for given in FILTERS:
         count = await query_count.count(mixed.conn, JobFilter.parse(given))
         assert count.jobs == len(await matching_ids(mixed, given)), given

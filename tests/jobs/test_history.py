@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.jobs.read import detail
 from tests.fixtures.engine import World
 
@@ -21,13 +21,13 @@ async def claim_and(world: World, outcome: str, queue: str = "default", **end: A
 async def test_history_lists_every_attempt_and_move(world: World) -> None:
     (job_id,) = await world.enqueue(max_attempts=3)
     await claim_and(world, "snoozed", delay_s=0.0)
-    await duties.promote(world.conn)
+    await maintenance_tasks.promote(world.conn)
     await claim_and(world, "returned")
     await claim_and(world, "retried", delay_s=0.0, error={"error": "first", "kind": "E"})
-    await duties.promote(world.conn)
+    await maintenance_tasks.promote(world.conn)
     await world.move([job_id], "other", 3)
     await claim_and(world, "retried", "other", delay_s=0.0, error={"error": "second", "kind": "E"})
-    await duties.promote(world.conn)
+    await maintenance_tasks.promote(world.conn)
     await claim_and(world, "failed", "other", error={"error": "last", "kind": "E"})
     assert await history(world, job_id) == [
         "enqueued", "claimed", "snoozed", "ready", "claimed", "returned", "claimed", "attempt_failed",
@@ -73,7 +73,7 @@ async def test_history_shows_that_a_worker_did_not_know_the_kind(world: World) -
     (job_id,) = await world.enqueue()
     await world.return_unknown(delay_s=0.0)
     assert await history(world, job_id) == ["enqueued", "claimed", "returned", "due"]
-    await duties.promote(world.conn)
+    await maintenance_tasks.promote(world.conn)
     await claim_and(world, "completed")
     ends = ["enqueued", "claimed", "returned", "ready", "claimed", "completed"]
     assert await history(world, job_id) == ends

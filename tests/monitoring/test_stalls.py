@@ -7,7 +7,7 @@ import pytest
 
 import awa
 from awa.core.db import run
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.engine.observing import statistics
 from awa.monitoring.diagnosing import stall_findings
 from awa.monitoring.diagnosing.diagnosis import examine
@@ -177,7 +177,7 @@ async def test_worker_reports_the_line_at_which_its_handlers_hang(world, databas
 
         async def located():
             async with world.conn.transaction():
-                await statistics_duty.run_once(world.conn)
+                await statistics_task.run_once(world.conn)
             async with world.rolled_back():
                 found = await stalls(world, after_s=90)
             return [one for one in found if "in call_the_bank" in one.detail]

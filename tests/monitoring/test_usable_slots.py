@@ -9,7 +9,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.engine.observing import statistics
 from awa.core.telemetry.metrics import registry
 from awa.monitoring import service
-from awa.rules import duties
+from awa.rules import maintenance_tasks
 
 
 async def gauge(world, name="awa_queue_usable_slots", **labels):
@@ -115,5 +115,5 @@ async def test_limit_rule_counts_its_room_whether_its_jobs_are_held_yet_or_not(
     assert await gauge(world, queue="default") == slots + 7
     await world.claim(4)
     assert await gauge(world, queue="default") == slots + 7
-    await duties.serve(world.conn)
+    await maintenance_tasks.serve(world.conn)
     assert await gauge(world, queue="default") == slots + 7

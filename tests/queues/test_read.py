@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.errors import NotFound, ValidationError
@@ -31,7 +31,7 @@ def states(counts: dict[str, Count]) -> dict[str, int]:
 
 
 async def test_queue_depths_agree_with_the_view_of_all_jobs(mixed: World) -> None:
-    await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
+    await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
     rows, cursor = await queues.page(mixed.conn)
     assert cursor is None
     assert [row["queue"] for row in rows] == ["a", "b", "c", "late", "owed"]
@@ -132,7 +132,7 @@ def test_time_until_a_queue_is_empty_is_known_only_if_its_backlog_shrinks(
 
 
 async def test_counts_by_kind_agree_with_the_view_of_all_jobs(mixed: World) -> None:
-    await statistics_duty.run_once(mixed.conn, await mixed.now(later_s=60))
+    await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
     rows, cursor, _ = await kinds.listing(mixed.conn)
     assert cursor is None
     assert [row["kind"] for row in rows] == ["k", "late", "mail", "sms"]

@@ -6,7 +6,7 @@ from psycopg.types.json import Jsonb
 
 from awa.core.db import run
 from awa.core.db.reading import run_query
-from awa.rules import duties, service, states_query
+from awa.rules import maintenance_tasks, service, states_query
 from awa.timeline import service as timeline
 
 DOWN = {"kind": "ConnectionError", "error": "down"}
@@ -38,7 +38,7 @@ async def serve(world):
     """
     has_more = True
     while has_more:
-        has_more = await duties.serve(world.conn) >= duties.STEP_MAX_JOBS
+        has_more = await maintenance_tasks.serve(world.conn) >= maintenance_tasks.STEP_MAX_JOBS
         await world.conn.execute(
             "UPDATE awa.rule_values SET due_at = since + '5 s' WHERE state = 'open' AND wave = 0"
         )
@@ -91,7 +91,7 @@ async def states(world):
 
 async def story(world):
     """Return the events of values, oldest first."""
-    events, _ = await timeline.page(on(world.conn), timeline.Wanted())
+    events, _ = await timeline.page(on(world.conn), timeline.EventFilter())
     return [event for event in reversed(events) if "value" in event["details"]]
 
 

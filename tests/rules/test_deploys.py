@@ -66,7 +66,7 @@ async def test_jobs_stay_held_and_all_run_after_the_outage(world, outage, rules)
 async def test_jobs_that_are_no_longer_covered_are_released(world, outage):
     await deploy(world, ("payments", "breaker", {}, {"kind": "k"}))
     assert await take_ids(world) == [outage[-1]]
-    events, _ = await timeline.page(on(world.conn), timeline.Wanted())
+    events, _ = await timeline.page(on(world.conn), timeline.EventFilter())
     actions = [event["action"] for event in events if event["action"].startswith("rule.")]
     assert actions == ["rule.changed", "rule.opened", "rule.created"]
 

@@ -5,9 +5,9 @@ from datetime import timedelta
 import pytest
 
 from awa.core.errors import UniqueConflict
-from awa.rules import duties, service
+from awa.rules import maintenance_tasks, service
 from tests.batch import kit as batch
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.rules.kit import create, end, get, held, on, serve, sweep_again, take, take_ids
 
 
@@ -29,7 +29,7 @@ async def test_held_jobs_stay_as_they_are_while_others_pass(world, swept):
 
 async def test_released_jobs_run_in_their_original_order(world, monkeypatch):
     monkeypatch.setattr(service, "RELEASE_AT_ONCE_JOBS", 4)
-    monkeypatch.setattr(duties, "STEP_MAX_JOBS", 3)
+    monkeypatch.setattr(maintenance_tasks, "STEP_MAX_JOBS", 3)
     first = await world.enqueue(6, kind="bad")
     claimed_ahead = await world.claim(2)
     rule = await create(world, "hold", kind="bad")
@@ -210,7 +210,7 @@ async def test_ended_rules_are_deleted_after_the_retention_of_operations(world):
     rule = await create(world, "hold", kind="k")
     await serve(world)
     await end(world, rule)
-    retention = duty("rule-retention")
+    retention = maintenance_task("rule-retention")
     assert await retention(world.conn, now=None) == 0
     assert await retention(world.conn, now=await world.now(later_s=400 * 86_400)) == 1
     counts = "SELECT (SELECT count(*) FROM awa.rules), (SELECT count(*) FROM awa.rule_jobs)"

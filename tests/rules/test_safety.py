@@ -11,7 +11,7 @@ import awa
 from awa.batch.previewing.preview import preview
 from awa.core.query.filter import JobFilter
 from awa.monitoring.diagnosing import diagnosis
-from awa.rules import duties
+from awa.rules import maintenance_tasks
 from tests.batch import kit as batch
 from tests.rules.kit import create, end, get, held, take, take_ids
 
@@ -97,7 +97,7 @@ async def test_stored_rule_that_cannot_be_evaluated_is_named_and_stops_no_other_
     assert (await take_ids(world), await held(world)) == (other, costly)
     findings = await diagnosis.examine(world.conn, stale_after_s=60)
     assert [one.code for one in findings if str(rule) in one.title] == [code]
-    records = duties.Records(keep_s=60)
+    records = maintenance_tasks.Records(keep_s=60)
     with caplog.at_level(logging.WARNING):
         await records.review(world.conn)
         await records.review(world.conn)
@@ -133,22 +133,22 @@ async def test_retried_dead_letter_is_moved_again(world, pool, action, spec, pla
     runner = await batch.new_runner(world.conn, pool)
     back = {"queue": "default", "priority": 2}
     await batch.operate(world.conn, runner, "retry_from_dlq", back, {"kind": "k"})
-    await duties.serve(world.conn)
+    await maintenance_tasks.serve(world.conn)
     assert (await world.audit())[job][:3] == place
 
 
 async def test_permanent_rule_keeps_only_the_records_that_it_needs(world, monkeypatch):
-    monkeypatch.setattr(duties, "SHOWN_JOBS", 4)
-    monkeypatch.setattr(duties, "DELETE_MAX_ROWS", 7)
+    monkeypatch.setattr(maintenance_tasks, "SHOWN_JOBS", 4)
+    monkeypatch.setattr(maintenance_tasks, "DELETE_MAX_ROWS", 7)
     (waiting,) = await world.enqueue(run_at=await world.now(later_s=3600))
     jobs = await world.enqueue(20)
     call = "SELECT awa.create_rule('move_queue', %s, %s, expires_at => 'infinity')"
     (rule,) = await world.fetch(call, Jsonb({"queue": "slow"}), Jsonb({"kind": "k"}))
-    await duties.serve(world.conn)
+    await maintenance_tasks.serve(world.conn)
     running, *others = await take(world, queue="slow")
     await world.finish(others)
     for keep_s, kept in ((60, jobs[-4:]), (0, [])):
-        records = duties.Records(keep_s)
+        records = maintenance_tasks.Records(keep_s)
         for _ in range(4):
             await records.review(world.conn)
         left = await world.fetch("SELECT ARRAY(SELECT job_id FROM awa.rule_jobs ORDER BY 1)")

@@ -25,7 +25,7 @@ from psycopg import AsyncConnection
 from awa.core.db.errors import is_transient
 from awa.core.engine import change as engine
 from awa.core.engine.inserting.enqueue import enqueue_many, enqueue_one
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import ClaimedJob, claim
 from awa.core.engine.working.finish import Ending, finish
@@ -270,11 +270,13 @@ async def _run_maintenance(totals: Totals) -> None:
     """Promote, rotate and prune without retention until the workers have finished."""
     conn = await totals.connect()
     while totals.working:
-        totals.counts["promoted"] += await duties.promote(conn, max_jobs=100)
-        totals.counts[f"ring {await duties.rotate(conn, max_age_s=0.2, max_bytes=1 << 40)}"] += 1
+        totals.counts["promoted"] += await maintenance_tasks.promote(conn, max_jobs=100)
+        totals.counts[
+            f"ring {await maintenance_tasks.rotate(conn, max_age_s=0.2, max_bytes=1 << 40)}"
+        ] += 1
         slot = totals.rng.randrange(8)
         totals.counts[
-            f"slot {await duties.prune_slot(conn, slot, keep_s=0.5, carry_limit=200)}"
+            f"slot {await maintenance_tasks.prune_slot(conn, slot, keep_s=0.5, carry_limit=200)}"
         ] += 1
         await totals.pause(0.02)
     await conn.close()
@@ -287,7 +289,7 @@ def _some(totals: Totals, most: int) -> list[int]:
 
 async def _close(totals: Totals) -> None:
     async with await totals.connect() as conn:
-        await duties.promote(conn, max_jobs=100_000)
+        await maintenance_tasks.promote(conn, max_jobs=100_000)
         cursor = await conn.execute("SELECT id, state FROM awa.jobs")
         places = await cursor.fetchall()
     ids = Counter(id_ for id_, _ in places)

@@ -11,7 +11,7 @@ import pytest
 from awa import batch
 from awa.core.errors import ValidationError
 from awa.timeline import service
-from awa.timeline.service import Wanted
+from awa.timeline.service import EventFilter
 from awa.timeline.wording import ACTIONS, describe
 from awa.toolkit.console import charts
 from tests.fixtures.api import TOKENS, fields_of
@@ -133,9 +133,9 @@ async def test_conditions_are_checked_and_limit_the_period(client):
     assert await events(client, since=second["at"]) == [second]
     assert await events(client, until=second["at"]) == [first]
     with pytest.raises(ValidationError, match=r"queue\.paused"):
-        Wanted.parse(action="queue.pause")
+        EventFilter.parse(action="queue.pause")
     with pytest.raises(ValidationError, match="later than since"):
-        Wanted.parse("1h", "2h")
+        EventFilter.parse("1h", "2h")
 
 
 async def test_timeline_is_append_only_and_keeps_a_year(client, conn):

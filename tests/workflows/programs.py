@@ -197,7 +197,7 @@ class World:
                 self.effects.append(job.args_json.decode())
                 self.open[job.args_json.decode()] = step, job_id
 
-    async def look(self, names, known, ends_after_s):
+    async def poll_signals(self, names, known, ends_after_s):
         return []  # nothing happens during a replay
 
     async def ended_at(self, job_ids):

@@ -10,7 +10,7 @@ import awa
 from awa.batch.previewing.preview import preview
 from awa.core.settings import Settings
 from awa.testing import drain
-from awa.workflows.duties import do_chores
+from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
 from tests.batch.kit import Row, new_runner, operate, pool_of, rows, undone, value
 

@@ -1,4 +1,4 @@
-"""A deadline passes over no accepted signal, and one that ends an attempt begins anew."""
+"""A deadline passes over no accepted signal, and one that ends an attempt restarts."""
 
 import asyncio
 from contextlib import suppress

@@ -7,9 +7,9 @@ import pytest
 from awa.embedded.binaries import find_binaries
 from awa.jobs.cli.stored_jobs import StoredJobs
 from awa.testing import drain
-from awa.workflows import duties
+from awa.workflows import maintenance_tasks
 from tests.batch.kit import value
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.workflows.shop import later, open_shop
 
 pytestmark = pytest.mark.storage
@@ -33,7 +33,7 @@ async def test_discarded_child_fails_its_step_at_once(shop):
 
 @pytest.mark.parametrize("how", ["discard", "purge_dlq", "retention", "previous release"])
 async def test_journal_lives_as_long_as_its_job(shop, monkeypatch, how):
-    monkeypatch.setattr(duties, "CHORES_MAX_ROWS", 2)
+    monkeypatch.setattr(maintenance_tasks, "CHORES_MAX_ROWS", 2)
     job, _ = await shop.failed(6)
     await shop.conn.execute(
         "INSERT INTO awa.workflow_signals (workflow_id, sent_by, name, payload)"
@@ -41,14 +41,14 @@ async def test_journal_lives_as_long_as_its_job(shop, monkeypatch, how):
         [job],
     )
     stored = await shop.stored()
-    await duty("workflow-retention")(shop.conn)
+    await maintenance_task("workflow-retention")(shop.conn)
     await shop.lead()
     assert await shop.stored() == stored
     if how == "retention":
-        await duty("job-retention")(shop.conn, now=later(days=999))
+        await maintenance_task("job-retention")(shop.conn, now=later(days=999))
     elif how == "previous release":
         await shop.conn.execute("DELETE FROM awa.finished_jobs")
-        await duty("workflow-retention")(shop.conn)
+        await maintenance_task("workflow-retention")(shop.conn)
     else:
         if how == "purge_dlq":
             await shop.operate("move_to_dlq", {"ids": [job]})
@@ -61,19 +61,19 @@ async def test_failure_outlives_the_retention_of_its_child(shop):
     shop.broken = {0}
     job = await shop.started(shop.careful)
     await drain(shop.client, "work")
-    await duty("job-retention")(shop.conn, now=later(days=999))
+    await maintenance_task("job-retention")(shop.conn, now=later(days=999))
     assert await shop.ids("charge") == []
     assert await shop.result(job) == "refunded"
 
 
 async def test_signals_of_jobs_that_are_gone_are_deleted(shop, monkeypatch):
-    monkeypatch.setattr(duties, "ORPHANS_MAX_IDS", 1)
+    monkeypatch.setattr(maintenance_tasks, "ORPHANS_MAX_IDS", 1)
     stays, goes = await shop.charge.enqueue(1), await shop.charge.enqueue(2)
     for job in (stays, goes):
         await shop.client.signal(job, "go")
     await shop.client.cancel(goes.id)
     await shop.operate("discard", {"ids": [goes.id]})
-    sweep = duty("workflow-retention")
+    sweep = maintenance_task("workflow-retention")
     for _ in range(2):
         await sweep(shop.conn)
     await shop.lead()

@@ -10,7 +10,7 @@ from awa.core.settings import Settings
 from awa.jobs.change import reschedule_job
 from awa.jobs.edit import edit_job_args
 from awa.testing import drain
-from awa.workflows import duties
+from awa.workflows import maintenance_tasks
 from tests.batch.kit import a_runtime, claim_jobs, rows, run_to_end, value
 from tests.workflows.shop import later, open_shop
 
@@ -29,7 +29,7 @@ def skipped(operation):
 
 
 async def test_cancelling_misses_no_descendant_and_undo_restores_them(shop, monkeypatch):
-    monkeypatch.setattr(duties, "CHORES_MAX_ROWS", 4)
+    monkeypatch.setattr(maintenance_tasks, "CHORES_MAX_ROWS", 4)
     job = await shop.started(shop.season, 3)
     first, second, *_ = await shop.ids("charge")
     await reschedule_job(shop.conn, first, later(hours=1))
@@ -141,10 +141,10 @@ async def test_undo_in_time_hides_the_cancellation_and_a_late_one_is_skipped(sho
 
 async def test_leader_publishes_its_time_for_an_undo(shop):
     job = await shop.started(shop.careful)
-    await duties.do_chores(shop.conn, settings=Settings(workflow_undo_minutes=0))
+    await maintenance_tasks.do_chores(shop.conn, settings=Settings(workflow_undo_minutes=0))
     assert "fails its step at once" in await shop.warnings("cancel", {"kind": "charge"})
     await shop.operate("cancel", {"kind": "charge"})
-    await duties.advance_unread(shop.conn)
+    await maintenance_tasks.advance_unread(shop.conn)
     assert await shop.state(job) == "available"
 
 

@@ -31,7 +31,7 @@ async def test_replays_have_the_effects_and_the_result_of_one_run(seeds, monkeyp
 class Senders(World):
     """Transactions send messages, and commit between any two calls of the host.
 
-    `look` does what `tests/concurrency/test_signal_races.py` proves of the database.
+    `poll_signals` does what `tests/concurrency/test_signal_races.py` proves of the database.
     """
 
     def __init__(self, seed):
@@ -46,7 +46,7 @@ class Senders(World):
         if self.uncommitted and self.rng.random() < 0.5:
             self.journal.signals.append(self.uncommitted.pop())
 
-    async def look(self, names, known, ends_after_s):
+    async def poll_signals(self, names, known, ends_after_s):
         self.send_and_commit()
         if self.uncommitted and "message" in names:
             return None

@@ -9,7 +9,7 @@ import pytest
 
 import awa
 from awa.testing import drain
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.waiting import eventually
 
 
@@ -93,7 +93,7 @@ async def test_state_outlives_the_retention_of_children_and_results(client, conn
     await drain(client)
     for days in (100, 200):
         for name in ("job-retention", "result-retention"):
-            await duty(name)(conn, later(days=days))
+            await maintenance_task(name)(conn, later(days=days))
     assert await value_of(conn, "SELECT count(*) FROM awa.jobs WHERE kind = 'child'") == 0
     assert await value_of(conn, "SELECT count(*) FROM awa.job_results") == 0
     await drain(client, now=later(days=401), reraise=True)

@@ -192,7 +192,7 @@ async def preview_backfill(
 async def confirm_backfill(request: Request) -> Response:
     """Enqueue the missed ticks of the range that was previewed."""
     form = await read_form(request)
-    name, since, until = (form.one(field) for field in ("name", "since", "until"))
+    name, since, until = (form.required(field) for field in ("name", "since", "until"))
     async with changing(request) as conn:
         result = await backfill.backfill(conn, name, since, until, reason=form.get("reason"))
     return go(request, "/cron/schedule", name=name, notice=wording.backfill_words(result))
@@ -202,7 +202,7 @@ async def confirm_backfill(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def trigger(request: Request) -> Response:
     """Enqueue a schedule's job now."""
-    name = (await read_form(request)).one("name")
+    name = (await read_form(request)).required("name")
     async with changing(request) as conn:
         job = await service.trigger(conn, name)
     notices = {
@@ -217,7 +217,7 @@ async def trigger(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def pause(request: Request) -> Response:
     """Pause a schedule."""
-    name = (await read_form(request)).one("name")
+    name = (await read_form(request)).required("name")
     async with changing(request) as conn:
         row = await service.pause(conn, name, actor_of(request).name)
     notice = "\n".join([f"The schedule {name} is paused.", *row.get("warnings", ())])
@@ -228,7 +228,7 @@ async def pause(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def remove(request: Request) -> Response:
     """Delete a dynamic or retired schedule."""
-    name = (await read_form(request)).one("name")
+    name = (await read_form(request)).required("name")
     await api.remove_one(request, name)
     return _to_list(request, f"The schedule {name} was removed.")
 
@@ -237,7 +237,7 @@ async def remove(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume a schedule."""
-    name = (await read_form(request)).one("name")
+    name = (await read_form(request)).required("name")
     async with changing(request) as conn:
         _, row = await history.resume(conn, name)
     if row["missed_ticks"]:  # its page offers the backfill

@@ -76,7 +76,7 @@ async def ask_purge(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def retry_one(request: Request) -> Response:
     """Retry one dead letter."""
-    text = (await read_form(request)).one("id")
+    text = (await read_form(request)).required("id")
     job_id = int(text) if text.isascii() and text.isdecimal() else 0
     async with changing(request) as conn:
         job = await service.retry_one(conn, job_id, actor=actor_of(request).name)
@@ -88,7 +88,7 @@ async def retry_one(request: Request) -> Response:
 async def keep(request: Request) -> Response:
     """Set whether a queue keeps dead letters."""
     form = await read_form(request)
-    queue, on = form.one("queue"), form.one("on") == "1"
+    queue, on = form.required("queue"), form.required("on") == "1"
     async with changing(request) as conn:
         row = await service.enable(conn, queue, on)
     become = "become" if on else "no longer become"
@@ -102,7 +102,7 @@ async def purge(request: Request) -> Response:
     """Purge the letters that were shown, if they still exist and the confirmation is right."""
     form = await read_form(request)
     chosen = _chosen({name: form.get(name) for name in NAMES}, form.get("before"))
-    previewed = int(form.one("seen")) if form.one("seen").isdecimal() else -1
+    previewed = int(form.required("seen")) if form.required("seen").isdecimal() else -1
     async with reading(request, search=True) as conn:
         current = await service.count_to_change(conn, chosen)
     if current > previewed:

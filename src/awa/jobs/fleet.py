@@ -17,7 +17,7 @@ from awa.core.job import Job
 from awa.core.paging import BY_JOB, Cursor
 from awa.core.query import operations
 from awa.core.query.advising import history, near_matches, remarks
-from awa.core.query.advising.listed_jobs import Found
+from awa.core.query.advising.listed_jobs import KnownJobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes, count, walk
 from awa.core.query.hiding.masking import Mask
@@ -143,8 +143,8 @@ async def _jobs_with_results(
     return [replace(job, result=results[job.id]) if job.id in results else job for job in jobs]
 
 
-def _found(jobs: list[Job[Any]], limit: int) -> Found:
-    return Found([job.id for job in jobs], is_all=len(jobs) < limit)
+def _found(jobs: list[Job[Any]], limit: int) -> KnownJobs:
+    return KnownJobs([job.id for job in jobs], is_all=len(jobs) < limit)
 
 
 async def _with_fields(

@@ -341,7 +341,7 @@ async def request_stack(request: Request, conn: Connection, job_id: int, form: F
 @_action("callbacks/{callback_id}")
 async def respond(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Respond to the callback that the job waits for."""
-    action, text = form.one("response"), form.get("payload").strip() or None
+    action, text = form.required("response"), form.get("payload").strip() or None
     fields: Row = {"error": text} if action in {"fail", "retry"} else {"payload": _payload(form)}
     callback_id, actor = request.path_params["callback_id"], actor_of(request).name
     outcome = await callbacks.respond(conn, callback_id, action, by=actor, **fields)
@@ -351,7 +351,7 @@ async def respond(request: Request, conn: Connection, job_id: int, form: Form) -
 @_action("signals")
 async def send_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Send a signal to the workflow."""
-    name, actor = form.one("name"), actor_of(request).name
+    name, actor = form.required("name"), actor_of(request).name
     sent = await workflows.send_as_operator(conn, job_id, name, _payload(form), actor=actor)
     return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
 
@@ -359,7 +359,7 @@ async def send_signal(request: Request, conn: Connection, job_id: int, form: For
 @_action("remove-signal")
 async def remove_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Remove a signal that the workflow hasn't received."""
-    signal_id, actor = job_number(form.one("signal")), actor_of(request).name
+    signal_id, actor = job_number(form.required("signal")), actor_of(request).name
     name = await workflows.remove_signal(conn, job_id, signal_id, actor=actor)
     return f"The signal {name} has been removed."
 
@@ -367,7 +367,7 @@ async def remove_signal(request: Request, conn: Connection, job_id: int, form: F
 @_action("priority")
 async def set_priority(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Change the priority."""
-    text = form.one("priority").strip()
+    text = form.required("priority").strip()
     if text not in map(str, PRIORITIES):
         problem = f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
         raise invalid_field("priority", problem)

@@ -16,7 +16,7 @@ from awa.core.engine.change import check_job_id
 from awa.core.engine.concurrency_keys import concurrency_of
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.paging import BY_JOB
-from awa.core.query.advising.listed_jobs import Found
+from awa.core.query.advising.listed_jobs import KnownJobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import with_ids
 from awa.core.query.finding.walk import NARROW_HINT, Walk
@@ -168,9 +168,9 @@ class Page:
     waiting: int | None = None
 
     @property
-    def found(self) -> Found:
+    def found(self) -> KnownJobs:
         """What the search has found, if this is its first page."""
-        return Found([row["id"] for row in self.rows], is_all=self.next_cursor is None)
+        return KnownJobs([row["id"] for row in self.rows], is_all=self.next_cursor is None)
 
     def is_unfinished(self, limit: int) -> bool:
         """Return whether the search stopped at its time limit before the page was full."""

@@ -258,7 +258,7 @@ SELECT o.id, o.op_kind, o.state, o.filter, o.spec, o.total_matched, o.processed,
  LIMIT %(max_rows)s
 
 
--- name: owed_follow_ups
+-- name: pending_follow_ups
 -- Returns pending on_failed hooks by kind, and whether an active runtime knows the kind.
 -- index: owed_follow_ups (kind, id); runtimes_unsettled
 -- bound: the oldest `limit` hooks

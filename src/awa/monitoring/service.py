@@ -7,7 +7,7 @@ from typing import Any, Final, TypedDict
 from awa import batch, queues, rules
 from awa.core.db.reading import Query, bounded, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.observing import metrics as engine
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
@@ -23,7 +23,7 @@ from awa.monitoring.findings import report
 
 async def update_periodic_gauges(conn: Connection, now: datetime | None = None) -> int:
     """Update the gauges that need the database: operations, rules and pending follow-ups."""
-    engine.set_pending_follow_ups(await duties.count_pending_hooks(conn))
+    engine.set_pending_follow_ups(await maintenance_tasks.count_pending_hooks(conn))
     await rules.update_gauges(conn)
     return await batch.update_gauges(conn)
 

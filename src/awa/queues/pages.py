@@ -53,7 +53,7 @@ async def drain_page(request: Request, name: str) -> Response:
 async def pause(request: Request) -> Response:
     """Pause the queue."""
     form = await read_form(request)
-    name = check_queue(form.one("queue"))
+    name = check_queue(form.required("queue"))
     target, actor = target_of(request, Use.URGENT), actor_of(request).name
     queue = await service.pause(target, name, actor, form.get("reason"))
     notice = f"The queue {name} is paused. Running jobs finish."
@@ -64,7 +64,7 @@ async def pause(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume the queue."""
-    name = (await read_form(request)).one("queue")
+    name = (await read_form(request)).required("queue")
     await service.resume(target_of(request, Use.CHANGE), name, hint=None)
     return _return_to_page(request, name, f"The queue {name} is resumed.")
 
@@ -74,8 +74,8 @@ async def resume(request: Request) -> Response:
 async def drain(request: Request) -> Response:
     """Cancel the jobs that the user confirmed, unless their number has grown too much."""
     form = await read_form(request)
-    name = check_queue(form.one("queue"))
-    confirmed_jobs = int(form.one("seen")) if form.one("seen").isdecimal() else 0
+    name = check_queue(form.required("queue"))
+    confirmed_jobs = int(form.required("seen")) if form.required("seen").isdecimal() else 0
     before = check_run_at(form.get("before"), field="before") if form.get("before") else None
     fields: dict[str, Any] = {"queue": name, "states": sorted(WAITING_STATES)}
     fields |= {"created_at_lt": before} if before else {}
@@ -192,7 +192,7 @@ async def limits_page(request: Request, name: str) -> Response:
 async def set_limits(request: Request) -> Response:
     """Set both limits. An empty field removes one."""
     form = await read_form(request)
-    name = check_queue(form.one("queue"))
+    name = check_queue(form.required("queue"))
     try:
         changes = _read(form)
     except ValidationError as refused:

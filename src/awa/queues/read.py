@@ -13,7 +13,7 @@ from awa.core.checks import PAGE_DEFAULT_ROWS, check_page, check_queue
 from awa.core.db import run
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.paging import BY_NAME
@@ -107,7 +107,7 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
         queries: dict[str, Query[Any]] = {
             "operations": Query("queues/queue_operations", {"queue": queue, **looked}, list),
             "noted": statistics.notes("queue", queue),
-            "unknown_kinds": duties.unknown_kinds_query(),
+            "unknown_kinds": maintenance_tasks.unknown_kinds_query(),
             "now": clock_query(),
         }
         (row,) = await _filled(conn, named)

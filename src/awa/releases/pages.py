@@ -28,7 +28,7 @@ async def releases_page(request: Request) -> Response:
 async def pause(request: Request) -> Response:
     """Pause the workers of a release."""
     form = await read_form(request)
-    release = form.one("release")
+    release = form.required("release")
     async with target_of(request, Use.URGENT) as target:
         row = await service.pause(target, release, actor_of(request).name, form.get("reason"))
     notice = f"The workers of the release {release} claim no more jobs. Running jobs finish."
@@ -39,7 +39,7 @@ async def pause(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def resume(request: Request) -> Response:
     """Resume the workers of a release."""
-    release = (await read_form(request)).one("release")
+    release = (await read_form(request)).required("release")
     async with target_of(request, Use.CHANGE) as target:
         await service.resume(target, release)
     return go(

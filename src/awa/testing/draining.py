@@ -23,7 +23,7 @@ from awa.apps.worker.running.workflows import journals_in
 from awa.apps.worker.support.threads import Threads
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db import run
-from awa.core.engine.maintaining.duties import promote
+from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
 from awa.core.logs import Log
@@ -31,7 +31,7 @@ from awa.core.options import check_run_at
 from awa.testing import django
 from awa.testing.clock import Clock
 from awa.testing.running import Ran, attempted, build_result
-from awa.workflows.duties import do_chores
+from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000

@@ -162,7 +162,7 @@ async def attempted(
     if (decision := decision_in(recording.exception)) is not None:
         recording.returned, recording.exception = decision, None
     # Middleware may raise or catch errors. So do a timeout and the check of the result.
-    has_middleware = tasks.middleware or tasks.plain_middleware
+    has_middleware = tasks.middleware or tasks.sync_middleware
     if has_middleware or (recording.job is not None and ending.exception is not None):
         is_handled = (ending.error or {}).get("wait") == "pacing"  # by RetryAfter(…) from error
         recording.exception = None if is_handled else ending.exception

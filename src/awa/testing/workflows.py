@@ -89,7 +89,7 @@ class MemoryStore:
         """Remove an entry."""
         self._journal.entries.pop(key, None)
 
-    async def look(
+    async def poll_signals(
         self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal]:
         """Return no signals, because all were sent before the start."""

@@ -7,7 +7,7 @@ from fastapi import Depends, Query, Request, Response
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.formats.tables import CSV, NDJSON
 from awa.timeline import service
-from awa.timeline.service import Wanted
+from awa.timeline.service import EventFilter
 from awa.timeline.wording import ACTIONS, TYPES
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.fleet import target_of
@@ -40,12 +40,12 @@ async def conditions(
     queue: Annotated[str | None, Query(description="only events that name this queue")] = None,
     action: Annotated[str | None, Query(json_schema_extra={"enum": [*TYPES, *ACTIONS]})] = None,
     subject: Annotated[str | None, Query(description="the name or id of what changed")] = None,
-) -> Wanted:
+) -> EventFilter:
     """Return the conditions of the query."""
-    return Wanted.parse(since, until, actor=actor, queue=queue, action=action, subject=subject)
+    return EventFilter.parse(since, until, actor=actor, queue=queue, action=action, subject=subject)
 
 
-Conditions = Annotated[Wanted, Depends(conditions)]
+Conditions = Annotated[EventFilter, Depends(conditions)]
 
 
 @router.get(

@@ -9,7 +9,7 @@ from awa.core.formats.files import written
 from awa.core.formats.tables import CSV, NDJSON, Format
 from awa.core.units.formatting import with_zone
 from awa.timeline import service
-from awa.timeline.service import Event, Wanted
+from awa.timeline.service import Event, EventFilter
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import Column, short_time
@@ -54,7 +54,7 @@ def events(
     ] = None,
 ) -> None:
     """List who changed what, when and why, newest first."""
-    conditions = Wanted.parse(
+    conditions = EventFilter.parse(
         since, until, actor=actor, queue=queue, action=action, subject=subject, zone=None
     )
 

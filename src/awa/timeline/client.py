@@ -63,7 +63,7 @@ class TimelineMethods(ClientBase):
             ('ada', 'the provider is down')
         """
         check_whole_number(limit, "limit", 1, LIST_MAX_EVENTS)
-        event_filter = service.Wanted.parse(
+        event_filter = service.EventFilter.parse(
             since, until, actor=actor, queue=queue, action=action, subject=subject
         )
         read_page = partial(

@@ -6,7 +6,7 @@ from fastapi import APIRouter, Request, Response
 
 from awa.core.errors import ValidationError
 from awa.timeline import service
-from awa.timeline.service import Event, Wanted
+from awa.timeline.service import Event, EventFilter
 from awa.timeline.wording import TYPES, actor_words
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
@@ -26,9 +26,9 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
     texts = {name: request.query_params.get(name, "").strip() for name in FIELDS}
     filled = {name: text for name, text in texts.items() if text}
     events: list[Event] = []
-    conditions, more, problems = Wanted(), None, {}
+    conditions, more, problems = EventFilter(), None, {}
     try:
-        conditions = Wanted.parse(**filled)  # type: ignore[arg-type]
+        conditions = EventFilter.parse(**filled)  # type: ignore[arg-type]
     except ValidationError as error:
         problems = {
             problem.field: "; ".join(filter(None, (problem.message, error.hint)))

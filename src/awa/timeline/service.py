@@ -62,7 +62,7 @@ class Event(TypedDict):
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class EventFilter:
     """The conditions that events must meet. None means any."""
 
     since: datetime | None = None
@@ -109,7 +109,7 @@ def _time(when: When, field: str, zone: tzinfo | None) -> datetime | None:
 
 async def page(
     databases: Databases,
-    conditions: Wanted,
+    conditions: EventFilter,
     *,
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
@@ -130,7 +130,9 @@ async def page(
     return merge.listed(BY_TIME_AND_JOB.page(events, limit, _position), parts)
 
 
-async def export(databases: Databases, conditions: Wanted, form: Format) -> AsyncIterator[bytes]:
+async def export(
+    databases: Databases, conditions: EventFilter, form: Format
+) -> AsyncIterator[bytes]:
     """Return the blocks of a file with all events. Reads the first page now, to fail early."""
     names = ("database", *COLUMNS) if is_fleet(databases) else COLUMNS
     read = partial(page, databases, conditions, limit=PAGE_MAX_ROWS, complete=True)
@@ -146,7 +148,7 @@ async def export(databases: Databases, conditions: Wanted, form: Format) -> Asyn
 
 async def marks(target: Target, queue: str | None = None) -> list[Event]:
     """Return the events that can explain a change in a chart: all but those of single jobs."""
-    conditions = Wanted(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
+    conditions = EventFilter(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
     parts = await each(
         target, lambda conn: _read(conn, conditions, MARKS_MAX_COUNT, for_chart=True)
     )
@@ -155,13 +157,13 @@ async def marks(target: Target, queue: str | None = None) -> list[Event]:
 
 async def _read(
     conn: Connection,
-    conditions: Wanted,
+    conditions: EventFilter,
     max_rows: int,
     before: tuple[datetime, int] | None = None,
     *,
     for_chart: bool = False,
 ) -> list[Event]:
-    params: Row = {name: getattr(conditions, name) for name in Wanted.__slots__}
+    params: Row = {name: getattr(conditions, name) for name in EventFilter.__slots__}
     params["before_at"], params["before_id"] = before or (None, None)
     with_jobs = not for_chart and (conditions.action or "job").startswith("job")
     params |= {"max_rows": max_rows, "with_jobs": with_jobs, "with_any_queue": for_chart}

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from psycopg.types.json import Jsonb
 
 from awa.apps.worker.crashes import suspects
-from awa.core.engine.maintaining.duties import promote
+from awa.core.engine.maintaining.maintenance_tasks import promote
 
 
 async def test_job_runs_alone_in_the_whole_process(fleet, monkeypatch):

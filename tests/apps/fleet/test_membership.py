@@ -31,7 +31,7 @@ def short_lease(monkeypatch):
 @pytest.fixture
 def urls(urls, second_url, monkeypatch):
     direct = urls | {"us": second_url}  # blocking calls would stop the relay
-    monkeypatch.setattr(roster, "ANSWER_WAIT_S", 60.0)
+    monkeypatch.setattr(roster, "RESPONSE_WAIT_S", 60.0)
     monkeypatch.setenv("AWA_DATABASES", json.dumps(direct))
     return direct
 
@@ -155,7 +155,7 @@ async def test_silent_database_does_not_keep_the_roster_from_a_program(
     fleet, urls, line, monkeypatch
 ):
     await leaving.drain(fleet._databases, "us")
-    monkeypatch.setattr(roster, "ANSWER_WAIT_S", 0.0)
+    monkeypatch.setattr(roster, "RESPONSE_WAIT_S", 0.0)
     async with awa.Fleet({"us": line.url, "eu": urls["eu"]}, settings=PATIENT) as program:
         line.silence()
         await asyncio.wait_for(program.insert(Mail()), 40)

@@ -7,7 +7,7 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.core.db.reading import run_query
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.engine.observing import statistics
 from tests.batch.kit import rows
 from tests.fixtures.engine import World
@@ -20,22 +20,22 @@ async def world(conn: AsyncConnection[Any]) -> World:
     return await World.on(conn)
 
 
-class StatisticsDuty:
-    """Runs the duty with the clock set ahead, so that all activity so far is counted."""
+class StatisticsTask:
+    """Runs the maintenance task with the clock set ahead, so that all activity so far is counted."""
 
     def __init__(self, world: World) -> None:
         self.world = world
 
     async def __call__(self, *, later_s: float = 0.0) -> datetime:
-        now = await self.world.now(later_s=statistics_duty.LAG_S + later_s)
-        await statistics_duty.run_once(self.world.conn, now)
-        return now - timedelta(seconds=statistics_duty.LAG_S)
+        now = await self.world.now(later_s=statistics_task.LAG_S + later_s)
+        await statistics_task.run_once(self.world.conn, now)
+        return now - timedelta(seconds=statistics_task.LAG_S)
 
 
 @pytest.fixture
-async def beat(world: World) -> StatisticsDuty:
-    """A duty that has run once."""
-    beat = StatisticsDuty(world)
+async def beat(world: World) -> StatisticsTask:
+    """A maintenance task that has run once."""
+    beat = StatisticsTask(world)
     await beat()
     return beat
 
@@ -65,7 +65,7 @@ async def totals(world: World, scope: str) -> dict[tuple[str, str], int]:
 
 @pytest.mark.lanes
 async def test_activity_is_counted_once_in_total_by_queue_and_by_kind(
-    world: World, beat: StatisticsDuty
+    world: World, beat: StatisticsTask
 ) -> None:
     await world.enqueue(6, "a", kind="mail")
     await world.enqueue(4, "b", kind="sms")
@@ -100,7 +100,7 @@ async def test_activity_is_counted_once_in_total_by_queue_and_by_kind(
     }
 
 
-async def resolve_callbacks(world: World, beat: StatisticsDuty) -> dict[str, int]:
+async def resolve_callbacks(world: World, beat: StatisticsTask) -> dict[str, int]:
     """Resolve the callbacks of four jobs in different ways; return the counts."""
     for response in ("complete", "fail", "retry", "resume"):
         _, callback = await world.waiting(kind="mail")
@@ -110,7 +110,7 @@ async def resolve_callbacks(world: World, beat: StatisticsDuty) -> dict[str, int
     return (await sums(world, "queue"))["default"]
 
 
-async def test_jobs_ended_by_callbacks_are_counted_once(world: World, beat: StatisticsDuty) -> None:
+async def test_jobs_ended_by_callbacks_are_counted_once(world: World, beat: StatisticsTask) -> None:
     noted = await resolve_callbacks(world, beat)
     assert (noted["completed"], noted["failed"], noted["retried"]) == (1, 1, 1)
     assert (await sums(world, "kind"))["mail"]["completed"] == 1
@@ -118,7 +118,7 @@ async def test_jobs_ended_by_callbacks_are_counted_once(world: World, beat: Stat
 
 @pytest.mark.lanes
 async def test_attempts_that_end_with_a_wait_are_counted(
-    world: World, beat: StatisticsDuty
+    world: World, beat: StatisticsTask
 ) -> None:
     """The canonical storage keeps only the last attempt of a job."""
     assert (await resolve_callbacks(world, beat))["started"] == 4
@@ -132,10 +132,10 @@ async def test_attempts_that_end_with_a_wait_are_counted(
 
 
 async def test_counts_of_a_sample_are_scaled_to_all_jobs(
-    world: World, beat: StatisticsDuty, monkeypatch: pytest.MonkeyPatch
+    world: World, beat: StatisticsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(statistics_duty, "SAMPLE_CLAIMS", 2)
-    monkeypatch.setattr(statistics_duty, "SAMPLE_JOBS", 3)
+    monkeypatch.setattr(statistics_task, "SAMPLE_CLAIMS", 2)
+    monkeypatch.setattr(statistics_task, "SAMPLE_JOBS", 3)
     for _ in range(10):
         await world.enqueue(10, "a", kind="mail")
         await world.finish(await world.claim(10, "a"))
@@ -151,14 +151,14 @@ async def test_counts_of_a_sample_are_scaled_to_all_jobs(
 async def test_first_run_counts_the_jobs_that_ran_before_the_first_leader(world: World) -> None:
     await world.enqueue(5, "a")
     await world.finish(await world.claim(5, "a"))
-    assert await statistics_duty.run_once(world.conn, await world.now(later_s=60)) == 5
+    assert await statistics_task.run_once(world.conn, await world.now(later_s=60)) == 5
     assert await totals(world, "queue") == {("a", "completed"): 5}
     noted = (await sums(world, "all"))[""]
     assert (noted["arrived"], noted["started"], noted["completed"]) == (0, 5, 5)
 
 
 async def test_run_after_an_hour_without_a_leader_updates_only_the_totals(
-    world: World, beat: StatisticsDuty
+    world: World, beat: StatisticsTask
 ) -> None:
     await world.enqueue(5, "a")
     await world.finish(await world.claim(5, "a"))
@@ -168,7 +168,7 @@ async def test_run_after_an_hour_without_a_leader_updates_only_the_totals(
 
 
 @pytest.mark.lanes
-async def test_totals_of_an_emptied_slot_are_removed(world: World, beat: StatisticsDuty) -> None:
+async def test_totals_of_an_emptied_slot_are_removed(world: World, beat: StatisticsTask) -> None:
     await world.enqueue(5, "a")
     await world.finish(await world.claim(5, "a"))
     await beat()
@@ -183,18 +183,18 @@ async def test_totals_of_an_emptied_slot_are_removed(world: World, beat: Statist
     assert await totals(world, "queue") == {("a", "completed"): 2}
 
 
-async def test_old_activity_is_deleted(world: World, beat: StatisticsDuty) -> None:
+async def test_old_activity_is_deleted(world: World, beat: StatisticsTask) -> None:
     await world.enqueue(1, "a")
     await beat()
     assert await sums(world, "queue") == {"a": {**ZERO, "arrived": 1}}
-    await beat(later_s=statistics_duty.KEEP_S + 20)
+    await beat(later_s=statistics_task.KEEP_S + 20)
     assert await sums(world, "queue") == {}
 
 
 async def test_only_the_busiest_queues_have_statistics_of_their_own(
-    world: World, beat: StatisticsDuty, monkeypatch: pytest.MonkeyPatch
+    world: World, beat: StatisticsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(statistics_duty, "NAMES_MAX", 1)
+    monkeypatch.setattr(statistics_task, "NAMES_MAX", 1)
     await world.enqueue(5, "a")
     await world.enqueue(2, "b")
     await world.enqueue(1, "c")
@@ -207,11 +207,11 @@ async def test_only_the_busiest_queues_have_statistics_of_their_own(
 
 async def test_rates_latencies_and_series_are_calculated_from_the_activity(world: World) -> None:
     now = await world.now()
-    await statistics_duty.run_once(world.conn, now - timedelta(seconds=8))
+    await statistics_task.run_once(world.conn, now - timedelta(seconds=8))
     await world.enqueue(30, "a", kind="mail")
     await world.finish(await world.claim(30, "a"))
     # Jobs are counted some seconds after they have ended.
-    await statistics_duty.run_once(world.conn, now + timedelta(seconds=12))
+    await statistics_task.run_once(world.conn, now + timedelta(seconds=12))
     fresh = await run_query(world.conn, statistics.freshness())
     assert fresh.is_known
     done = (await run_query(world.conn, statistics.sums("queue", ["a"], statistics.NOW_S)))["a"]
@@ -227,7 +227,9 @@ async def test_rates_latencies_and_series_are_calculated_from_the_activity(world
 
 
 @pytest.mark.lanes
-async def test_duty_reads_only_the_newest_pages(world: World, beat: StatisticsDuty) -> None:
+async def test_maintenance_task_reads_only_the_newest_pages(
+    world: World, beat: StatisticsTask
+) -> None:
     await world.conn.execute(
         "INSERT INTO awa.attempt_closures (claim_no, closed_at, lane_id, jobs, slot, outcome, seqs)"
         " SELECT n, now() - interval '1 hour', 1, 1, 0, 'completed', int8multirange(int8range(n, "
@@ -242,14 +244,14 @@ async def test_duty_reads_only_the_newest_pages(world: World, beat: StatisticsDu
         "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT count(*) FROM awa.attempt_closures x"
         " WHERE x.slot = %s AND x.ctid >= %s::tid",
         0,
-        f"({state['blocks'][0] - statistics_duty.OVERLAP_BLOCKS},0)",
+        f"({state['blocks'][0] - statistics_task.OVERLAP_BLOCKS},0)",
     )
     (top,) = plan[0]["QUERY PLAN"]
     assert top["Plan"]["Shared Hit Blocks"] + top["Plan"]["Shared Read Blocks"] < 100
 
 
 async def test_due_jobs_count_as_arrivals_and_reprioritised_ones_do_not(
-    world: World, beat: StatisticsDuty
+    world: World, beat: StatisticsTask
 ) -> None:
     ids = await world.enqueue(5, "a")
     await beat()
@@ -262,9 +264,9 @@ async def test_due_jobs_count_as_arrivals_and_reprioritised_ones_do_not(
 
 @pytest.mark.parametrize("others", [0, 1, 3])
 async def test_jobs_of_a_long_transaction_are_counted_once_when_it_commits(
-    world: World, beat: StatisticsDuty, connect: Any, monkeypatch: pytest.MonkeyPatch, others: int
+    world: World, beat: StatisticsTask, connect: Any, monkeypatch: pytest.MonkeyPatch, others: int
 ) -> None:
-    monkeypatch.setattr(statistics_duty, "RECENT_TRANSACTIONS", 5)
+    monkeypatch.setattr(statistics_task, "RECENT_TRANSACTIONS", 5)
     await world.enqueue(1, "late")
     producer = World(await connect(), world.runtime_id)
     async with producer.conn.transaction():

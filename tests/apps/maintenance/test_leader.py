@@ -15,8 +15,8 @@ from awa.apps.maintenance.leader import Leader, Term, Timing
 from awa.apps.maintenance.rounds import run_bounded
 from awa.core.db import run
 from awa.core.db.pool import Pool
-from awa.core.engine.maintaining.duties import rescue
-from awa.core.engine.maintaining.leases import LEASE_NAME, Duty, LeaseLost
+from awa.core.engine.maintaining.leases import LEASE_NAME, LeaseLost, MaintenanceTask
+from awa.core.engine.maintaining.maintenance_tasks import rescue
 from awa.core.engine.working.runtimes import register
 from awa.core.settings import Settings
 
@@ -138,7 +138,7 @@ async def test_late_renewal_does_not_take_an_expired_lease_of_another_leader(
     assert seen["holder"] != term.holder
 
 
-async def test_former_leader_cannot_begin_a_duty(
+async def test_former_leader_cannot_begin_a_maintenance_task(
     term: Term, other: Leader, conn: AsyncConnection[Any]
 ) -> None:
     await let_the_lease_run_out(conn)
@@ -149,7 +149,7 @@ async def test_former_leader_cannot_begin_a_duty(
     assert term.is_over
 
 
-async def test_leader_begins_no_duty_after_its_lease_expired_by_its_own_clock(
+async def test_leader_begins_no_maintenance_task_after_its_lease_expired_by_its_own_clock(
     term: Term, conn: AsyncConnection[Any]
 ) -> None:
     term.valid_until_s = 0.0
@@ -157,7 +157,7 @@ async def test_leader_begins_no_duty_after_its_lease_expired_by_its_own_clock(
         await term.enter(conn)
 
 
-async def test_no_new_leader_is_elected_during_a_duty_of_the_old_one(
+async def test_no_new_leader_is_elected_during_a_maintenance_task_of_the_old_one(
     term: Term, other: Leader, conn: AsyncConnection[Any], connect: Connect
 ) -> None:
     slow = await connect()
@@ -168,36 +168,36 @@ async def test_no_new_leader_is_elected_during_a_duty_of_the_old_one(
     assert await other.try_to_lead() is not None
 
 
-async def test_duty_that_waits_during_an_election_is_rejected_afterwards(
+async def test_maintenance_task_that_waits_during_an_election_is_rejected_afterwards(
     term: Term, conn: AsyncConnection[Any], connect: Connect
 ) -> None:
-    barrier, duty = await connect(), await connect()
+    barrier, maintenance_task = await connect(), await connect()
     async with barrier.transaction():
         assert await run.value(barrier, "maintenance/close_barrier", anybody())
 
         async def act() -> None:
-            async with duty.transaction():
-                await term.enter(duty)
+            async with maintenance_task.transaction():
+                await term.enter(maintenance_task)
 
         acting = asyncio.create_task(act())
-        await until_it_waits_for_a_lock(conn, duty.info.backend_pid)
+        await until_it_waits_for_a_lock(conn, maintenance_task.info.backend_pid)
         await barrier.execute("UPDATE awa.leases SET holder = gen_random_uuid(), fence = fence + 1")
     with pytest.raises(LeaseLost):
         await acting
 
 
-async def test_leader_declared_dead_begins_no_duty(
+async def test_leader_declared_dead_begins_no_maintenance_task(
     term: Term, pool: Pool, conn: AsyncConnection[Any]
 ) -> None:
     async def careless(inside: AsyncConnection[Any], now: object) -> int:
-        raise AssertionError("a duty of a dead leader has begun")
+        raise AssertionError("a maintenance task of a dead leader has begun")
 
     await register(conn, term.holder, ["maintenance"], {})
     async with conn.transaction():
         await term.enter(conn)
     await declare_dead(conn, term.holder)
     with pytest.raises(LeaseLost):
-        await run_bounded(Duty("careless", 1, 1, careless), term, pool)
+        await run_bounded(MaintenanceTask("careless", 1, 1, careless), term, pool)
     assert term.is_over
 
 
@@ -233,7 +233,7 @@ async def test_leader_with_a_new_runtime_id_ends_its_term_and_can_be_elected_aga
     assert (again.holder, again.fence) == (ids[-1], term.fence + 1)
 
 
-async def test_server_ends_a_duty_that_idles_in_its_transaction(
+async def test_server_ends_a_maintenance_task_that_idles_in_its_transaction(
     term: Term, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("awa.core.engine.maintaining.leases.IDLE_IN_TRANSACTION_MAX_MS", 50)
@@ -244,7 +244,7 @@ async def test_server_ends_a_duty_that_idles_in_its_transaction(
         assert await run.value(watcher, "maintenance/close_barrier", anybody())
 
 
-async def test_duty_of_a_former_leader_is_not_called(
+async def test_maintenance_task_of_a_former_leader_is_not_called(
     term: Term, pool: Pool, conn: AsyncConnection[Any]
 ) -> None:
     async def careless(inside: AsyncConnection[Any], now: object) -> int:
@@ -253,7 +253,7 @@ async def test_duty_of_a_former_leader_is_not_called(
 
     await conn.execute("UPDATE awa.leases SET fence = fence + 1")
     with pytest.raises(LeaseLost):
-        await run_bounded(Duty("careless", 1, 1, careless), term, pool)
+        await run_bounded(MaintenanceTask("careless", 1, 1, careless), term, pool)
     found = await conn.execute("SELECT count(*) FROM awa.queue_meta")
     assert await found.fetchone() == (0,)
 

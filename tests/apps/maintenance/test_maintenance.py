@@ -20,7 +20,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.db.migrate import migrate
 from awa.core.db.pool import Pool, connect, make_pool
-from awa.core.engine.maintaining.leases import LEASE_NAME, Duty
+from awa.core.engine.maintaining.leases import LEASE_NAME, MaintenanceTask
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.runtimes import register
 from awa.core.settings import Settings
@@ -43,7 +43,11 @@ asyncio.run(main(*sys.argv[1:]))
 
 @asynccontextmanager
 async def running(
-    pool: Pool, settings: Settings, runtime_id: UUID, *, table: Sequence[Duty] | None = None
+    pool: Pool,
+    settings: Settings,
+    runtime_id: UUID,
+    *,
+    table: Sequence[MaintenanceTask] | None = None,
 ) -> AsyncIterator[asyncio.Task[None]]:
     stop = asyncio.Event()
     maintenance = Maintenance(pool, lambda: runtime_id, settings, table=table)
@@ -119,19 +123,19 @@ async def test_stopped_leader_returns_its_lease_at_once(
         await until_led_by(conn, second)
 
 
-async def test_leader_declared_dead_is_replaced_and_runs_no_more_duties(
+async def test_leader_declared_dead_is_replaced_and_runs_no_more_maintenance_tasks(
     pool: Pool, settings: Settings, conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Timing, "of", lambda _: Timing(300, 0.02, 0.02, 0.02))
     ids = [uuid4(), uuid4()]
     acts: dict[UUID, int] = dict.fromkeys(ids, 0)
 
-    def act_of(runtime_id: UUID) -> Duty:
+    def act_of(runtime_id: UUID) -> MaintenanceTask:
         async def act(inside: AsyncConnection[Any], now: object) -> int:
             acts[runtime_id] += 1
             return 1
 
-        return Duty("acting", 0.01, sys.maxsize, act)
+        return MaintenanceTask("acting", 0.01, sys.maxsize, act)
 
     async def until_acts(runtime_id: UUID, more: int) -> None:
         wanted = acts[runtime_id] + more
@@ -147,7 +151,7 @@ async def test_leader_declared_dead_is_replaced_and_runs_no_more_duties(
         await until_acts(first, 2)
         async with running(pool, settings, second, table=[act_of(second)]):
             async with conn.transaction():
-                # This lock ensures that no duty is running.
+                # This lock ensures that no maintenance task is running.
                 await conn.execute("SELECT pg_advisory_xact_lock(4715, hashtext(%s))", [LEASE_NAME])
                 await conn.execute(
                     "UPDATE awa.runtimes SET state = 'dead', ended_at = now() WHERE id = %s",

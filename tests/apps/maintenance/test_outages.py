@@ -11,7 +11,7 @@ import pytest
 import awa
 from awa.apps.maintenance.leader import Leader, Timing
 from awa.core.db.errors import mapped_errors
-from awa.core.engine.maintaining.duties import rescue
+from awa.core.engine.maintaining.maintenance_tasks import rescue
 from awa.core.engine.working.runtimes import register
 
 STALE_S = 600

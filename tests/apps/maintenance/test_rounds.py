@@ -1,4 +1,4 @@
-"""Duties run concurrently: none delays or ends another."""
+"""Maintenance tasks run concurrently: none delays or ends another."""
 
 import asyncio
 import time
@@ -14,25 +14,25 @@ from psycopg import AsyncConnection
 
 from awa.apps.maintenance import rounds
 from awa.apps.maintenance.leader import Term
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.maintenance.rounds import Plan, Rounds, leader_sleeper, run_bounded
 from awa.core.db import run
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining import statistics_duty
-from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, Duty, RunOnce
+from awa.core.engine.maintaining import statistics_task
+from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, MaintenanceTask, RunOnce
 from awa.core.engine.working.idle import Sleeper
 from awa.core.settings import Settings
 
 
 class Probe:
-    """Creates duties that count their runs, and waits for a number of runs."""
+    """Creates maintenance tasks that count their runs, and waits for a number of runs."""
 
     def __init__(self) -> None:
         self.runs: Counter[str] = Counter()
         self.changed = asyncio.Condition()
 
-    def duty(
+    def maintenance_task(
         self,
         name: str,
         act: RunOnce,
@@ -40,14 +40,14 @@ class Probe:
         interval_s: float = 0.01,
         bound: int = 100,
         statement_max_ms: int = STATEMENT_MAX_MS,
-    ) -> Duty:
+    ) -> MaintenanceTask:
         async def run_once(conn: Connection, now: datetime | None) -> int:
             async with self.changed:
                 self.runs[name] += 1
                 self.changed.notify_all()
             return await act(conn, now)
 
-        return Duty(name, interval_s, bound, run_once, statement_max_ms)
+        return MaintenanceTask(name, interval_s, bound, run_once, statement_max_ms)
 
     async def has_run(self, name: str, runs: int) -> None:
         async with asyncio.timeout(60), self.changed:
@@ -68,15 +68,15 @@ async def sleep_in_the_database(conn: Connection, now: datetime | None) -> int:
 
 
 async def fail(conn: Connection, now: datetime | None) -> int:
-    raise RuntimeError("a duty's surprise")
+    raise RuntimeError("a maintenance task's surprise")
 
 
 @asynccontextmanager
 async def kept(
-    term: Term, pool: Pool, *duties: Duty, sleeper: Sleeper | None = None
+    term: Term, pool: Pool, *maintenance_tasks: MaintenanceTask, sleeper: Sleeper | None = None
 ) -> AsyncIterator[None]:
     term.valid_until_s = time.monotonic() + 3_600
-    kept = Rounds(duties, term, pool, Settings(), sleeper or leader_sleeper())
+    kept = Rounds(maintenance_tasks, term, pool, Settings(), sleeper or leader_sleeper())
     task = asyncio.create_task(kept.run())
     try:
         yield
@@ -92,27 +92,29 @@ async def _long_lease(term: Term, conn: AsyncConnection[Any]) -> None:
     await conn.execute("UPDATE awa.leases SET expires_at = now() + interval '1 hour'")
 
 
-async def test_slow_duty_does_not_delay_the_others(term: Term, pool: Pool) -> None:
+async def test_slow_maintenance_task_does_not_delay_the_others(term: Term, pool: Pool) -> None:
     probe = Probe()
-    slow = probe.duty("slow", sleep_in_the_database, statement_max_ms=600_000)
-    quick = probe.duty("good", work)
+    slow = probe.maintenance_task("slow", sleep_in_the_database, statement_max_ms=600_000)
+    quick = probe.maintenance_task("good", work)
     async with kept(term, pool, slow, quick):
         await probe.has_run("slow", 1)
         await probe.has_run("good", 20)
         assert probe.runs["slow"] == 1
 
 
-async def test_exception_in_a_duty_stops_neither_it_nor_the_others(
+async def test_exception_in_a_maintenance_task_stops_neither_it_nor_the_others(
     term: Term, pool: Pool, caplog: pytest.LogCaptureFixture
 ) -> None:
     probe = Probe()
-    async with kept(term, pool, probe.duty("bad", fail), probe.duty("good", work)):
+    async with kept(
+        term, pool, probe.maintenance_task("bad", fail), probe.maintenance_task("good", work)
+    ):
         await probe.has_run("bad", 3)
         await probe.has_run("good", 20)
-    assert any("bad" in one and "a duty's surprise" in one for one in caplog.messages)
+    assert any("bad" in one and "a maintenance task's surprise" in one for one in caplog.messages)
 
 
-async def test_failing_duty_is_repeated_with_growing_pauses(
+async def test_failing_maintenance_task_is_repeated_with_growing_pauses(
     term: Term, pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pauses: list[float] = []
@@ -125,13 +127,15 @@ async def test_failing_duty_is_repeated_with_growing_pauses(
 
     monkeypatch.setattr(rounds, "wait", note)
     monkeypatch.setattr(rounds, "time", SimpleNamespace(monotonic=lambda: 0.0))
-    async with kept(term, pool, Duty("bad", 0.2, 1, fail)):
+    async with kept(term, pool, MaintenanceTask("bad", 0.2, 1, fail)):
         await term.ended.wait()
     assert pauses[:3] == [0.8, 1.6, 3.2]
     assert max(pauses) == rounds.BACKOFF_MAX_S
 
 
-async def test_duty_that_reaches_its_limit_is_repeated_at_once(term: Term, pool: Pool) -> None:
+async def test_maintenance_task_that_reaches_its_limit_is_repeated_at_once(
+    term: Term, pool: Pool
+) -> None:
     left = 5
 
     async def backlog(conn: Connection, now: datetime | None) -> int:
@@ -140,11 +144,11 @@ async def test_duty_that_reaches_its_limit_is_repeated_at_once(term: Term, pool:
         return 100 if left > 0 else 0
 
     probe = Probe()
-    async with kept(term, pool, probe.duty("busy", backlog, interval_s=3600)):
+    async with kept(term, pool, probe.maintenance_task("busy", backlog, interval_s=3600)):
         await probe.has_run("busy", 5)
 
 
-async def test_statement_of_a_duty_has_a_timeout_on_the_server(
+async def test_statement_of_a_maintenance_task_has_a_timeout_on_the_server(
     term: Term, pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def run_once(conn: Connection, now: datetime | None) -> int:
@@ -153,10 +157,10 @@ async def test_statement_of_a_duty_has_a_timeout_on_the_server(
 
     monkeypatch.setattr(rounds, "HANGING_EXTRA_S", 60.0)
     with pytest.raises(Exception, match="statement timeout"):
-        await run_bounded(Duty("slow", 1, 1, run_once, statement_max_ms=100), term, pool)
+        await run_bounded(MaintenanceTask("slow", 1, 1, run_once, statement_max_ms=100), term, pool)
 
 
-async def test_duty_that_hangs_outside_the_database_is_cancelled(
+async def test_maintenance_task_that_hangs_outside_the_database_is_cancelled(
     term: Term, pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def hang(conn: Connection, now: datetime | None) -> int:
@@ -165,18 +169,20 @@ async def test_duty_that_hangs_outside_the_database_is_cancelled(
 
     monkeypatch.setattr(rounds, "HANGING_EXTRA_S", 0.05)
     with pytest.raises(TimeoutError):
-        await run_bounded(Duty("hung", 1, 1, hang, statement_max_ms=50), term, pool)
+        await run_bounded(MaintenanceTask("hung", 1, 1, hang, statement_max_ms=50), term, pool)
 
 
-async def test_duties_end_with_the_term_of_the_leader(term: Term, pool: Pool) -> None:
+async def test_maintenance_tasks_end_with_the_term_of_the_leader(term: Term, pool: Pool) -> None:
     probe = Probe()
-    async with kept(term, pool, probe.duty("idle", nothing), probe.duty("busy", work)):
+    async with kept(
+        term, pool, probe.maintenance_task("idle", nothing), probe.maintenance_task("busy", work)
+    ):
         await probe.has_run("idle", 1)
         await probe.has_run("busy", 2)
 
 
 @pytest.mark.parametrize("shared_max_s", [0.0, 60.0], ids=["slow", "quick"])
-async def test_duty_that_found_nothing_runs_again_when_a_job_is_due(
+async def test_maintenance_task_that_found_nothing_runs_again_when_a_job_is_due(
     term: Term,
     pool: Pool,
     conn: AsyncConnection[Any],
@@ -189,12 +195,12 @@ async def test_duty_that_found_nothing_runs_again_when_a_job_is_due(
     await conn.execute("SELECT awa.enqueue('later', run_at => now() + interval '1 hour')")
     await conn.execute("UPDATE awa.deferred_jobs SET run_at = now()")
     probe = Probe()
-    async with kept(term, pool, probe.duty("promotion", nothing), sleeper=never_polls):
+    async with kept(term, pool, probe.maintenance_task("promotion", nothing), sleeper=never_polls):
         await probe.has_run("promotion", 4)
 
 
 def test_statistics_are_recorded_more_often_until_the_first_job_has_ended() -> None:
-    plan = Plan(statistics_duty.DUTY, alone=False)
+    plan = Plan(statistics_task.TASK, alone=False)
     waits = []
     for ended_jobs in (0, 0, 3, 0):
         plan.ended(0.0, ended_jobs)
@@ -222,7 +228,7 @@ DECLARATION = """
     ],
     ids=["queued tick", "tick to check", "declaration", "schedule"],
 )
-async def test_periodic_duty_is_skipped_until_it_has_something_to_look_at(
+async def test_periodic_maintenance_task_is_skipped_until_it_has_something_to_look_at(
     term, pool, conn, monkeypatch, *, name, has_schedule, change
 ):
     monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 0.0)
@@ -231,15 +237,17 @@ async def test_periodic_duty_is_skipped_until_it_has_something_to_look_at(
         await conn.execute(SCHEDULE)
         await conn.execute(TICK.format("'epoch', 'enqueued', 'infinity'"))
     probe = Probe()
-    async with kept(term, pool, probe.duty(name, nothing), probe.duty("other", nothing)):
+    async with kept(
+        term, pool, probe.maintenance_task(name, nothing), probe.maintenance_task("other", nothing)
+    ):
         await probe.has_run("other", 3)
         assert probe.runs[name] == 0
         await conn.execute(change)
         await probe.has_run(name, 1)
 
 
-async def test_agenda_names_only_duties_that_exist(conn: AsyncConnection[Any]) -> None:
+async def test_agenda_names_only_maintenance_tasks_that_exist(conn: AsyncConnection[Any]) -> None:
     params = {"stale_after_s": 30.0, "check_s": 10.0, "keep_rules_s": 60, "undo_s": 600.0}
     agenda = await run.row(conn, "maintenance/agenda", params)
     named = {*agenda.pop("needless"), *agenda} - {rounds.BATCH_OPERATIONS}
-    assert named < {duty.name for duty in duties(Settings())}
+    assert named < {maintenance_task.name for maintenance_task in maintenance_tasks(Settings())}

@@ -28,7 +28,7 @@ from awa.toolkit.http.throttle import Recent
 from awa.toolkit.http.tokens import hash_token, parse_tokens
 from tests.apps.server.logins import OPERATOR, log_in, signed
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.serving import next_named, rest_of, serving, watching
 
 Conn = AsyncConnection[Any]
@@ -308,7 +308,7 @@ async def test_maintenance_deletes_expired_sessions(conn: Conn) -> None:
         "hour' "
         "FROM generate_series(-2, 2) n"
     )
-    assert await duty("session-retention")(conn) == 2
-    assert await duty("session-retention")(conn) == 0
+    assert await maintenance_task("session-retention")(conn) == 2
+    assert await maintenance_task("session-retention")(conn) == 0
     found = await conn.execute("SELECT count(*), min(expires_at) > now() FROM awa.http_sessions")
     assert await found.fetchone() == (3, True)

@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from awa.apps.supervisor import http
 from awa.apps.supervisor.health import UNHEALTHY_AFTER_S, Health
 from awa.apps.supervisor.http import HttpServer, Response, json_response
-from awa.apps.supervisor.link import Place
+from awa.apps.supervisor.link import ProcessConfig
 from awa.apps.supervisor.process import WorkerProcess
 from awa.apps.supervisor.supervisor import Supervisor
 from awa.core.telemetry.metrics import Family
@@ -143,8 +143,8 @@ async def test_readiness_tells_a_starting_process_from_one_that_has_ended() -> N
     supervisor = Supervisor(("unused",), 1)
     health = Health(supervisor)
     assert b"worker process 1 is starting" in (await health.readyz()).body
-    place = Place(-1, 1, 1, announce=False)
-    supervisor.current[1] = process = await WorkerProcess.launch(("sleep", "600"), place)
+    config = ProcessConfig(-1, 1, 1, announce=False)
+    supervisor.current[1] = process = await WorkerProcess.launch(("sleep", "600"), config)
     assert b"worker process 1 is starting" in (await health.readyz()).body
     process.kill()
     await process.exited

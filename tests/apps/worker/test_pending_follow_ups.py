@@ -12,7 +12,7 @@ import pytest
 
 import awa
 from awa.apps.worker import pending_follow_ups
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.support.waiting import end_tasks
 from tests.apps.worker.stopping import Endless, WorkerOf, rescue_as_if_silent
 from tests.fixtures.waiting import eventually
@@ -95,12 +95,12 @@ async def test_another_worker_calls_on_failed_and_inserts_the_follow_up_once(
         return refund(job)
 
     (job_id,) = await lost(Charge(7))
-    assert await duties.count_pending_hooks(conn) == 1
+    assert await maintenance_tasks.count_pending_hooks(conn) == 1
     async with other_worker(database_url, ask), other_worker(database_url, ask):
         await eventually(lambda: refunds(client), invariant=True)
 
         async def none_is_pending() -> bool:
-            return await duties.count_pending_hooks(conn) == 0
+            return await maintenance_tasks.count_pending_hooks(conn) == 0
 
         await eventually(none_is_pending, invariant=True)
     assert await refunds(client) == [("refunds", 1, {"n": 7, "why": "RuntimeLost"})]
@@ -157,12 +157,12 @@ async def test_worker_without_on_failed_leaves_the_follow_up_to_others(
 
         await other.insert(Refund(0), queue="elsewhere")  # a sign that the worker is active
         await eventually(worked)
-        assert await duties.count_pending_hooks(conn) == 1
+        assert await maintenance_tasks.count_pending_hooks(conn) == 1
 
 
 async def test_lost_job_without_on_failed_has_no_pending_follow_up(lost: Any, conn: Conn) -> None:
     await lost(Charge(), known=False)
-    assert await duties.count_pending_hooks(conn) == 0
+    assert await maintenance_tasks.count_pending_hooks(conn) == 0
 
 
 async def test_broken_follow_ups_do_not_prevent_those_of_other_jobs(
@@ -207,7 +207,7 @@ async def test_pending_follow_up_survives_the_death_of_the_worker_that_inserts_i
         patch.setattr(pending_follow_ups, "insert_follow_ups", dies)
         with pytest.raises(ConnectionError):
             await settling.settle(["charge"])
-    assert (await refunds(client), await duties.count_pending_hooks(conn)) == ([], 1)
+    assert (await refunds(client), await maintenance_tasks.count_pending_hooks(conn)) == ([], 1)
     assert await settling.settle(["charge"]) == 1
     assert await settling.settle(["charge"]) == 0
     assert len(await refunds(client)) == 1

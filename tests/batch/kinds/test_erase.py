@@ -18,7 +18,7 @@ from awa.batch.records import read
 from awa.batch.running.retention import purge
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
-from awa.core.engine.maintaining import statistics_duty
+from awa.core.engine.maintaining import statistics_task
 from awa.core.errors import ValidationError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from tests.batch.kinds.states import end, jobs_in_every_state
@@ -213,10 +213,10 @@ async def test_the_rest_of_a_claim_stays_completed_and_the_totals_follow(
     await world.finish(await world.claim())
     (waiting,) = await world.enqueue()
     totals = "SELECT sum(jobs) FROM awa.activity_totals WHERE scope = 'queue'"
-    await statistics_duty.run_once(conn, now=await world.now(later_s=60))
+    await statistics_task.run_once(conn, now=await world.now(later_s=60))
     assert await value(conn, totals) == 5
     await operate(conn, runner, "erase", {}, {"ids": ids[1:4:2]})
-    await statistics_duty.run_once(conn, now=await world.now(later_s=120))
+    await statistics_task.run_once(conn, now=await world.now(later_s=120))
     assert await value(conn, totals) == 3
     assert await rows(conn, "SELECT * FROM awa.completed_kept()") == [
         {"queue": "default", "jobs": 3}

@@ -18,7 +18,7 @@ from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.working.claim import claim
 from awa.rules.defining.actions import ACTIONS
 from awa.testing.running import attempted
-from awa.workflows.duties import do_chores
+from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
 from tests.batch.kit import rows, run_to_end
 from tests.concurrency.features import debouncing, promises

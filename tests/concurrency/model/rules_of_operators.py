@@ -7,7 +7,7 @@ from functools import partial
 import hypothesis.strategies as st
 from hypothesis.stateful import rule
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.errors import NotFound
 from awa.queues import service as queues
 from tests.concurrency.model.keys import Moving
@@ -162,7 +162,9 @@ class OperatorRules(CallbackRules):
         held = self.held_by_others()
         due = [id_ for (id_,) in await cursor.fetchall() if id_ not in held][:limit]
         now = await self.operator.now(later_s=3600)
-        assert await duties.promote(self.operator.conn, max_jobs=limit, now=now) == len(due)
+        assert await maintenance_tasks.promote(self.operator.conn, max_jobs=limit, now=now) == len(
+            due
+        )
         self.enter(due, "available")
 
     @rule(
@@ -224,7 +226,7 @@ class OperatorRules(CallbackRules):
         self.run(self._prune(back, carry_limit))
 
     async def _prune(self, back: int, carry_limit: int) -> None:
-        state = await duties.ring_state(self.operator.conn)
+        state = await maintenance_tasks.ring_state(self.operator.conn)
         slot = (state["current_slot"] - back) % state["slots"]
         (completed,) = await self.operator.fetch(COMPLETED_IN, slot)
         outcome = await self.operator.prune(slot, carry_limit=carry_limit)
@@ -274,4 +276,4 @@ class OperatorRules(CallbackRules):
 
     async def _age(self, waited_s: float) -> None:
         now = await self.operator.now(later_s=waited_s)
-        await duties.age_lanes(self.operator.conn, step_s=60.0, now=now)
+        await maintenance_tasks.age_lanes(self.operator.conn, step_s=60.0, now=now)

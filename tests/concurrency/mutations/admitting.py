@@ -87,7 +87,7 @@ MUTATIONS = (
     Mutation(
         "filling a free place locks the next parked job",
         (Rewrite(FILE, "LIMIT free FOR UPDATE SKIP LOCKED) k;", "LIMIT free) k;"),),
-        races.test_admission_duty_and_an_enqueue_admit_a_waiting_job_once,
+        races.test_admission_maintenance_task_and_an_enqueue_admit_a_waiting_job_once,
     ),
     Mutation(
         "a place is passed on only if the next job's own limit allows it",

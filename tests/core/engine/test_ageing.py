@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from awa.core.engine.maintaining.duties import age_lanes, duties
+from awa.core.engine.maintaining.maintenance_tasks import age_lanes, maintenance_tasks
 from awa.core.settings import Settings
 from tests.fixtures.engine import World
 
@@ -12,7 +12,7 @@ STEP_S = 60.0
 
 
 async def age(world: World, *, waited_s: float) -> int:
-    """Run the ageing duty as if this much time had passed."""
+    """Run the ageing maintenance task as if this much time had passed."""
     return await age_lanes(world.conn, step_s=STEP_S, now=await world.now(later_s=waited_s))
 
 
@@ -158,14 +158,20 @@ async def test_ageing_does_not_read_completed_jobs(world: World) -> None:
     assert calls == 1
 
 
-async def test_duty_ages_many_lanes_in_parts(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("awa.core.engine.maintaining.duties.AGE_MAX_LANES", 4)
+async def test_maintenance_task_ages_many_lanes_in_parts(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("awa.core.engine.maintaining.maintenance_tasks.AGE_MAX_LANES", 4)
     for number in range(10):
         await world.enqueue(queue=f"q{number}", priority=3)
-    (duty,) = [duty for duty in duties(Settings(ageing_step_s=STEP_S)) if duty.name == "ageing"]
+    (maintenance_task,) = [
+        maintenance_task
+        for maintenance_task in maintenance_tasks(Settings(ageing_step_s=STEP_S))
+        if maintenance_task.name == "ageing"
+    ]
     now, aged = await world.now(later_s=61), []
     for _ in range(3):
-        has_more = await duty.run_once(world.conn, now=now) >= duty.bound
+        has_more = await maintenance_task.run_once(world.conn, now=now) >= maintenance_task.bound
         raised = await world.fetch("SELECT count(*) FROM awa.lanes WHERE effective_priority = 2")
         aged.append((*raised, has_more))
     assert aged == [(4, True), (8, True), (10, False)]

@@ -193,7 +193,7 @@ async def test_jobs_stop_waiting_when_their_callback_times_out(world: World) -> 
 
 @pytest.mark.parametrize("response", ["complete", "fail", "retry", "resume", "heartbeat"])
 @pytest.mark.parametrize("runs", [False, True])
-async def test_response_after_the_time_out_is_late_even_before_the_duty_has_run(
+async def test_response_after_the_time_out_is_late_even_before_the_maintenance_task_has_run(
     *, world: World, response: callbacks.Resolution, runs: bool
 ) -> None:
     if runs:

@@ -79,7 +79,7 @@ async def test_rate_limit_counts_claimed_jobs_that_did_not_complete(world: World
 
 
 async def prune(world: World, *, keep_s: float) -> str:
-    """Run one step of the duty that deletes old rows."""
+    """Run one step of the maintenance task that deletes old rows."""
     (response,) = await world.fetch(f"SELECT awa.prune_slot(0, {keep_s}, 0)")
     return str(response)
 

@@ -7,8 +7,8 @@ from uuid import uuid4
 
 import pytest
 
-from awa.core.engine.maintaining import leases, statistics_duty
-from awa.core.engine.maintaining.duties import repair_after_restore
+from awa.core.engine.maintaining import leases, statistics_task
+from awa.core.engine.maintaining.maintenance_tasks import repair_after_restore
 from tests.conftest import STORAGE
 from tests.fixtures.engine import World
 
@@ -74,6 +74,6 @@ async def test_lease_of_a_dead_leader_is_free(world: World) -> None:
 async def test_statistics_from_the_future_are_deleted(world: World) -> None:
     for later_s in (YEAR_S, YEAR_S + 10, 0, 10):
         await world.enqueue()
-        await statistics_duty.run_once(world.conn, await world.now(later_s=later_s))
+        await statistics_task.run_once(world.conn, await world.now(later_s=later_s))
     (latest,) = await world.fetch("SELECT max(at) FROM awa.activity")
     assert latest < await world.now(later_s=60)

@@ -179,7 +179,7 @@ async def test_permit_of_a_concurrency_key_outlives_the_slot_of_its_job(world: W
 
 
 async def test_jobs_with_more_than_500_keys_are_admitted_in_several_steps(world: World) -> None:
-    """One transaction locks at most 500 keys. The duty admits the rest."""
+    """One transaction locks at most 500 keys. The maintenance task admits the rest."""
     jobs = [new_job("k", "{}", concurrency_key=f"key {n}") for n in range(1200)]
     await enqueue_many(world.conn, jobs)
     served = len(await world.claim(2000))
@@ -207,7 +207,7 @@ async def test_jobs_with_and_without_concurrency_keys_keep_their_order(world: Wo
     assert [by_id[one.job_id] for one in inserted] == [job.args_json.decode() for job in jobs]
 
 
-async def test_admission_duty_admits_jobs_that_were_missed(world: World) -> None:
+async def test_admission_maintenance_task_admits_jobs_that_were_missed(world: World) -> None:
     ids = await world.enqueue_keyed(3, limit=2)
     await world.claim_ids()
     await world.conn.execute("DELETE FROM awa.concurrency_admissions")

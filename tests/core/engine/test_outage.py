@@ -33,7 +33,7 @@ def fail_for(clock: Clock, seconds: int) -> None:
     for _ in range(seconds):
         for call in ("heartbeat", "claim from email", "listening"):
             metrics.trouble(call, problem, 0.1)
-        metrics.duty_failed("promote", problem)
+        metrics.maintenance_failed("promote", problem)
         clock.now_s += 1
 
 

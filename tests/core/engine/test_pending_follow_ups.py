@@ -6,8 +6,8 @@ from uuid import UUID
 
 import pytest
 
-from awa.core.engine.maintaining import duties
-from awa.core.engine.maintaining.duties import record_on_failed_kinds, take_pending_hooks
+from awa.core.engine.maintaining import maintenance_tasks
+from awa.core.engine.maintaining.maintenance_tasks import record_on_failed_kinds, take_pending_hooks
 from awa.core.engine.working import runtimes
 from awa.dead_letters import service as dead_letters
 from tests.conftest import Connect
@@ -138,17 +138,21 @@ async def test_recorded_follow_up_is_taken_by_one_worker(world: World, connect: 
 async def test_recorded_follow_up_is_deleted_after_its_retention(world: World) -> None:
     await dying(world)
     await world.rescue(stale_after_s=GONE_S)
-    assert await duties.count_pending_hooks(world.conn) == 1
+    assert await maintenance_tasks.count_pending_hooks(world.conn) == 1
     now = datetime.now(UTC)
     assert (
-        await duties.delete_expired_hooks(world.conn, keep_s=3600, now=now + timedelta(minutes=50))
+        await maintenance_tasks.delete_expired_hooks(
+            world.conn, keep_s=3600, now=now + timedelta(minutes=50)
+        )
         == 0
     )
     assert (
-        await duties.delete_expired_hooks(world.conn, keep_s=3600, now=now + timedelta(hours=2))
+        await maintenance_tasks.delete_expired_hooks(
+            world.conn, keep_s=3600, now=now + timedelta(hours=2)
+        )
         == 1
     )
-    assert await duties.count_pending_hooks(world.conn) == 0
+    assert await maintenance_tasks.count_pending_hooks(world.conn) == 0
 
 
 async def test_runtime_registers_the_kinds_with_an_on_failed_task(world: World) -> None:

@@ -1,6 +1,6 @@
 """Promote: due jobs become available, the most overdue first."""
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.queues import service as queues
 from tests.fixtures.engine import World
 
@@ -31,10 +31,10 @@ async def test_promoted_job_keeps_all_its_values(world: World) -> None:
 async def test_most_overdue_jobs_are_promoted_first_up_to_the_limit(world: World) -> None:
     late = [(await world.enqueue(run_at=await world.now(later_s=s)))[0] for s in (30, 10, 20)]
     now = await world.now(later_s=HOUR_S)
-    assert await duties.promote(world.conn, max_jobs=2, now=now) == 2
+    assert await maintenance_tasks.promote(world.conn, max_jobs=2, now=now) == 2
     assert await world.states(late) == ["scheduled", "available", "available"]
-    assert await duties.promote(world.conn, max_jobs=2, now=now) == 1
-    assert await duties.promote(world.conn, max_jobs=2, now=now) == 0
+    assert await maintenance_tasks.promote(world.conn, max_jobs=2, now=now) == 1
+    assert await maintenance_tasks.promote(world.conn, max_jobs=2, now=now) == 0
     assert await world.claim_ids() == [late[1], late[2], late[0]]
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.working import runtimes
 from awa.core.errors import AwaError
 from tests.conftest import Connect
@@ -127,7 +127,9 @@ async def test_rescue_continues_in_the_next_run_after_its_limit(world: World) ->
     ids = await world.enqueue(5)
     await world.claim()
     counts = [
-        (await duties.rescue(world.conn, stale_after_s=GONE_S, max_attempts=2)).attempts_rescued
+        (
+            await maintenance_tasks.rescue(world.conn, stale_after_s=GONE_S, max_attempts=2)
+        ).attempts_rescued
         for _ in range(4)
     ]
     assert counts == [2, 2, 1, 0]

@@ -1,6 +1,6 @@
 """Retention: ended jobs are deleted after their retention period, a limited number at a time."""
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from tests.fixtures.engine import World
 
 DAY_S = 86_400.0
@@ -9,7 +9,7 @@ DAY_S = 86_400.0
 async def retain(world: World, *, days_later: float, max_rows: int = 100) -> int:
     """Run retention; failed and cancelled jobs are kept for ten days, completed ones for one."""
     now = await world.now(later_s=days_later * DAY_S)
-    return await duties.retain_finished(
+    return await maintenance_tasks.retain_finished(
         world.conn, keep_s=10 * DAY_S, completed_keep_s=DAY_S, max_rows=max_rows, now=now
     )
 
@@ -43,7 +43,7 @@ async def test_retention_limit_counts_only_jobs_that_can_be_deleted(world: World
     await world.finish(jobs[:3], "failed")
     await world.finish(jobs[3:], metadata={"m": 1})
     now = await world.now(later_s=2 * DAY_S)
-    gone = await duties.retain_finished(
+    gone = await maintenance_tasks.retain_finished(
         world.conn, keep_s=10 * DAY_S, completed_keep_s=DAY_S, max_rows=2, now=now
     )
     assert gone == 1

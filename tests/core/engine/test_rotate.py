@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.monitoring.diagnosing.space_findings import about_space
 from tests.fixtures.engine import World
 
@@ -16,36 +16,47 @@ NO_LIMIT = 1 << 40
 
 async def current(world: World) -> int:
     """Return the slot that new rows are written to."""
-    return int((await duties.ring_state(world.conn))["current_slot"])
+    return int((await maintenance_tasks.ring_state(world.conn))["current_slot"])
 
 
 async def test_new_store_uses_its_first_slot(world: World) -> None:
-    state = await duties.ring_state(world.conn)
+    state = await maintenance_tasks.ring_state(world.conn)
     assert (state["current_slot"], state["slots"], state["trusted_from"]) == (0, 8, 0)
 
 
 async def test_empty_slot_stays_open_and_its_age_restarts(world: World) -> None:
-    before = await duties.ring_state(world.conn)
+    before = await maintenance_tasks.ring_state(world.conn)
     later = await world.now(later_s=YEAR_S)
-    assert await duties.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=later) == "empty"
-    after = await duties.ring_state(world.conn)
+    assert (
+        await maintenance_tasks.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=later)
+        == "empty"
+    )
+    after = await maintenance_tasks.ring_state(world.conn)
     assert (after["current_slot"], after["opened_at"]) == (before["current_slot"], later)
 
 
 async def test_slot_is_closed_at_its_maximum_age(world: World) -> None:
     await world.enqueue()
-    opened_at = (await duties.ring_state(world.conn))["opened_at"]
+    opened_at = (await maintenance_tasks.ring_state(world.conn))["opened_at"]
     early, late = opened_at + timedelta(seconds=59), opened_at + timedelta(seconds=60)
-    assert await duties.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=early) == "young"
-    assert await duties.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=late) == "rotated"
+    assert (
+        await maintenance_tasks.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=early)
+        == "young"
+    )
+    assert (
+        await maintenance_tasks.rotate(world.conn, max_age_s=60, max_bytes=NO_LIMIT, now=late)
+        == "rotated"
+    )
     assert await current(world) == 1
-    assert (await duties.ring_state(world.conn))["opened_at"] == late
+    assert (await maintenance_tasks.ring_state(world.conn))["opened_at"] == late
 
 
 async def test_slot_is_closed_at_its_maximum_size(world: World) -> None:
     await world.enqueue(100)
-    assert await duties.rotate(world.conn, max_age_s=YEAR_S, max_bytes=1 << 30) == "young"
-    assert await duties.rotate(world.conn, max_age_s=YEAR_S, max_bytes=8192) == "rotated"
+    assert (
+        await maintenance_tasks.rotate(world.conn, max_age_s=YEAR_S, max_bytes=1 << 30) == "young"
+    )
+    assert await maintenance_tasks.rotate(world.conn, max_age_s=YEAR_S, max_bytes=8192) == "rotated"
 
 
 async def test_jobs_of_the_old_slot_run_before_jobs_of_the_new_slot(world: World) -> None:
@@ -123,7 +134,7 @@ async def test_slots_are_reused_in_turn(world: World) -> None:
 
 
 async def test_backlog_keeps_only_its_own_slot(world: World) -> None:
-    await world.enqueue(duties.CARRY_LIMIT + 1, queue="old")
+    await world.enqueue(maintenance_tasks.CARRY_LIMIT + 1, queue="old")
     assert await about_space(world.conn, 0) == []
     opened = []
     for _ in range(10):
@@ -141,12 +152,12 @@ async def test_backlog_keeps_only_its_own_slot(world: World) -> None:
 async def test_kept_space_is_judged_by_the_retention_of_the_leader(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(duties, "SLOT_MAX_BYTES", 0)
-    await world.enqueue(duties.CARRY_LIMIT + 1, queue="old")
-    assert await duties.rotate_due(0, world.conn)
+    monkeypatch.setattr(maintenance_tasks, "SLOT_MAX_BYTES", 0)
+    await world.enqueue(maintenance_tasks.CARRY_LIMIT + 1, queue="old")
+    assert await maintenance_tasks.rotate_due(0, world.conn)
     assert [finding.queues for finding in await about_space(world.conn, YEAR_S)] == [("old",)]
     await world.enqueue()
-    assert await duties.rotate_due(YEAR_S, world.conn)
+    assert await maintenance_tasks.rotate_due(YEAR_S, world.conn)
     assert await about_space(world.conn, 0) == []
 
 

@@ -6,15 +6,15 @@ import pytest
 
 from awa.core.db import run
 from awa.core.db.reading import run_query
-from awa.core.engine.maintaining import duties, stranded
+from awa.core.engine.maintaining import maintenance_tasks, stranded
 from awa.core.engine.working import runtimes
 from awa.core.query.finding import suspects
 from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.searching.search import parse
 from awa.core.telemetry.metrics import registry
 from awa.monitoring.diagnosing import diagnosis
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 HOUR = timedelta(hours=1)
 
@@ -130,7 +130,7 @@ async def test_attempt_of_a_runtime_that_stopped_long_ago_is_rescued(world, capl
     await claim(world)
     await stop_and_settle(world)
     if deleted:
-        await duty("runtime-retention")(world.conn, await world.now() + 48 * HOUR)
+        await maintenance_task("runtime-retention")(world.conn, await world.now() + 48 * HOUR)
     assert await world.rescue() == (0, 0, 0)
     assert await stranded.rescue(world.conn) == 1
     assert await world.state(job) == "retryable"
@@ -150,7 +150,7 @@ async def test_runtime_that_is_not_settled_keeps_only_what_the_usual_rescue_find
 
 async def test_last_attempt_fails_its_job_and_records_its_follow_ups(world):
     (job,) = await world.enqueue(max_attempts=1)
-    await duties.record_on_failed_kinds(world.conn, world.runtime_id, ["k"])
+    await maintenance_tasks.record_on_failed_kinds(world.conn, world.runtime_id, ["k"])
     await claim(world)
     await search(world)
     assert await world.state(job) == "failed"

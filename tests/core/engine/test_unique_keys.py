@@ -8,7 +8,7 @@ import pytest
 
 from awa.core.engine import change as engine
 from awa.core.engine.change import Relocated, Retried
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.states import JobState
 from awa.dead_letters import service as dead_letters
 from tests.batch.kit import delete_ended, letter_ids
@@ -331,7 +331,7 @@ async def test_retention_releases_the_keys_of_ended_jobs(world: World, outcome: 
     (plain,) = await world.enqueue()
     await ended("failed")(world, plain)
     assert await world.holder() == job
-    done = await duties.retain_finished(world.conn, keep_s=-1.0, completed_keep_s=-1.0)
+    done = await maintenance_tasks.retain_finished(world.conn, keep_s=-1.0, completed_keep_s=-1.0)
     assert done == 2
     assert await world.holder() is None
     await world.audit()

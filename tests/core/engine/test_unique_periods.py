@@ -6,10 +6,10 @@ import pytest
 
 import awa
 from awa.testing import drain
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 PERIOD = {"by_period": 365 * 86400}
-retain = duty("job-retention")
+retain = maintenance_task("job-retention")
 
 
 async def test_key_outlives_the_retention_until_its_period_ends(client, conn):

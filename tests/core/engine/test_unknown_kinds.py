@@ -4,7 +4,7 @@ from datetime import timedelta
 from uuid import uuid4
 
 from awa.core.db.reading import run_query
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.working import runtimes
 from tests.fixtures.engine import World
 
@@ -24,10 +24,10 @@ async def test_returned_jobs_are_promoted_once_a_worker_of_their_queue_knows_the
     await _start(world, ["known"])
     await _start(world, None)
     await _start(world, ["new"], queue="elsewhere")
-    assert await duties.promote_known(world.conn) == 0
+    assert await maintenance_tasks.promote_known(world.conn) == 0
     await _start(world, ["known", "new"])
-    assert await duties.promote_known(world.conn) == 1
-    assert await duties.promote_known(world.conn) == 0
+    assert await maintenance_tasks.promote_known(world.conn) == 1
+    assert await maintenance_tasks.promote_known(world.conn) == 0
     states = await world.states([job, same_kind, other_kind])
     assert states == ["available", "scheduled", "scheduled"]
     (claimed,) = await world.claim()
@@ -56,7 +56,12 @@ async def test_limit_applies_to_all_kinds_together(world: World) -> None:
         await world.enqueue(3, kind=kind)
     await world.return_unknown()
     await _start(world, ["a", "b", "c"])
-    assert [await duties.promote_known(world.conn, max_jobs=4) for _ in range(4)] == [4, 4, 1, 0]
+    assert [await maintenance_tasks.promote_known(world.conn, max_jobs=4) for _ in range(4)] == [
+        4,
+        4,
+        1,
+        0,
+    ]
 
 
 async def test_jobs_that_wait_for_a_time_or_a_concurrency_key_are_not_promoted(
@@ -74,21 +79,21 @@ async def test_jobs_that_wait_for_a_time_or_a_concurrency_key_are_not_promoted(
     await world.return_unknown()  # its end admits the second
     await world.return_unknown()
     await _start(world, ["new"])
-    assert await duties.promote_known(world.conn) == 2
-    assert await duties.promote_known(world.conn) == 0
+    assert await maintenance_tasks.promote_known(world.conn) == 2
+    assert await maintenance_tasks.promote_known(world.conn) == 0
     assert await world.states([snoozed, moved]) == ["scheduled", "scheduled"]
     assert await world.states([first, second]) == ["available", "available"]
     assert await world.claim_ids() == [first]
 
 
 async def test_unknown_kinds_are_counted_with_the_workers_that_know_them(world: World) -> None:
-    assert await run_query(world.conn, duties.unknown_kinds_query()) == []
+    assert await run_query(world.conn, maintenance_tasks.unknown_kinds_query()) == []
     await world.enqueue(2, kind="b")
     await world.enqueue(kind="a")
     await world.return_unknown()
     await _start(world, ["a"])
     await _start(world, [])
-    rows = await run_query(world.conn, duties.unknown_kinds_query())
+    rows = await run_query(world.conn, maintenance_tasks.unknown_kinds_query())
     seen = [(r["kind"], r["jobs"], r["workers"], r["knowing"]) for r in rows]
     assert seen == [("a", 1, 2, 1), ("b", 2, 2, 0)]
     now = await world.now()

@@ -32,7 +32,7 @@ from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
 from awa.core.tasks.prepare import Call, Draft, Draftable, at_position, draft_call
-from awa.core.tasks.task import Handler, Middleware, PlainMiddleware, Task, TaskOptions
+from awa.core.tasks.task import Handler, Middleware, SyncMiddleware, Task, TaskOptions
 from awa.jobs.client import JobMethods, Transaction
 from awa.toolkit.connector import Scope
 
@@ -44,7 +44,7 @@ else:
     Key = lazy.hint("awa.core.fleet.placement", "Key")
 
 A = TypeVar("A")
-M = TypeVar("M", bound=Middleware | PlainMiddleware)
+M = TypeVar("M", bound=Middleware | SyncMiddleware)
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")

@@ -17,7 +17,7 @@ from typing import ClassVar
 
 from awa.apps.commands import script_launcher
 from awa.apps.commands.script_launcher import FAILURE_VARIABLE, describe_failure
-from awa.apps.supervisor.link import PLACE_VARIABLE
+from awa.apps.supervisor.link import CONFIG_VARIABLE
 from awa.core.logs import Log
 
 log = Log("awa.worker")
@@ -51,7 +51,7 @@ class Script:
 
     def command(self, fallback: Sequence[str]) -> tuple[str, ...]:
         """Return the command line of a worker process. It runs `fallback` if the script fails."""
-        plan = json.dumps([self.module, fallback, PLACE_VARIABLE])
+        plan = json.dumps([self.module, fallback, CONFIG_VARIABLE])
         return sys.executable, "-P", script_launcher.__file__, plan, *self.argv
 
     def prepare(self) -> None:

@@ -35,7 +35,7 @@ from awa.apps.commands.worker_crashes import (
 from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
-from awa.apps.supervisor.link import PLACE_VARIABLE, STAND_IN, Place, SupervisorLink
+from awa.apps.supervisor.link import CONFIG_VARIABLE, STAND_IN, ProcessConfig, SupervisorLink
 from awa.apps.worker.attempts.stacks import line_of_import_error
 from awa.apps.worker.support.options import QueueOptions, queue_options
 from awa.core.checks import QUEUE_DEFAULT, check_queue
@@ -118,9 +118,9 @@ def _broken(name: str, error: Exception) -> AwaError:
     if isinstance(error, KeyError) and error.args[0] in URL_VARIABLES:
         return no_database()
     line = line_of_import_error(error)
-    place = f" ({line})" if line else ""
+    config = f" ({line})" if line else ""
     return ImportFailed(
-        f"importing {name} failed: {type(error).__name__}: {error}{place}",
+        f"importing {name} failed: {type(error).__name__}: {error}{config}",
         hint="run it again with --debug to see the traceback",
     )
 
@@ -238,7 +238,7 @@ def run(
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
     has_both = set(role_names) == set(ROLES)
-    if PLACE_VARIABLE not in os.environ:
+    if CONFIG_VARIABLE not in os.environ:
         forks = processes + 1 if has_both else processes  # maintenance has its own process
         context.obj = options = fork_processes(options, forks)
     link = SupervisorLink.from_environment()
@@ -250,11 +250,11 @@ def run(
                 options, processes, health, reload=reload, burst=burst, maintenance_apart=has_both
             )
         return
-    role_names = link.place.roles(role_names)
+    role_names = link.config.roles(role_names)
     with report_errors(link, debug=options.debug):
         load = partial(_load_application, client, log_format, Script.current, debug=options.debug)
         application = select_databases(load(), options)
-        if link.place.number == STAND_IN:
+        if link.config.number == STAND_IN:
             stand_in(application, link)
         prepare_for_crashes(application, link, load, options)
         specs = _queues(application, queue_specs) if "worker" in role_names else []
@@ -301,9 +301,9 @@ async def work(
     with nullcontext(stop_on_sigterm(out)) if link else until_stopped(out, STOPPING) as stop:
         try:
             if await stop.begun(start()):
-                if link is None or link.place.announce:
-                    place = None if link is None else link.place
-                    _announce(session, queues, roles, max_workers, place)
+                if link is None or link.config.announce:
+                    config = None if link is None else link.config
+                    _announce(session, queues, roles, max_workers, config)
                 if link is not None:
                     handlers = {**replies(client), **crash_replies(client)}
                     link.started(client.settings.shutdown_timeout_s, handlers)
@@ -386,24 +386,24 @@ def _announce(
     queues: Sequence[QueueOptions],
     roles: Sequence[str],
     max_workers: int | None,
-    place: Place | None,
+    config: ProcessConfig | None,
 ) -> None:
-    if place is not None and place.maintenance_apart:
+    if config is not None and config.maintenance_apart:
         roles = ROLES
     widths = {options.queue: options.max_workers for options in queues}
     running: dict[str, Any] = {"queues": widths, "roles": list(roles)}
     if max_workers is not None:
         running["max_workers"] = max_workers
     words = _words(queues, roles, max_workers)
-    if place is not None and place.processes > 1:
-        running["processes"] = place.processes
-        words = f"{place.processes} processes, each {words[:1].lower()}{words[1:]}"
+    if config is not None and config.processes > 1:
+        running["processes"] = config.processes
+        words = f"{config.processes} processes, each {words[:1].lower()}{words[1:]}"
     if isinstance(session.client, Fleet):
         running["databases"] = list(session.client._served)
         words = f"Databases: {', '.join(running['databases'])}. {words}"
-    if place is not None and place.health_url is not None:
-        running["health_url"] = place.health_url
-        words = f"{words} Health checks and metrics: {place.health_url}"
+    if config is not None and config.health_url is not None:
+        running["health_url"] = config.health_url
+        words = f"{words} Health checks and metrics: {config.health_url}"
     session.out.event({"running": running}, words)
 
 

@@ -25,9 +25,9 @@ log = Log("awa.worker")
 
 def run_within_budget(client: AsyncClient, link: SupervisorLink, main: Coroutine[Any, Any, T]) -> T:
     """Run `main` with this process's share of AWA_MAX_CONNECTIONS, once the server has room."""
-    place = link.place
-    is_maintenance = place.number == MAINTENANCE
-    layout = Layout(place.processes, place.maintenance_apart, is_maintenance, os.getppid())
+    config = link.config
+    is_maintenance = config.number == MAINTENANCE
+    layout = Layout(config.processes, config.maintenance_apart, is_maintenance, os.getppid())
 
     async def start() -> T:
         LAYOUT.set(layout)

@@ -193,11 +193,11 @@ class Leader:
             metrics.trouble("maintenance lease release", problem, 0)
 
     async def if_in_contact(
-        self, duty: RunOnce, conn: Connection, /, now: datetime | None = None
+        self, maintenance_task: RunOnce, conn: Connection, /, now: datetime | None = None
     ) -> int:
         """Run a task that relies on heartbeats, unless an outage may have blocked them."""
         is_in_contact = time.monotonic() - self._contact_s <= self._timing.outage_s
-        return await duty(conn, now=now) if is_in_contact else 0
+        return await maintenance_task(conn, now=now) if is_in_contact else 0
 
     @asynccontextmanager
     async def _contact(self) -> AsyncIterator[Connection]:

@@ -8,35 +8,37 @@ from uuid import UUID
 
 from awa.apps.maintenance.leader import Leader, Term, Timing
 from awa.apps.maintenance.rounds import TERM_END_GRACE_S, Rounds, cancel_all, leader_sleeper
-from awa.batch import duties as batch
+from awa.batch import maintenance_tasks as batch
 from awa.batch.running.runner import Runner
 from awa.batch.watching import webhook
-from awa.callbacks import duties as callbacks
+from awa.callbacks import maintenance_tasks as callbacks
 from awa.core.db.pool import Pool
 from awa.core.db.run import Borrow
-from awa.core.engine.maintaining import duties as engine
-from awa.core.engine.maintaining.leases import Duty, LeaseLost
+from awa.core.engine.maintaining import maintenance_tasks as engine
+from awa.core.engine.maintaining.leases import LeaseLost, MaintenanceTask
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.idle import Sleeper
 from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff, wait
-from awa.cron import duties as cron
-from awa.dead_letters import duties as dead_letters
-from awa.monitoring import duties as monitoring
+from awa.cron import maintenance_tasks as cron
+from awa.dead_letters import maintenance_tasks as dead_letters
+from awa.monitoring import maintenance_tasks as monitoring
 from awa.monitoring.notifying.notices import Notifier
 from awa.monitoring.notifying.unwritable import WriteAlarm
-from awa.rules import duties as rules
-from awa.workflows import duties as workflows
+from awa.rules import maintenance_tasks as rules
+from awa.workflows import maintenance_tasks as workflows
 
 CELERY_MAX_ROWS = 2_000
 
 
-def duties(settings: Settings) -> list[Duty]:
+def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return all maintenance tasks in the order in which they run, most frequent first."""
     features = (engine, rules, workflows, cron, callbacks, dead_letters, batch, monitoring)
-    table = [duty for feature in features for duty in feature.duties(settings)]
-    table.append(Duty.of_statement("celery-retention", 60.0, CELERY_MAX_ROWS, "celery/expire"))
-    return sorted(table, key=lambda duty: duty.interval_s)
+    table = [task for feature in features for task in feature.maintenance_tasks(settings)]
+    table.append(
+        MaintenanceTask.of_statement("celery-retention", 60.0, CELERY_MAX_ROWS, "celery/expire")
+    )
+    return sorted(table, key=lambda task: task.interval_s)
 
 
 ERROR_WAIT_S = 1.0
@@ -55,7 +57,7 @@ async def keep_operations(term: Term, pool: Pool, settings: Settings, due: async
         except LeaseLost:
             return
         except Exception as problem:
-            metrics.duty_failed("batch-operations", problem)
+            metrics.maintenance_failed("batch-operations", problem)
             await wait(term.ended, pause.advance())
 
 
@@ -72,7 +74,7 @@ class Maintenance:
         settings: Settings,
         *,
         lifeline: Borrow | None = None,
-        table: Sequence[Duty] | None = None,
+        table: Sequence[MaintenanceTask] | None = None,
         sleeper: Sleeper | None = None,
         operations_due: asyncio.Event | None = None,
     ) -> None:
@@ -81,7 +83,7 @@ class Maintenance:
         self._identity = identity
         self._settings = settings
         self._timing = Timing.of(settings)
-        self._duties = tuple(duties(settings) if table is None else table)
+        self._maintenance_tasks = tuple(maintenance_tasks(settings) if table is None else table)
         self._sleeper = sleeper or leader_sleeper()
         self._operations_due = operations_due
 
@@ -101,10 +103,10 @@ class Maintenance:
         metrics.leading(True)
         stopping = asyncio.create_task(_end_with(stop, term), name="awa-maintenance-stop")
         table = [
-            replace(duty, run_once=partial(leader.if_in_contact, duty.run_once))
-            if duty.name == "rescue"
-            else duty
-            for duty in self._duties
+            replace(task, run_once=partial(leader.if_in_contact, task.run_once))
+            if task.name == "rescue"
+            else task
+            for task in self._maintenance_tasks
         ]
         rounds = Rounds(
             table,

@@ -18,7 +18,7 @@ from awa.core.db import run
 from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, Duty, LeaseLost
+from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, LeaseLost, MaintenanceTask
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.idle import ANNOUNCED_SLEEP_S, Rhythm, Sleeper
 from awa.core.settings import Settings
@@ -57,7 +57,7 @@ def runner_sleeper() -> Sleeper:
 class Plan:
     """When a maintenance task runs next, by this process's monotonic clock."""
 
-    duty: Duty
+    task: MaintenanceTask
     alone: bool  # outside of the rounds
     next_s: float = 0.0
     earliest_s: float = 0.0
@@ -65,31 +65,31 @@ class Plan:
     timed: bool = False  # the agenda knows when it has work
     has_worked: bool = False
     failures: int = 0
-    task: asyncio.Task[None] | None = None
+    running: asyncio.Task[None] | None = None
 
     def ended(self, began_s: float, count: int) -> None:
         """Plan the next run after a successful one."""
-        interval_s = self.duty.interval_s
+        interval_s = self.task.interval_s
         self.failures = 0
         self.alone = (
             count > 0
             or time.monotonic() - began_s > SHARED_MAX_S
-            or self.duty.statement_max_ms != STATEMENT_MAX_MS
+            or self.task.statement_max_ms != STATEMENT_MAX_MS
         )
-        self.earliest_s = began_s + (0.0 if count >= self.duty.bound else interval_s)
+        self.earliest_s = began_s + (0.0 if count >= self.task.bound else interval_s)
         quiet_s = began_s + max(interval_s, QUIET_INTERVAL_S)
         self.next_s = self.earliest_s if count or self.timed else quiet_s
         self.has_worked |= count > 0
-        if self.duty.first_interval_s and not self.has_worked:
-            self.next_s = self.earliest_s = began_s + self.duty.first_interval_s
+        if self.task.first_interval_s and not self.has_worked:
+            self.next_s = self.earliest_s = began_s + self.task.first_interval_s
 
     def failed(self, problem: Exception) -> None:
         """Plan the next run after an error. The maintenance task waits longer each time."""
-        metrics.duty_failed(self.duty.name, problem)
+        metrics.maintenance_failed(self.task.name, problem)
         self.failures += 1
         self.alone = True
-        longest_s = max(BACKOFF_MAX_S, self.duty.interval_s)
-        pause_s = min(longest_s, self.duty.interval_s * 2 ** min(self.failures, 16))
+        longest_s = max(BACKOFF_MAX_S, self.task.interval_s)
+        pause_s = min(longest_s, self.task.interval_s * 2 ** min(self.failures, 16))
         self.next_s = self.earliest_s = time.monotonic() + pause_s
 
 
@@ -98,7 +98,7 @@ class Rounds:
 
     def __init__(
         self,
-        table: Sequence[Duty],
+        table: Sequence[MaintenanceTask],
         term: Term,
         pool: Pool,
         settings: Settings,
@@ -107,7 +107,7 @@ class Rounds:
         operations_due: asyncio.Event | None = None,
     ) -> None:
         self.operations_due = operations_due or asyncio.Event()
-        self._plans = [Plan(duty, duty.statement_max_ms != STATEMENT_MAX_MS) for duty in table]
+        self._plans = [Plan(task, task.statement_max_ms != STATEMENT_MAX_MS) for task in table]
         self._term = term
         self._pool = pool
         self._sleeper = sleeper
@@ -163,7 +163,7 @@ class Rounds:
                 needless = agenda.pop("needless")
                 operations_s = self._follow(agenda)
                 for plan in self._due():
-                    if plan.duty.name in needless:
+                    if plan.task.name in needless:
                         plan.ended(time.monotonic(), 0)
                     elif plan.alone:
                         alone.append(plan)
@@ -178,18 +178,18 @@ class Rounds:
             return time.monotonic()
         finally:
             for plan in alone:  # only now, so that an idle leader needs one connection
-                plan.task = asyncio.create_task(self._run_alone(plan))
-        return min([operations_s, *(plan.next_s for plan in self._plans if plan.task is None)])
+                plan.running = asyncio.create_task(self._run_alone(plan))
+        return min([operations_s, *(plan.next_s for plan in self._plans if plan.running is None)])
 
     def _follow(self, agenda: Row) -> float:
         """Plan the tasks on the agenda. Returns when the next bulk operation is due."""
         now_s = time.monotonic()
         at_s = {name: math.inf if due is None else now_s + due for name, due in agenda.items()}
         for plan in self._plans:
-            if (next_s := at_s.get(plan.duty.name)) is not None:
+            if (next_s := at_s.get(plan.task.name)) is not None:
                 plan.next_s = max(plan.earliest_s, next_s)
                 plan.early_s = 0.0
-                plan.timed = agenda[plan.duty.name] != 0  # 0 only means that it may have work
+                plan.timed = agenda[plan.task.name] != 0  # 0 only means that it may have work
         if at_s[BATCH_OPERATIONS] > now_s:
             return at_s[BATCH_OPERATIONS]
         self._expect_work()
@@ -209,7 +209,7 @@ class Rounds:
         while plan.alone and not self._term.is_over:
             began_s = time.monotonic()
             try:
-                count = await run_bounded(plan.duty, self._term, self._pool)
+                count = await run_bounded(plan.task, self._term, self._pool)
                 plan.ended(began_s, count)
                 if count and plan.timed:
                     self._expect_work()
@@ -221,12 +221,12 @@ class Rounds:
                 plan.failed(problem)
             if plan.alone:
                 await wait(self._term.ended, plan.next_s - time.monotonic())
-        plan.task = None
+        plan.running = None
         self._sleeper.notify()
 
     async def _end(self) -> None:
         """Let the running maintenance tasks end, then cancel them and roll them back."""
-        tasks = [plan.task for plan in self._plans if plan.task is not None]
+        tasks = [plan.running for plan in self._plans if plan.running is not None]
         if tasks:
             await asyncio.wait(tasks, timeout=TERM_END_GRACE_S)
         await cancel_all(tasks)
@@ -237,22 +237,22 @@ async def _run_shared(plan: Plan, conn: Connection) -> bool:
     """Run a maintenance task in the transaction of a round. Returns whether it found work."""
     began_s = time.monotonic()
     async with asyncio.timeout(STATEMENT_MAX_MS / 1000 + HANGING_EXTRA_S):
-        count = await plan.duty.run_once(conn, now=None)
+        count = await plan.task.run_once(conn, now=None)
     plan.ended(began_s, count)
-    metrics.DUTY_S.observe(time.monotonic() - began_s, plan.duty.name)
+    metrics.MAINTENANCE_TASK_S.observe(time.monotonic() - began_s, plan.task.name)
     return count > 0
 
 
-async def run_bounded(duty: Duty, term: Term, pool: Pool) -> int:
+async def run_bounded(task: MaintenanceTask, term: Term, pool: Pool) -> int:
     """Run a maintenance task in its own transaction, inside the barrier, with a time limit."""
     began_s = time.monotonic()
-    async with asyncio.timeout(duty.statement_max_ms / 1000 + HANGING_EXTRA_S):
+    async with asyncio.timeout(task.statement_max_ms / 1000 + HANGING_EXTRA_S):
         async with connection(pool) as conn, conn.transaction():
             await term.enter(conn)
-            if duty.statement_max_ms != STATEMENT_MAX_MS:
-                await run.row(conn, "batch/bounds", {"statement_ms": duty.statement_max_ms})
-            count = await duty.run_once(conn, now=None)
-    metrics.DUTY_S.observe(time.monotonic() - began_s, duty.name)
+            if task.statement_max_ms != STATEMENT_MAX_MS:
+                await run.row(conn, "batch/bounds", {"statement_ms": task.statement_max_ms})
+            count = await task.run_once(conn, now=None)
+    metrics.MAINTENANCE_TASK_S.observe(time.monotonic() - began_s, task.name)
     return count
 
 

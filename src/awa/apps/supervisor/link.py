@@ -25,7 +25,7 @@ from awa.apps.worker.attempts.starts import StartPage
 from awa.core.logs import Log
 
 # The supervisor sets this variable for its worker processes only.
-PLACE_VARIABLE: Final = "AWA_WORKER_PROCESS"
+CONFIG_VARIABLE: Final = "AWA_WORKER_PROCESS"
 # A worker process that doesn't end this long after the shutdown timeout is killed. Together with
 # the default timeout, this is less than the 30 s that Kubernetes waits.
 KILL_AFTER_S: Final = 4.0
@@ -40,7 +40,7 @@ log = Log("awa.supervisor")
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ProcessConfig:
     """The settings that a supervisor passes to one worker process."""
 
     socket_fd: int
@@ -66,25 +66,25 @@ class Place:
 
     def to_environment(self) -> dict[str, str]:
         """Return the environment variable for the worker process."""
-        return {PLACE_VARIABLE: json.dumps(asdict(self))}
+        return {CONFIG_VARIABLE: json.dumps(asdict(self))}
 
 
 class SupervisorLink:
     """Replies to the supervisor's requests, and reports when the worker starts and ends."""
 
-    def __init__(self, place: Place) -> None:
-        self.place = place
-        self._socket = socket.socket(fileno=place.socket_fd)
+    def __init__(self, config: ProcessConfig) -> None:
+        self.config = config
+        self._socket = socket.socket(fileno=config.socket_fd)
         self._socket.set_inheritable(False)
-        if place.starts_fd is not None:
-            StartPage.of_process = StartPage(place.starts_fd)
-            os.close(place.starts_fd)
+        if config.starts_fd is not None:
+            StartPage.of_process = StartPage(config.starts_fd)
+            os.close(config.starts_fd)
         self._sending = threading.Lock()
         self._replies: dict[str, Callable[..., Any]] = {"ping": lambda: True}
         self._shutdown_timeout_s = 0.0
-        if place.processes > 1:  # for the log
-            is_worker = place.number != MAINTENANCE
-            current_process().name = f"worker-{place.number}" if is_worker else "maintenance"
+        if config.processes > 1:  # for the log
+            is_worker = config.number != MAINTENANCE
+            current_process().name = f"worker-{config.number}" if is_worker else "maintenance"
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(line_buffering=True)  # so that a handler's print shows at once
         faulthandler.enable()  # prints the stack after a segmentation fault
@@ -98,8 +98,8 @@ class SupervisorLink:
 
         Removes the variable, because programs that a handler starts have no supervisor.
         """
-        place = os.environ.pop(PLACE_VARIABLE, None)
-        return None if place is None else cls(Place(**json.loads(place)))
+        config = os.environ.pop(CONFIG_VARIABLE, None)
+        return None if config is None else cls(ProcessConfig(**json.loads(config)))
 
     def started(self, shutdown_timeout_s: float, replies: Mapping[str, Callable[..., Any]]) -> None:
         """Report that the worker runs. `replies` are called in this connection's thread."""
@@ -132,7 +132,7 @@ class SupervisorLink:
 
     def _shut_down(self) -> None:
         """Shut down gracefully, because the supervisor has died."""
-        if self.place.number != MAINTENANCE:
+        if self.config.number != MAINTENANCE:
             log.error("the supervisor of this worker has died, shutting down")
         os.kill(os.getpid(), signal.SIGTERM)
         time.sleep(self._shutdown_timeout_s + KILL_AFTER_S)

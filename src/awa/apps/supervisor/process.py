@@ -17,7 +17,7 @@ from uuid import UUID
 from pydantic import TypeAdapter
 
 from awa.apps.supervisor.forks import Fork, start_process
-from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, Place
+from awa.apps.supervisor.link import KILL_AFTER_S, MAINTENANCE, ProcessConfig
 from awa.apps.worker.attempts.starts import new_file, read_runtimes, read_starts
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.telemetry.metrics import Family
@@ -36,13 +36,13 @@ class WorkerProcess:
 
     def __init__(
         self,
-        place: Place,
+        config: ProcessConfig,
         process: asyncio.subprocess.Process | Fork,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         starts_file: IO[bytes],
     ) -> None:
-        self.number, self.announces = place.number, place.announce
+        self.number, self.announces = config.number, config.announce
         self.pid = process.pid
         self.began_s = self.responded_s = monotonic()
         self.killed = False
@@ -58,19 +58,19 @@ class WorkerProcess:
         self.exited: asyncio.Task[int] = asyncio.create_task(self._exit())
 
     @classmethod
-    async def launch(cls, command: Sequence[str], place: Place) -> WorkerProcess:
+    async def launch(cls, command: Sequence[str], config: ProcessConfig) -> WorkerProcess:
         """Start a process. Sets the file descriptors of `place`."""
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours, limit=MESSAGE_MAX_BYTES)
         starts = new_file()
         with theirs, _ctrl_c_blocked():
-            place = replace(place, socket_fd=theirs.fileno(), starts_fd=starts.fileno())
+            config = replace(config, socket_fd=theirs.fileno(), starts_fd=starts.fileno())
             process = await start_process(
                 *command,
-                env={**os.environ, **place.to_environment()},
+                env={**os.environ, **config.to_environment()},
                 pass_fds=(theirs.fileno(), starts.fileno()),
             )
-        return cls(place, process, reader, writer, starts)
+        return cls(config, process, reader, writer, starts)
 
     def __str__(self) -> str:
         name = "the maintenance process" if self.is_maintenance else f"worker process {self.number}"

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from time import monotonic
 from typing import Final
 
-from awa.apps.supervisor.link import STAND_IN, Place
+from awa.apps.supervisor.link import STAND_IN, ProcessConfig
 from awa.apps.supervisor.process import WorkerProcess
 
 WAIT_FOR_START_S: Final = 0.2
@@ -70,8 +70,8 @@ class Silence:
         has_room = all(process.received.get("overlaps") != 0 for process in silent)
         is_due = any(process.silent_s >= STAND_IN_AFTER_S for process in silent)
         if self._stand_in is None and has_room and is_due:
-            place = Place(-1, STAND_IN, processes=1, announce=False)
-            self._stand_in = await WorkerProcess.launch(self._command, place)
+            config = ProcessConfig(-1, STAND_IN, processes=1, announce=False)
+            self._stand_in = await WorkerProcess.launch(self._command, config)
         return [self._stand_in] if self._stand_in and self._stand_in.is_working else []
 
     async def _end_stand_in(self) -> None:

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
-from awa.apps.supervisor.link import MAINTENANCE, STAND_IN, Place
+from awa.apps.supervisor.link import MAINTENANCE, STAND_IN, ProcessConfig
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
 from awa.apps.supervisor.silence import Silence
 from awa.apps.worker.support.status import WorkerStatus
@@ -307,8 +307,8 @@ class Supervisor:
         await self._shut_down(process)
 
     async def _launch(self, number: int, *, announce: bool = False) -> WorkerProcess:
-        place = Place(-1, number, self.size, announce, self.health_url, self._is_apart)
-        process = await WorkerProcess.launch(self._command, place)
+        config = ProcessConfig(-1, number, self.size, announce, self.health_url, self._is_apart)
+        process = await WorkerProcess.launch(self._command, config)
         self.processes.add(process)
         process.exited.add_done_callback(lambda _: self._ended(process))
         self._spawn(self._limit_start(process))

@@ -23,7 +23,7 @@ from awa.core.db.errors import is_unstorable
 from awa.core.db.pool import connection
 from awa.core.db.reading import run_query
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.observing import metrics
 from awa.core.errors import AwaError
 from awa.core.job import job_from_row
@@ -74,7 +74,7 @@ class PendingFollowUps:
         ledger, kinds = self._worker.ledger, kinds_with_on_failed(self._worker.tasks)
         if kinds != ledger.on_failed:  # tasks may be registered while the worker runs
             async with connection(self._worker.pool) as conn:
-                await duties.record_on_failed_kinds(conn, ledger.runtime_id, kinds)
+                await maintenance_tasks.record_on_failed_kinds(conn, ledger.runtime_id, kinds)
             ledger.on_failed = kinds
         while kinds and await self.settle(kinds) == TAKE_MAX:
             pass
@@ -89,9 +89,12 @@ class PendingFollowUps:
             return
         async with connection(self._worker.pool) as conn:
             if kinds != ledger.kinds:
-                await duties.record_kinds(conn, ledger.runtime_id, kinds)
+                await maintenance_tasks.record_kinds(conn, ledger.runtime_id, kinds)
                 ledger.kinds = kinds
-            while await duties.promote_known(conn) == duties.PROMOTE_KNOWN_MAX_JOBS:
+            while (
+                await maintenance_tasks.promote_known(conn)
+                == maintenance_tasks.PROMOTE_KNOWN_MAX_JOBS
+            ):
                 pass
         self._promoted = kinds
 
@@ -101,7 +104,7 @@ class PendingFollowUps:
         if tasks.knows_all:
             return imported
         async with connection(self._worker.pool) as conn:
-            returned = await run_query(conn, duties.unknown_kinds_query())
+            returned = await run_query(conn, maintenance_tasks.unknown_kinds_query())
         for kind in {row["kind"] for row in returned if row["queue"] in self._queues}:
             try:
                 if tasks.get(kind) is not None:
@@ -113,7 +116,7 @@ class PendingFollowUps:
     async def settle(self, kinds: list[str]) -> int:
         """Process up to `TAKE_MAX` jobs in one transaction. Returns how many."""
         async with connection(self._worker.pool) as conn, conn.transaction():
-            rows = await duties.take_pending_hooks(conn, kinds, max_rows=TAKE_MAX)
+            rows = await maintenance_tasks.take_pending_hooks(conn, kinds, max_rows=TAKE_MAX)
             for row in rows:
                 await self._insert(conn, row, self._follow_ups_of(row))
         metrics.FOLLOW_UPS_LATE.add(len(rows))

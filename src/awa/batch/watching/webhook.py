@@ -59,7 +59,7 @@ async def keep_sending(pool: Pool, settings: Settings, stop: asyncio.Event) -> N
             if await send_next(pool, settings):
                 continue
         except Exception as problem:
-            metrics.duty_failed("operation-webhook", problem)
+            metrics.maintenance_failed("operation-webhook", problem)
         await wait(stop, INTERVAL_S)
 
 

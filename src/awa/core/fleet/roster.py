@@ -20,7 +20,7 @@ from awa.core.fleet.placement import Key, Place, Placement, check_key, rendezvou
 
 LEASE_S: Final = 1.0
 # How long a database may take to return the roster before the program turns to the others.
-ANSWER_WAIT_S: Final = 1.0
+RESPONSE_WAIT_S: Final = 1.0
 
 
 class Entry(NamedTuple):
@@ -164,7 +164,7 @@ class Lease:
         rosters = await self._first_responses()
         is_undecided = rosters and not any(roster.is_current for roster in rosters.values())
         if is_undecided and len(rosters) < len(self._databases):
-            asking = gather(self._databases, lambda _, c: read(c), others_wait_s=ANSWER_WAIT_S)
+            asking = gather(self._databases, lambda _, c: read(c), others_wait_s=RESPONSE_WAIT_S)
             rosters |= (await asking).results
         if rosters:
             self._source = max(
@@ -183,7 +183,7 @@ class Lease:
         async def ask(name: str) -> Roster:
             if name != source:
                 with suppress(TimeoutError):
-                    await asyncio.wait_for(has_failed.wait(), ANSWER_WAIT_S)
+                    await asyncio.wait_for(has_failed.wait(), RESPONSE_WAIT_S)
             try:
                 async with responsive(self._databases[name]) as conn:
                     return await read(conn)

@@ -90,7 +90,7 @@ Handler: TypeAlias = Callable[[Job[A]], object]
 
 CallNext: TypeAlias = Callable[[Job[Any]], Awaitable[object]]
 Middleware: TypeAlias = Callable[[Job[Any], CallNext], Awaitable[object]]
-PlainMiddleware: TypeAlias = Callable[[Job[Any], Callable[[Job[Any]], object]], object]
+SyncMiddleware: TypeAlias = Callable[[Job[Any], Callable[[Job[Any]], object]], object]
 Lifespan: TypeAlias = Callable[[], object]
 L = TypeVar("L", bound=Lifespan)
 ProcessContext: TypeAlias = Callable[[Job[Any]], AbstractContextManager[object]]
@@ -234,9 +234,9 @@ class Tasks:
         "defaults",
         "lifespans",
         "middleware",
-        "plain_middleware",
         "process_contexts",
         "process_setup",
+        "sync_middleware",
         "unknown_args",
     )
 
@@ -251,7 +251,7 @@ class Tasks:
         self.backoff: DelayOf | None = None
         self.unknown_args: UnknownArgs | None = None
         self.middleware: list[Middleware] = []
-        self.plain_middleware: list[Portable] = []
+        self.sync_middleware: list[Portable] = []
         self.lifespans: list[Portable] = []
         # Called in each new process of the pool, before it imports a handler.
         self.process_setup: list[Callable[[], object]] = []
@@ -329,11 +329,11 @@ class Tasks:
                 hint="define the decorator's wrapper with `async def`",
             )
         else:
-            self.plain_middleware.append(Portable(function))
+            self.sync_middleware.append(Portable(function))
 
-    def call_plain(self, handler: Handler[Any], job: Job[Any]) -> object:
+    def call_sync(self, handler: Handler[Any], job: Job[Any]) -> object:
         """Call a synchronous handler or step in this thread, through the synchronous middleware."""
-        return call_through([layer.function for layer in self.plain_middleware], handler, job)
+        return call_through([layer.function for layer in self.sync_middleware], handler, job)
 
     def add_lifespan(self, function: Lifespan) -> None:
         """Register a lifespan. Raises ValidationError."""
@@ -459,7 +459,7 @@ def _callable(function: Any, field: str) -> Any:
 
 
 def call_through(
-    middleware: Sequence[PlainMiddleware], handler: Handler[Any], job: Job[Any]
+    middleware: Sequence[SyncMiddleware], handler: Handler[Any], job: Job[Any]
 ) -> object:
     """Call the first synchronous middleware, or the handler if there is none left."""
     if middleware:

@@ -131,7 +131,7 @@ def enqueue(
     require_choice(context)
     if not file:
         job = _single_job(defaults, args)
-        job = job._replace(given=None) if no_task_options else job
+        job = job._replace(explicit_options=None) if no_task_options else job
         work = partial(_enqueue_one, job=job)
         if times > 1:
             work = partial(_enqueue_all, jobs=[job], count=1, times=times)

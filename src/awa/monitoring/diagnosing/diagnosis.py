@@ -11,7 +11,7 @@ from typing import Any, Final
 from awa import queues, rules, workflows
 from awa.core.db.reading import Query, bounded, clock_query, first, only, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining import duties, locks, standbys, stranded
+from awa.core.engine.maintaining import locks, maintenance_tasks, standbys, stranded
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.units.formatting import format_span, quantity, total
@@ -111,11 +111,11 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "gates": Query("gates/at_gates", {}, list),
         "throttled": Query("running/throttled", {}, list),
         "follow_ups": Query(
-            "monitoring/owed_follow_ups",
+            "monitoring/pending_follow_ups",
             {"stale_s": stale_after_s, "limit": FOLLOW_UPS_MAX_ROWS},
             list,
         ),
-        "unknown_kinds": duties.unknown_kinds_query(),
+        "unknown_kinds": maintenance_tasks.unknown_kinds_query(),
         **stall_findings.queries(),
         "halts": halt_findings.query(),
         "workflows": workflows.health_query(),

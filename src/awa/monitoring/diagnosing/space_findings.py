@@ -5,7 +5,7 @@ import shlex
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining.duties import CARRY_LIMIT
+from awa.core.engine.maintaining.maintenance_tasks import CARRY_LIMIT
 from awa.core.errors import TooSlow
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import quantity, size

@@ -7,7 +7,7 @@ from typing import Any, Final
 from awa import dead_letters, queues, workflows
 from awa.core.db.reading import Query, bounded, clock_query, only, run_queries
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.engine.observing import metrics as engine
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
@@ -69,7 +69,7 @@ async def update(conn: Connection) -> None:
             "waits": statistics.histograms("queue", None),
             **slots.queries(),
             "operations": Query("monitoring/ready_operations", {}, only),
-            "unknown_kinds": duties.unknown_kinds_query(),
+            "unknown_kinds": maintenance_tasks.unknown_kinds_query(),
             "workflows": workflows.health_query(max_waiting=0),
         }
         facts = await run_queries(conn, queries)
@@ -107,7 +107,7 @@ async def _update_findings(conn: Connection, waiting: Mapping[str, queues.Backlo
             facts = await run_queries(conn, queries)
             facts |= await queue_findings.sample_backlogs(conn, facts, waiting)
     except TooSlow as problem:
-        engine.duty_failed("findings", problem)
+        engine.maintenance_failed("findings", problem)
         return
     findings = (
         finding

@@ -97,7 +97,7 @@ class Notifier:
             except LeaseLost:
                 return
             except Exception as problem:
-                metrics.duty_failed("notices", problem)
+                metrics.maintenance_failed("notices", problem)
             self._wake_senders()
             pause_s = min(max(INTERVAL_S, (monotonic() - began_s) / BUSY_SHARE), INTERVAL_MAX_S)
             await wait(stop, pause_s)
@@ -141,7 +141,7 @@ class Notifier:
                 if await self.send_next(receiver):
                     continue
             except Exception as problem:
-                metrics.duty_failed("notices", problem)
+                metrics.maintenance_failed("notices", problem)
             await due.wait()
 
     async def send_next(self, receiver: Receiver) -> bool:

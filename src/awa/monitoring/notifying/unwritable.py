@@ -81,7 +81,7 @@ class WriteAlarm:
                 try:
                     self.see(await self.examine(), monotonic())
                 except Exception as problem:
-                    metrics.duty_failed("notices", problem)
+                    metrics.maintenance_failed("notices", problem)
             for sender in senders:
                 sender.cancel()
 

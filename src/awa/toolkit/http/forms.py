@@ -101,7 +101,7 @@ class Form:
     def __iter__(self) -> Iterator[str]:
         return iter(self._values)
 
-    def one(self, name: str) -> str:
+    def required(self, name: str) -> str:
         """Return the field's text. Raises ValidationError if it is missing or given twice."""
         values = self.many(name)
         if len(values) != 1:
@@ -110,7 +110,7 @@ class Form:
 
     def get(self, name: str, default: str = "") -> str:
         """Return the field's text, or `default`. Raises ValidationError if it is given twice."""
-        return self.one(name) if name in self else default
+        return self.required(name) if name in self else default
 
     def many(self, name: str) -> list[str]:
         """Return all texts of a name, in order."""

@@ -63,7 +63,7 @@ class Listening:
     async def poll(self, replay: Replay) -> None:
         """Add the latest signals to the journal, or hold the timers."""
         now_s, names = max(replay.clock(), replay.due_s), list(self.names)
-        if (signals := await replay.host.look(names, known_signals(replay), None)) is None:
+        if (signals := await replay.host.poll_signals(names, known_signals(replay), None)) is None:
             self.held_until_s = max(replay.clock(), replay.due_s) + POLL_INTERVAL_S
             return
         self._polled_s |= dict.fromkeys(names, now_s)
@@ -77,7 +77,7 @@ class Listening:
         may still come, turn the replay into one that waits for it.
         """
         names, until_s = list(self.given_up), max(self.given_up.values())
-        signals = await replay.host.look(names, known_signals(replay), until_s)
+        signals = await replay.host.poll_signals(names, known_signals(replay), until_s)
         if signals is not None and all(signal.sent_at_s > until_s for signal in signals):
             replay.journal.signals += signals
             return

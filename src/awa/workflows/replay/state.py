@@ -73,7 +73,7 @@ class Host(Protocol):
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]: ...
 
-    async def look(
+    async def poll_signals(
         self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 

@@ -219,10 +219,10 @@ class _Attempt:
             self._latest_signal = await self._store.record(self._owner, entries)
             self._note_recorded(entries)
 
-    async def look(
+    async def poll_signals(
         self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None:
-        return await self._store.look(self._owner, names, known_ids, ends_after_s)
+        return await self._store.poll_signals(self._owner, names, known_ids, ends_after_s)
 
     def add_followers(self, jobs: list[NewJob]) -> None:
         attempt = self._attempt
@@ -269,7 +269,7 @@ class _Attempt:
         """Call a synchronous step in a thread, with the same wrappers as a synchronous handler."""
 
         def call() -> Any:
-            return self._attempt.tasks.call_plain(lambda _: function(), self._job)
+            return self._attempt.tasks.call_sync(lambda _: function(), self._job)
 
         return await asyncio.to_thread(watched(call))
 

@@ -85,7 +85,7 @@ class Store(Protocol):
 
     async def remove(self, owner: Owner, key: str) -> None: ...
 
-    async def look(
+    async def poll_signals(
         self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 
@@ -227,7 +227,7 @@ class DatabaseStore:
             )
         return [None] * len(requests)
 
-    async def look(
+    async def poll_signals(
         self, owner: Owner, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None:
         """Return the other signals with these names; see `awa.look_for_signals`. None means that it

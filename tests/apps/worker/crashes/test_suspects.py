@@ -19,7 +19,7 @@ from awa.apps.worker.attempts.starts import StartPage, new_file, read_starts
 from awa.apps.worker.crashes import suspects
 from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.running.executors import InThread
-from awa.core.engine.maintaining.duties import promote
+from awa.core.engine.maintaining.maintenance_tasks import promote
 from awa.core.engine.working import runtimes
 from awa.core.tasks.task import Tasks
 from tests.fixtures.waiting import eventually

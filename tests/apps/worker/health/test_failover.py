@@ -21,8 +21,8 @@ from awa.embedded.relocate import reachable_binaries
 from awa.embedded.temporary import temporary_server
 from awa.monitoring.diagnosing import diagnosis
 from tests.embedded.helpers import QUICK, run
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 IS_RETIRED = "SELECT FROM awa.ring_slots WHERE retired_txid IS NOT NULL"
 HAS_FEEDBACK = "SELECT 1 FROM pg_replication_slots WHERE xmin IS NOT NULL"
@@ -193,9 +193,9 @@ async def test_no_table_is_locked_while_a_standby_holds_an_old_snapshot(
         await client.migrate()
         await client.insert(Order(1))
     later = datetime.now(UTC) + timedelta(days=400)
-    prune, expire = duty("prune"), duty("result-retention")
+    prune, expire = maintenance_task("prune"), maintenance_task("result-retention")
     async with await connect(primary.url()) as leader, await connect(standby.url()) as dump:
-        assert await duty("rotation")(leader, now=later) == 1
+        assert await maintenance_task("rotation")(leader, now=later) == 1
         await leader.execute("UPDATE awa.result_slots SET state = 'closed' WHERE slot = 3")
         async with dump.transaction():
             await dump.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")

@@ -14,7 +14,7 @@ import pytest
 
 import awa
 from awa.apps.worker.runtime import Worker
-from tests.fixtures.duties import duty
+from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.waiting import eventually
 
 
@@ -71,7 +71,7 @@ async def test_suspended_worker_drops_its_attempts_and_continues_under_a_new_id(
         assert seen.state is not awa.JobState.COMPLETED
         assert (seen.attempt, seen.errors[0]["kind"]) == (1, "RuntimeLost")
         async with client.connection() as conn:
-            await duty("promotion")(conn, now=datetime.now(UTC) + timedelta(hours=1))
+            await maintenance_task("promotion")(conn, now=datetime.now(UTC) + timedelta(hours=1))
         await client.resume_queue("default")
         async with asyncio.timeout(60):
             await again.wait()

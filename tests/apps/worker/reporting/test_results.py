@@ -15,8 +15,8 @@ from awa import testing
 from awa.core.db.run import Connection
 from awa.core.engine.working.results import RESULT_MAX_BYTES, store_results
 from tests.conftest import Connect
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 
 @dataclass
@@ -33,8 +33,10 @@ async def run(client: awa.AsyncClient, *values: object) -> list[awa.Job[Any]]:
 
 
 async def maintain(world: World, hours: float) -> None:
-    """Run the retention duty this many hours from now."""
-    while await duty("result-retention")(world.conn, now=await world.now(later_s=hours * 3600)):
+    """Run the retention maintenance task this many hours from now."""
+    while await maintenance_task("result-retention")(
+        world.conn, now=await world.now(later_s=hours * 3600)
+    ):
         pass
 
 

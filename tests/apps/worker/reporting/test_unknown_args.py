@@ -8,7 +8,7 @@ import pytest
 
 import awa
 from awa.core.db.reading import run_query
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.monitoring.diagnosing.queue_findings import about_unknown_kinds
 from awa.testing import drain
 from tests.fixtures.waiting import eventually
@@ -53,8 +53,8 @@ async def test_waiting_job_runs_when_a_newer_worker_starts(database_url, conn, m
 
         job = await purge.enqueue(7)
         await old.start(["default"], roles=["worker"])
-        rows = await eventually(lambda: run_query(conn, duties.unknown_kinds_query()))
-        assert await duties.promote_known(conn) == 0
+        rows = await eventually(lambda: run_query(conn, maintenance_tasks.unknown_kinds_query()))
+        assert await maintenance_tasks.promote_known(conn) == 0
         (finding,) = about_unknown_kinds(rows, datetime.now(UTC))
         assert finding.command.endswith("--remove=customer")
         await old.shutdown()

@@ -11,7 +11,7 @@ import pytest
 import awa
 from awa.core.callback import RESULT_KEY
 from awa.core.checks import METADATA_MAX_BYTES
-from awa.core.engine.maintaining.duties import rescue
+from awa.core.engine.maintaining.maintenance_tasks import rescue
 from awa.core.options import merge_metadata
 from awa.testing import run_job
 from tests.fixtures.waiting import eventually

@@ -200,7 +200,7 @@ if __name__ == "__main__":
 """
 
 
-def test_processes_of_the_pool_run_lifespans_and_plain_middleware(database_url, tmp_path):
+def test_processes_of_the_pool_run_lifespans_and_sync_middleware(database_url, tmp_path):
     (script := tmp_path / "app.py").write_text(SCRIPT)
     output = subprocess.check_output([sys.executable, script, database_url], text=True)
     assert output.splitlines() == ["7 __mp_main__ True", "closed __mp_main__", "closed __main__"]

@@ -1,4 +1,4 @@
-"""Results of plain functions reach the event loop, whatever the other threads do."""
+"""Results of synchronous functions reach the event loop, whatever the other threads do."""
 
 import asyncio
 import random

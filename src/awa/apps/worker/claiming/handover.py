@@ -7,7 +7,7 @@ from typing import Final
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.support.pacing import Rate
 from awa.core.db.pool import Pool, connection
-from awa.core.engine.maintaining import duties
+from awa.core.engine.maintaining import maintenance_tasks
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 
@@ -47,6 +47,6 @@ class Handover:
             self._returning = [attempt for attempt in self._returning if attempt.is_open()]
             try:
                 async with connection(self._pool) as conn:
-                    await duties.promote_known(conn, max_jobs=stored)
+                    await maintenance_tasks.promote_known(conn, max_jobs=stored)
             except AwaError as problem:
                 log.debug("jobs of unknown kinds wait for their delay: %s", problem)

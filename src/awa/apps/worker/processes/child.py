@@ -66,7 +66,7 @@ class Source(NamedTuple):
         address, script = task.origin.address(), sys.modules["__main__"]
         # Celery's tasks have async handlers, which use the pool through a task of their own.
         is_sync = not task.is_async and any(known.kind == task.kind for known in tasks)
-        middleware = [origin.address() for origin in tasks.plain_middleware if is_sync]
+        middleware = [origin.address() for origin in tasks.sync_middleware if is_sync]
         lifespans = [origin.address() for origin in tasks.lifespans if is_first]
         main: dict[str, Any] = {"sys_argv": sys.argv}
         needs_script = "__main__" in map(Address.module, (address, *middleware, *lifespans))

@@ -189,7 +189,7 @@ class _Worker:
         self._server, self._call = server, call
         self._loop = asyncio.get_running_loop()
         self.load, self.record = partial(call, "load"), partial(call, "record")
-        self.look, self.remove = partial(call, "look"), partial(call, "remove")
+        self.poll_signals, self.remove = partial(call, "poll_signals"), partial(call, "remove")
         self.ended_at = partial(call, "ended_at")
 
     async def flush(self, attempt: Attempt) -> None:

@@ -125,7 +125,7 @@ class InThread(Executor):
             attempt.refuse_start()
         self._thread_id = get_ident()
         tasks = attempt.tasks
-        return tasks.call_plain(handler, job) if tasks.plain_middleware else handler(job)
+        return tasks.call_sync(handler, job) if tasks.sync_middleware else handler(job)
 
 
 class InPool(OnLoop):

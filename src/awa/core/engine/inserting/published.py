@@ -24,7 +24,8 @@ class JobByName(NamedTuple):
 
     args_json: bytes
     options: Options
-    given: tuple[str, ...] | None  # the options that the caller has set; None to take no others
+    # The options that the caller has set, or None to ignore the published ones.
+    explicit_options: tuple[str, ...] | None
 
 
 def options_to_publish(task: Task[Any], default_args: Mapping[str, Any]) -> str | None:
@@ -73,15 +74,17 @@ class PublishedOptions:
 
     def _completed(self, job: JobByName) -> NewJob:
         kind = job.options["kind"]
-        if job.given is None or not (published := self._by_kind[kind]):
+        if job.explicit_options is None or not (published := self._by_kind[kind]):
             return NewJob(job.args_json, job.options)
-        options = job.options | {k: v for k, v in published.items() if k not in job.given}
-        if self._on_conflict and "unique_opts" in published.keys() - job.given:
+        options = job.options | {
+            k: v for k, v in published.items() if k not in job.explicit_options
+        }
+        if self._on_conflict and "unique_opts" in published.keys() - job.explicit_options:
             options["unique_opts"] = published["unique_opts"] | {"on_conflict": self._on_conflict}
         expires = options.pop("expires", None)
         if expires is not None and options.get("unique_opts", {}).get("on_conflict") != "replace":
             options["metadata"] = {EXPIRES_KEY: expires} | options.get("metadata", {})
-        if (key := options.pop("key", None)) and "concurrency_key" not in job.given:
+        if (key := options.pop("key", None)) and "concurrency_key" not in job.explicit_options:
             try:
                 _add_key(options, key, job)
             except (ValidationError, ValueError, TypeError) as problem:  # also from a format
@@ -109,7 +112,7 @@ def _add_key(options: Options, key: Mapping[str, Any], job: JobByName) -> None:
     args = key["defaults"] | loads(job.args_json)
     if key["debounce"]:
         kind, times = key["debounce"]
-        explicit = dict.fromkeys(job.given or (), True)
+        explicit = dict.fromkeys(job.explicit_options or (), True)
         Debouncing(kind, key["template"], times).add_keys(options, args, explicit)
     else:
         options["concurrency_key"] = Concurrency(key["template"]).key_of(args)

@@ -86,7 +86,7 @@ ONCE: Final = sys.maxsize
 
 
 @dataclass(frozen=True, slots=True)
-class Duty:
+class MaintenanceTask:
     """A maintenance task. If a run processes `bound` items, it runs again at once."""
 
     name: str

@@ -33,7 +33,7 @@ class UnlessStandbyReads:
     permanently.
     """
 
-    duty: str
+    task_name: str
     run_once: RunOnce
     of_ring: bool = False  # the canonical storage has no ring, and deletes rows instead
     _snapshot: str | None = None
@@ -52,17 +52,17 @@ class UnlessStandbyReads:
             await self._wait(conn, age_s)
             return 0
         if self._waits:
-            await run.count(conn, "maintaining/end_standby_wait", {"duty": self.duty})
+            await run.count(conn, "maintaining/end_standby_wait", {"duty": self.task_name})
             log.info(
                 "the maintenance task %s continues: the standby has released its snapshot",
-                self.duty,
+                self.task_name,
             )
             self._waits = False
         return await self.run_once(conn, now=now) if snapshot is None or self._has_changed else 0
 
     async def _wait(self, conn: Connection, age_s: float) -> None:
         await run.count(
-            conn, "maintaining/record_standby_wait", {"duty": self.duty, "waited_s": age_s}
+            conn, "maintaining/record_standby_wait", {"duty": self.task_name, "waited_s": age_s}
         )
         if self.of_ring:
             metrics.RING_PINNED.set_combined(1, max)
@@ -70,7 +70,7 @@ class UnlessStandbyReads:
             log.warning(
                 "the maintenance task %s frees no space while a standby holds an old snapshot, "
                 "because its locks would cancel readers such as pg_dump there",
-                self.duty,
+                self.task_name,
             )
         self._waits = True
 

@@ -53,8 +53,12 @@ DATABASE_ERRORS = Counter(
 )
 LISTENING = Gauge("awa_listener_connected", "1 while the LISTEN connection is up", across="min")
 LEADING = Gauge("awa_maintenance_leader", "1 while this process leads maintenance")
-DUTY_S = Duration("awa_duty_duration_seconds", "Duration of one maintenance task run", ["duty"])
-DUTY_FAILURES = Counter("awa_duty_failures_total", "Failed runs of a maintenance task", ["duty"])
+MAINTENANCE_TASK_S = Duration(
+    "awa_duty_duration_seconds", "Duration of one maintenance task run", ["duty"]
+)
+MAINTENANCE_FAILURES = Counter(
+    "awa_duty_failures_total", "Failed runs of a maintenance task", ["duty"]
+)
 LOOP_BLOCKED_S = Counter(
     "awa_event_loop_blocked_seconds_total",
     "Time in seconds during which a handler blocked the event loop",
@@ -240,10 +244,10 @@ def leading(leader: bool) -> None:
         RING_PINNED.set_combined(0, max)
 
 
-def duty_failed(duty: str, problem: BaseException) -> None:
+def maintenance_failed(task_name: str, problem: BaseException) -> None:
     """A maintenance task failed. It runs again at its usual time."""
-    DUTY_FAILURES.add(1, duty)
-    log.log(_level_of(problem), "maintenance task %s failed: %s", duty, _reason(problem))
+    MAINTENANCE_FAILURES.add(1, task_name)
+    log.log(_level_of(problem), "maintenance task %s failed: %s", task_name, _reason(problem))
 
 
 _unknown_now: set[tuple[str, str]] = set()

@@ -61,7 +61,7 @@ class Comparison:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class KnownJobs:
     """The jobs that a search has found already. Their values needn't be searched again."""
 
     ids: Sequence[int] = ()
@@ -69,7 +69,7 @@ class Found:
     """True if no other job matches."""
 
 
-NOT_SEARCHED: Final = Found()
+NOT_SEARCHED: Final = KnownJobs()
 
 
 def letters_and_digits(value: str) -> str:
@@ -116,7 +116,7 @@ async def compare(
     values: Sequence[str],
     max_ms: int | None = None,
     *,
-    known_jobs: Found = NOT_SEARCHED,
+    known_jobs: KnownJobs = NOT_SEARCHED,
     must_complete: bool = False,
 ) -> Comparison:
     """Look for these values of a checked list among the jobs that match the rest of the filter.

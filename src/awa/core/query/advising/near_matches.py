@@ -19,7 +19,12 @@ from awa.core.fleet.gather import Databases, gather
 from awa.core.query import operations
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs
-from awa.core.query.advising.listed_jobs import NOT_SEARCHED, Comparison, Found, letters_and_digits
+from awa.core.query.advising.listed_jobs import (
+    NOT_SEARCHED,
+    Comparison,
+    KnownJobs,
+    letters_and_digits,
+)
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
@@ -111,7 +116,7 @@ async def for_export(target: Connection | Databases, job_filter: JobFilter) -> S
 
 
 async def check_page(
-    conn: Connection, job_filter: JobFilter, settled: JobFilter, known_jobs: Found
+    conn: Connection, job_filter: JobFilter, settled: JobFilter, known_jobs: KnownJobs
 ) -> list[str]:
     """Name the values or ids without a job, after a first page. Raises as `refuse`."""
     if not job_filter.has_list:
@@ -123,13 +128,13 @@ async def check_page(
 
 
 async def about_page(
-    target: Connection | Databases, job_filter: JobFilter, known_jobs: Found
+    target: Connection | Databases, job_filter: JobFilter, known_jobs: KnownJobs
 ) -> list[str]:
     """Point out the near matches that a short search finds, after a first page."""
     if job_filter.near_matches or job_filter.args_in is None:
         return []
     listed = listed_jobs.in_any_state(job_filter)
-    known_jobs = Found(
+    known_jobs = KnownJobs(
         known_jobs.ids, known_jobs.is_all and not (job_filter.state or job_filter.states)
     )
     _, compared = await _compare(
@@ -142,7 +147,7 @@ async def about_page(
 
 
 async def _checked(
-    target: Connection | Databases, job_filter: JobFilter, known_jobs: Found = NOT_SEARCHED
+    target: Connection | Databases, job_filter: JobFilter, known_jobs: KnownJobs = NOT_SEARCHED
 ) -> Comparison:
     """Compare a list with the jobs. Raises as `refuse`."""
     _, compared = await _compare(target, job_filter, known_jobs=known_jobs)
@@ -201,7 +206,7 @@ async def _compare(
     job_filter: JobFilter,
     max_ms: int | None = None,
     *,
-    known_jobs: Found = NOT_SEARCHED,
+    known_jobs: KnownJobs = NOT_SEARCHED,
     must_complete: bool = False,
     needs_all: bool = False,
     needs_list: bool = True,

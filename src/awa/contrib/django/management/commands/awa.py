@@ -15,7 +15,7 @@ from django.db import connections
 
 from awa.apps.commands.main import main
 from awa.apps.commands.script import Script
-from awa.apps.supervisor.link import PLACE_VARIABLE
+from awa.apps.supervisor.link import CONFIG_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
 from awa.contrib.django.test_runs import is_test_run
 from awa.core.errors import respellers
@@ -39,7 +39,7 @@ class ScriptCommand(BaseCommand):
 
     def check(self, *args: Any, **options: Any) -> None:
         """Run the system checks, but not again in each worker process."""
-        if PLACE_VARIABLE not in os.environ:
+        if CONFIG_VARIABLE not in os.environ:
             super().check(*args, **options)
 
 

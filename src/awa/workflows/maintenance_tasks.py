@@ -6,7 +6,7 @@ from typing import Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining.leases import Duty, RunOnce
+from awa.core.engine.maintaining.leases import MaintenanceTask, RunOnce
 from awa.core.settings import Settings
 from awa.workflows.service import ADVANCE_MAX_ROWS, advance_unread
 
@@ -14,13 +14,15 @@ CHORES_MAX_ROWS: Final = 1_000
 ORPHANS_MAX_IDS: Final = 1_000
 
 
-def duties(settings: Settings) -> list[Duty]:
+def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for workflows."""
     # A workflow often has several unread rows, so a full batch has fewer workflows than rows.
     return [
-        Duty("workflows", 0.2, ADVANCE_MAX_ROWS // 10, advance_unread),
-        Duty("workflow-chores", 0.2, CHORES_MAX_ROWS // 10, partial(do_chores, settings=settings)),
-        Duty("workflow-retention", 60.0, 1, _orphan_finder()),
+        MaintenanceTask("workflows", 0.2, ADVANCE_MAX_ROWS // 10, advance_unread),
+        MaintenanceTask(
+            "workflow-chores", 0.2, CHORES_MAX_ROWS // 10, partial(do_chores, settings=settings)
+        ),
+        MaintenanceTask("workflow-retention", 60.0, 1, _orphan_finder()),
     ]
 
 

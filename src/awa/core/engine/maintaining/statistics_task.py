@@ -16,7 +16,7 @@ from psycopg.types.json import Jsonb
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.engine.maintaining.leases import ONCE, Duty
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
 from awa.core.engine.observing import statistics
 
 INTERVAL_S: Final = 10.0
@@ -84,7 +84,9 @@ async def run_once(conn: Connection, now: datetime | None = None) -> int:
     return notes.all.ended
 
 
-DUTY: Final = Duty("activity", INTERVAL_S, ONCE, run_once, first_interval_s=FIRST_INTERVAL_S)
+TASK: Final = MaintenanceTask(
+    "activity", INTERVAL_S, ONCE, run_once, first_interval_s=FIRST_INTERVAL_S
+)
 
 
 async def _forget_emptied(conn: Connection, state: Row) -> None:

@@ -3,15 +3,15 @@
 from datetime import datetime
 
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining.leases import ONCE, Duty
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
 from awa.core.settings import Settings
 from awa.core.telemetry.metrics import has_opentelemetry
 from awa.monitoring import service
 
 
-def duties(settings: Settings) -> list[Duty]:
+def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for monitoring."""
-    return [Duty("gauges", 5.0, ONCE, update_gauges)]
+    return [MaintenanceTask("gauges", 5.0, ONCE, update_gauges)]
 
 
 async def update_gauges(conn: Connection, now: datetime | None = None) -> int:

@@ -8,7 +8,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.reading import run_query
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining.leases import ONCE, Duty
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
 from awa.core.logs import Log
 from awa.core.settings import Settings
 from awa.rules.defining import declarations
@@ -25,14 +25,14 @@ CLOSE_MAX_MS: Final = 120_000
 log = Log("awa.rules")
 
 
-def duties(settings: Settings) -> list[Duty]:
+def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for rules. Ended rules are kept as long as operations."""
     keep_s = settings.batch_op_retention_days * 86_400
     return [
-        Duty("rules", 0.5, STEP_MAX_JOBS, serve),
-        Duty("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
-        Duty("rule-records", 2.0, 1, Records(keep_s).review),
-        Duty("declared-rules", 5.0, ONCE, declarations.follow_workers),
+        MaintenanceTask("rules", 0.5, STEP_MAX_JOBS, serve),
+        MaintenanceTask("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
+        MaintenanceTask("rule-records", 2.0, 1, Records(keep_s).review),
+        MaintenanceTask("declared-rules", 5.0, ONCE, declarations.follow_workers),
     ]
 
 

@@ -14,9 +14,9 @@ from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.inserting.task_keys import follow_workers
-from awa.core.engine.maintaining import statistics_duty, stranded
+from awa.core.engine.maintaining import statistics_task, stranded
 from awa.core.engine.maintaining.clock import DatabaseClock
-from awa.core.engine.maintaining.leases import ONCE, Duty
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
 from awa.core.engine.maintaining.standbys import UnlessStandbyReads
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import results
@@ -42,7 +42,7 @@ COUNT_MAX: Final = 10_000
 PRUNE_STATEMENT_MAX_MS: Final = 30_000
 
 
-def duties(settings: Settings) -> list[Duty]:
+def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks of the engine."""
     clock = DatabaseClock()
     completed_s = settings.completed_retention_hours * HOUR_S
@@ -54,31 +54,39 @@ def duties(settings: Settings) -> list[Duty]:
     pruning = UnlessStandbyReads("prune", partial(prune, completed_s), of_ring=True)
     expiring = UnlessStandbyReads("result-retention", partial(results.expire, keep_s=results_s))
     return [
-        Duty("promotion", 0.2, PROMOTE_MAX_JOBS, promote_due),
-        Duty("admission", 0.5, ADMIT_MAX_KEYS, Admission()),
-        Duty("rescue", 1.0, RESCUE_MAX_ATTEMPTS, partial(rescue_and_log, clock, stale_s)),
-        Duty("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
-        Duty("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
-        Duty("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
-        Duty("task-options", 10.0, ONCE, follow_workers),
-        Duty("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
-        statistics_duty.DUTY,
-        Duty("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
-        Duty("rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)),
-        Duty("prune", max(0.5, min(60, slot_s / 4)), 1, pruning, PRUNE_STATEMENT_MAX_MS),
-        Duty("result-retention", 30.0, 1, expiring),
-        Duty("job-retention", 60.0, DELETE_MAX_JOBS, partial(delete_jobs, failed_s, completed_s)),
-        Duty(
+        MaintenanceTask("promotion", 0.2, PROMOTE_MAX_JOBS, promote_due),
+        MaintenanceTask("admission", 0.5, ADMIT_MAX_KEYS, Admission()),
+        MaintenanceTask(
+            "rescue", 1.0, RESCUE_MAX_ATTEMPTS, partial(rescue_and_log, clock, stale_s)
+        ),
+        MaintenanceTask("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
+        MaintenanceTask("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
+        MaintenanceTask("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
+        MaintenanceTask("task-options", 10.0, ONCE, follow_workers),
+        MaintenanceTask("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
+        statistics_task.TASK,
+        MaintenanceTask("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
+        MaintenanceTask(
+            "rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)
+        ),
+        MaintenanceTask("prune", max(0.5, min(60, slot_s / 4)), 1, pruning, PRUNE_STATEMENT_MAX_MS),
+        MaintenanceTask("result-retention", 30.0, 1, expiring),
+        MaintenanceTask(
+            "job-retention", 60.0, DELETE_MAX_JOBS, partial(delete_jobs, failed_s, completed_s)
+        ),
+        MaintenanceTask(
             "follow-up-retention",
             60.0,
             DELETE_MAX_HOOKS,
             partial(delete_expired_hooks, keep_s=failed_s),
         ),
-        Duty.of_statement("session-retention", 60.0, 1_000, "maintaining/forget_sessions"),
-        Duty.of_statement(
+        MaintenanceTask.of_statement(
+            "session-retention", 60.0, 1_000, "maintaining/forget_sessions"
+        ),
+        MaintenanceTask.of_statement(
             "runtime-retention", 300.0, 500, "maintaining/forget_runtimes", keep_s=DAY_S
         ),
-        Duty.of_statement(
+        MaintenanceTask.of_statement(
             "release-retention",
             300.0,
             500,

@@ -1,4 +1,4 @@
-"""Each duty of the leader, run at a time that the test sets."""
+"""Each maintenance task of the leader, run at a time that the test sets."""
 
 from datetime import UTC, datetime, timedelta
 from time import monotonic
@@ -8,22 +8,22 @@ from uuid import UUID, uuid4
 import pytest
 from psycopg import AsyncConnection
 
-from awa.apps.maintenance.maintenance import duties
+from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.batch.controlling import control as batch
 from awa.batch.running import retention
 from awa.batch.submitting.submit import submit
 from awa.callbacks import service as callbacks
 from awa.core.engine.maintaining import clock
-from awa.core.engine.maintaining import duties as engine
-from awa.core.engine.maintaining.duties import rescue
+from awa.core.engine.maintaining import maintenance_tasks as engine
+from awa.core.engine.maintaining.maintenance_tasks import rescue
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.claim import claim
 from awa.core.engine.working.finish import Ending, finish
 from awa.core.settings import Settings
 from awa.core.telemetry.metrics import registry
 from awa.monitoring import service as monitoring
-from tests.fixtures.duties import duty
 from tests.fixtures.engine import World
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 HOUR = timedelta(hours=1)
 
@@ -78,7 +78,7 @@ async def test_rescue_retries_the_attempts_of_a_silent_runtime(
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a'), awa.enqueue('b')")
     await claimed_by(conn, uuid4())
-    rescue = duty("rescue")
+    rescue = maintenance_task("rescue")
     assert await rescue(conn, now + timedelta(seconds=20)) == 0
     assert await rescue(conn, now + timedelta(seconds=60)) == 2
     assert await rescue(conn, now + timedelta(seconds=60)) == 0
@@ -89,7 +89,7 @@ async def test_rescue_retries_the_attempts_of_a_silent_runtime(
 async def test_forward_jump_of_the_clock_leaves_time_for_a_heartbeat(
     conn: AsyncConnection[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    runs = {d.name: d.run_once for d in duties(Settings(runtime_stale_s=600))}
+    runs = {d.name: d.run_once for d in maintenance_tasks(Settings(runtime_stale_s=600))}
     await conn.execute("SELECT awa.enqueue('a')")
     await claimed_by(conn, uuid4())
     await runs["restore"](conn, None)
@@ -107,7 +107,7 @@ async def test_rescue_logs_the_jobs_whose_worker_died(
     await conn.execute("SELECT awa.enqueue('again'), awa.enqueue('once', max_attempts => 1)")
     await claimed_by(conn, uuid4())
     async with conn.transaction():
-        await duty("rescue")(conn, now + timedelta(seconds=60))
+        await maintenance_task("rescue")(conn, now + timedelta(seconds=60))
     lines = {
         record.kind: (record.levelname, record.getMessage())
         for record in caplog.records
@@ -132,7 +132,7 @@ async def test_rescue_counts_all_failed_jobs_and_sums_up_those_that_it_does_not_
     await claimed_by(conn, runtime_id)
     await conn.execute("SELECT awa.claim('default', 30, %s)", (runtime_id,))
     async with conn.transaction():
-        await duty("rescue")(conn, now + timedelta(seconds=60))
+        await maintenance_task("rescue")(conn, now + timedelta(seconds=60))
     assert counted() == before + 30
     *named, summary = [one.getMessage() for one in caplog.records if one.levelname == "ERROR"]
     assert len(named) == 20
@@ -143,7 +143,7 @@ async def test_ageing_raises_the_priority_of_a_waiting_lane_and_lowers_it_again(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a', priority => 4)")
-    age = duty("ageing", ageing_step_s=60)
+    age = maintenance_task("ageing", ageing_step_s=60)
     effective = "SELECT effective_priority FROM awa.lanes"
     assert await age(conn, now=now + timedelta(seconds=130)) == 1
     assert await one(conn, effective) == 2
@@ -155,14 +155,16 @@ async def test_ageing_is_disabled_with_a_step_of_zero(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
     await conn.execute("SELECT awa.enqueue('a', priority => 4)")
-    assert await duty("ageing", ageing_step_s=0)(conn, now=now + 100 * HOUR) == 0
+    assert await maintenance_task("ageing", ageing_step_s=0)(conn, now=now + 100 * HOUR) == 0
 
 
 @pytest.mark.lanes
 async def test_slot_is_rotated_by_age_and_pruned_after_the_retention_period(
     conn: AsyncConnection[Any], now: datetime
 ) -> None:
-    rotate, prune = (duty(name, completed_retention_hours=6) for name in ("rotation", "prune"))
+    rotate, prune = (
+        maintenance_task(name, completed_retention_hours=6) for name in ("rotation", "prune")
+    )
     await conn.execute("SELECT awa.enqueue('a')")
     runtime_id = uuid4()
     await finish(conn, runtime_id, await claimed_by(conn, runtime_id))
@@ -186,7 +188,9 @@ async def test_failed_jobs_are_deleted_after_their_retention_period(
     runtime_id = uuid4()
     (ending,) = await claimed_by(conn, runtime_id)
     await finish(conn, runtime_id, [ending._replace(outcome="failed")])
-    retain = duty("job-retention", failed_retention_hours=10, completed_retention_hours=1)
+    retain = maintenance_task(
+        "job-retention", failed_retention_hours=10, completed_retention_hours=1
+    )
     assert await retain(conn, now=now + 9 * HOUR) == 0
     assert await retain(conn, now=now + 11 * HOUR) == 1
     assert await one(conn, "SELECT count(*) FROM awa.finished_jobs") == 0
@@ -208,7 +212,7 @@ async def test_resolved_callbacks_are_deleted_after_their_retention_period(
     world = await World.on(conn)
     _, callback = await world.waiting()
     await world.respond(callback, "complete")
-    retain = duty("callback-retention", callback_retention_hours=10)
+    retain = maintenance_task("callback-retention", callback_retention_hours=10)
     assert await retain(conn, now=now + 9 * HOUR) == 0
     assert await retain(conn, now=now + 11 * HOUR) == 1
     assert await one(conn, "SELECT count(*) FROM awa.callbacks") == 0
@@ -222,8 +226,8 @@ async def test_runtime_is_deleted_a_day_after_its_end(
         await runtimes.register(conn, runtime_id, ["worker"], {})
     await runtimes.stop(conn, ended)
     await rescue(conn, stale_after_s=3600.0)
-    assert await duty("runtime-retention")(conn, now + 23 * HOUR) == 0
-    assert await duty("runtime-retention")(conn, now + 25 * HOUR) == 1
+    assert await maintenance_task("runtime-retention")(conn, now + 23 * HOUR) == 0
+    assert await maintenance_task("runtime-retention")(conn, now + 25 * HOUR) == 1
     assert await one(conn, "SELECT id FROM awa.runtimes") == alive
 
 
@@ -234,7 +238,7 @@ async def test_runtime_with_an_open_attempt_is_not_deleted(
     runtime_id = uuid4()
     await claimed_by(conn, runtime_id)
     await runtimes.stop(conn, runtime_id)
-    assert await duty("runtime-retention")(conn, now + 25 * HOUR) == 0
+    assert await maintenance_task("runtime-retention")(conn, now + 25 * HOUR) == 0
 
 
 async def test_batch_operation_is_deleted_after_its_retention_period(
@@ -275,7 +279,7 @@ async def test_pending_follow_ups_are_counted_and_deleted_after_the_retention_pe
            VALUES (%s, 1, 'k', 'q', 2, 1, 1, '{}', '{}', '{}', '[]', now(), now())""",
         [now],
     )
-    give_up = duty("follow-up-retention", failed_retention_hours=2)
+    give_up = maintenance_task("follow-up-retention", failed_retention_hours=2)
     await monitoring.update_periodic_gauges(conn)
     assert registry.get_sample_value("awa_follow_ups_pending") == 1
     assert await give_up(conn, now=now + HOUR) == 0
@@ -296,8 +300,8 @@ async def test_restored_database_is_repaired_once(conn: AsyncConnection[Any]) ->
     assert await engine.repair_after_restore(conn) == 0
 
 
-async def test_every_duty_runs_on_an_empty_database(conn: AsyncConnection[Any]) -> None:
-    table = duties(Settings())
+async def test_every_maintenance_task_runs_on_an_empty_database(conn: AsyncConnection[Any]) -> None:
+    table = maintenance_tasks(Settings())
     assert len({row.name for row in table}) == len(table)
     for row in table:
         assert row.interval_s > 0
