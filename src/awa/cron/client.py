@@ -76,8 +76,8 @@ class CronMethods(ClientBase):
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
                 for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
                 run every 90 minutes, causes a `UserWarning`.
-            args_type: The job's arguments, as in `insert`. Alternatively, pass their class here and
-                the arguments in `args`.
+            args_type: The job to enqueue: a draft such as `send_report.draft(7)`, or arguments as
+                in `insert`. Alternatively, pass their class here and the arguments in `args`.
             args: The job's arguments, if `args_type` is their class.
             timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
                 `ZoneInfo`.

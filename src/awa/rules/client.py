@@ -100,7 +100,7 @@ class RuleMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         return await service.preview(self._databases, action, spec, filter, settings=self.settings)
 

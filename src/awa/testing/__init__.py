@@ -4,6 +4,7 @@
     await run_job(client, send_email.draft(…))            run one handler without a database
     await assert_enqueued(client, send_email, count=1)    check that a job was inserted
     with eager(client): …                                 run jobs when they are enqueued
+    async with use_database(client, url): …               point a client at a test database
     await reset(client)                                   empty a database that tests share
 
 The versions for synchronous tests end with `_sync`. For test databases, use `pytest_plugins =

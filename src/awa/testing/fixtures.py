@@ -4,6 +4,9 @@
     awa_client            an AsyncClient for it; needs pytest-asyncio
     awa_blocking_client   a Client for it
 
+These clients don't know your application's tasks. To run your tasks, point your own client at the
+test database with `async with use_database(client, awa_database_url)`, or `use_database_sync`.
+
 The fixtures use the server at AWA_TEST_DATABASE_URL, whose user must be allowed to create
 databases. Without that variable, they start an embedded server, which needs the extra `embedded`.
 """

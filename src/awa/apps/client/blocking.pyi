@@ -538,7 +538,7 @@ class Client:
                 the same change is still active.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
         """
     def count_jobs(
         self,
@@ -569,7 +569,7 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting takes too long. Narrow the filter.
+            AwaError: If counting takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -831,7 +831,7 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If reading the attempts takes too long. Narrow the filter.
+            AwaError: If reading the attempts takes too long (code `too_slow`).
         """
     def export_jobs(
         self,
@@ -1443,7 +1443,7 @@ class Client:
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -1631,8 +1631,8 @@ class Client:
                 six with seconds first. It can also be a shorthand such as "@daily", or a timedelta
                 for a fixed interval. A misleading expression such as `*/90 * * * *`, which doesn't
                 run every 90 minutes, causes a `UserWarning`.
-            args_type: The job's arguments, as in `insert`. Alternatively, pass their class here and
-                the arguments in `args`.
+            args_type: The job to enqueue: a draft such as `send_report.draft(7)`, or arguments as
+                in `insert`. Alternatively, pass their class here and the arguments in `args`.
             args: The job's arguments, if `args_type` is their class.
             timezone: The time zone of the expression, as a name such as "Europe/Berlin" or a
                 `ZoneInfo`.
@@ -1671,7 +1671,7 @@ class Client:
 
         Raises:
             ValidationError: If the kind, the spec or the filter is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -1694,7 +1694,7 @@ class Client:
             NotFound: If the operation doesn't exist.
             Conflict: If the operation is an undo or an erasure, or if it or another operation with
                 the same change is still active.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
     def preview_cron_backfill(
         self,
@@ -1738,7 +1738,7 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -1767,7 +1767,7 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
     def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
         """Show which jobs `set_priority` would change, without changing or locking any.
@@ -1784,7 +1784,7 @@ class Client:
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
     def preview_undo_batch_operation(
         self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
@@ -1806,7 +1806,7 @@ class Client:
             ValidationError: If an argument is invalid.
             NotFound: If the operation doesn't exist.
             Conflict: If the operation can't be undone. `undo_batch_operation` lists the reasons.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
     def purge_batch_operations(self, before: datetime) -> int:
         """Delete the records of ended bulk operations before their retention period is over.
@@ -2438,7 +2438,7 @@ class Client:
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
         """
     def set_queue_limits(
         self,
@@ -2643,7 +2643,7 @@ class Client:
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -2943,7 +2943,7 @@ class Client:
                 already undone or being undone. Also if `also_ran` is set and it isn't a move.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")

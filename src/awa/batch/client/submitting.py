@@ -51,7 +51,7 @@ class SubmittingMethods(ClientBase):
 
         Raises:
             ValidationError: If the kind, the spec or the filter is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -132,7 +132,7 @@ class SubmittingMethods(ClientBase):
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -179,7 +179,7 @@ class SubmittingMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         return await self.preview_batch_operation("set_priority", {"priority": priority}, filter)
 
@@ -227,7 +227,7 @@ class SubmittingMethods(ClientBase):
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
         """
         spec = {"priority": priority}
         return await self.submit_batch_operation(
@@ -253,7 +253,7 @@ class SubmittingMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -312,7 +312,7 @@ class SubmittingMethods(ClientBase):
             Conflict: If a different request has used the same `idempotency_key`.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -346,7 +346,7 @@ class SubmittingMethods(ClientBase):
             NotFound: If the operation doesn't exist.
             Conflict: If the operation is an undo or an erasure, or if it or another operation with
                 the same change is still active.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         limits = self.settings.plan_limits
         return await continuation.preview_continuation(
@@ -392,7 +392,7 @@ class SubmittingMethods(ClientBase):
                 the same change is still active.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
         """
         overrides: Any = {name: value for name, value in options.items() if value is not None}
         operation = await continuation.submit_continuation(
@@ -420,7 +420,7 @@ class SubmittingMethods(ClientBase):
             ValidationError: If an argument is invalid.
             NotFound: If the operation doesn't exist.
             Conflict: If the operation can't be undone. `undo_batch_operation` lists the reasons.
-            TooSlow: If counting the jobs takes more than a minute.
+            AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         limits = self.settings.plan_limits
         return await undo.preview_undo(
@@ -476,7 +476,7 @@ class SubmittingMethods(ClientBase):
                 already undone or being undone. Also if `also_ran` is set and it isn't a move.
             PlanDrifted: If considerably more jobs match than in the preview of `plan_token`.
             PlanExpired: If `plan_token` has expired. Preview again for a new token.
-            TooSlow: If recounting the jobs of `plan_token` takes too long.
+            AwaError: If recounting the jobs of `plan_token` takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")

@@ -70,7 +70,7 @@ def read(file: File, text: str) -> list[tuple[int, Any]] | None:
     ends = _GROUPED.findall(plain)
     if ends and (_OTHER_SEPARATOR.search(plain) or any(end[0] == "0" for end in ends)):
         hint = "write numbers without thousands separators, and a space after each comma"
-        raise file.error("17,000 can be one number or two values", hint=hint)
+        raise file.error("a value like 17,000 can be one number or two values", hint=hint)
     if len(groups) > 1 and all(isinstance(group, list) for _, group in groups):
         return [(line, [group for _, group in groups])]  # the rows of a table
     return groups

@@ -58,7 +58,7 @@ class CauseMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If counting takes too long. Narrow the filter.
+            AwaError: If counting takes too long (code `too_slow`).
 
         Example:
             >>> job = await client.insert({"to": "ada"}, kind="send_mail", queue="mail")
@@ -100,7 +100,7 @@ class CauseMethods(ClientBase):
 
         Raises:
             ValidationError: If an argument is invalid.
-            TooSlow: If reading the attempts takes too long. Narrow the filter.
+            AwaError: If reading the attempts takes too long (code `too_slow`).
         """
         job_filter, mask = JobFilter.parse(filter), self._counting_mask()
         return await why.explain(

@@ -322,7 +322,7 @@ def _values(term: SearchTerm) -> dict[str, Any]:
 
 def _refuse_thousands(term: SearchTerm) -> None:
     if re.search(r"[:=,][1-9]\d{0,2},0\d\d(?:,|$)", re.sub(r'"(?:[^"\\]|\\.)*"', "_", term.text)):
-        both = "17,000 can be one number or two values; write 17000"
+        both = "a value like 17,000 can be one number or two values; write 17000"
         raise _Wrong(f'{term.word.name}: {both}, or 17,"000"')
 
 
