@@ -2,7 +2,7 @@
 
 
 async def test_event_of_a_release_links_to_the_releases(console, client):
-    await client.pause_release("1.5.0")
+    await client.pause_release("1.5.0", allow_unknown=True)
 
     page = await console.get("/timeline")
 
