@@ -24,12 +24,12 @@ _COMMON: Final = (
 
 def summary(query: search.Search, matching: Count | None, error: str | None) -> str:
     """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
-    phrases = _FRACTION.sub(" UTC", ", ".join(search_text.phrases(query.filter, error)))
+    singular = matching is not None and matching.jobs == 1
+    conditions = search_text.phrases(query.filter, error, singular=singular)
+    phrases = _FRACTION.sub(" UTC", ", ".join(conditions))
     many = formatting.counted(matching, "job") if matching else "jobs"
     if matching and not matching.jobs:
         many = "jobs" if matching.bound == "at_least" else "no jobs"
-    if many == "1 job":
-        phrases = phrases.replace("that are ", "that is ")
     if not phrases:
         many += " in total" if matching else ""
     return console.sentence(f"{many} {phrases}".strip())

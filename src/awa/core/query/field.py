@@ -75,6 +75,8 @@ class FilterField:
     """
     traits: Trait = Trait.NONE
     _: KW_ONLY
+    singular: str = ""
+    """The phrase after "1 job", if it differs."""
     hint: str | None = None
     """If `sql` is slow: a cheap condition that all of its matches meet, for prefilters."""
     rule_type: str | None = None

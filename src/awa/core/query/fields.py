@@ -77,12 +77,20 @@ _key = partial(
 _attempt = partial(FilterField, traits=Trait.IN_URL, rule_type="int", topic="number of attempts")
 
 
-def _time(name: str, sql: str, verb: str, term: str, **more: Any) -> dict[str, FilterField]:
+def _time(
+    name: str, sql: str, verb: str, term: str, *, singular: str = "", **more: Any
+) -> dict[str, FilterField]:
     """Return both bounds of a time. `sql` has a gap for the comparison."""
-    since, until = sql.format(">= $value"), sql.format("< $value")
+    bounds = (("gte", ">=", "at {} or later"), ("lt", "<", "before {}"))
     return {
-        f"{name}_gte": FilterField(since, verb + " at {} or later", term + ":>={}", **more),
-        f"{name}_lt": FilterField(until, verb + " before {}", term + ":<{}", **more),
+        f"{name}_{suffix}": FilterField(
+            sql.format(f"{operator} $value"),
+            f"{verb} {when}",
+            f"{term}:{operator}{{}}",
+            singular=f"{singular or verb} {when}",
+            **more,
+        )
+        for suffix, operator, when in bounds
     }
 
 
@@ -178,6 +186,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         " AND (j.id IN (SELECT r.id FROM awa.running_jobs r WHERE r.attempted_at {})) IS TRUE",
         "that are running and started",
         "running",
+        singular="that is running and started",
         traits=Trait.NOT_WAITING,
         refusal=_WHEN_DUE,
         topic="running time",
@@ -188,6 +197,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         f"j.state = 'failed' AND {_OF_LETTER.format('dlq_at')} {{}}",
         "that became dead letters",
         "dead",
+        singular="that became a dead letter",
         traits=Trait.NOT_WAITING,
         refusal=_ENDED,
         topic="time in the dead letters",
@@ -198,6 +208,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "that are dead letters for the reason “{}”",
         Word("dlq", "text", "dlq:terminal_error", "that are dead letters for this reason"),
         Trait.NOT_WAITING | Trait.IN_URL,
+        singular="that is a dead letter for the reason “{}”",
         refusal=_ENDED,
         topic="reason of the dead letter",
         index="reads the failed jobs",
@@ -240,6 +251,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "large", "text", "large:include", "also with large arguments, which args and match skip"
         ),
         Trait.SCOPE | Trait.RAW | Trait.OWN_MATCH,
+        singular="with arguments of any size",
         rule_type="text",
         topic="arguments",
         scan="also parses large arguments, which is slow",
@@ -247,7 +259,12 @@ FIELDS: Final[dict[str, FilterField]] = {
     "near_matches": FilterField(
         "true",
         "with near matches set to {}",
-        Word("near", "text", "near:accept", "also if in: differs in case or punctuation"),
+        Word(
+            "near",
+            "text",
+            "near:accept",
+            "also if the value of arg: differs in case or punctuation",
+        ),
         Trait.SCOPE | Trait.RAW,
         refusal="a rule compares its values exactly",
         topic="a list of values",
@@ -262,6 +279,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "that this workflow or its descendants have started",
         ),
         Trait.SCOPE | Trait.RAW | Trait.OWN_MATCH,
+        singular="that belongs to workflow {}",
         rule_type="bigint",
         topic="workflow",
     ),
@@ -278,6 +296,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "that wait for the signal {}",
         Word("awaits", "text", "awaits:approved", "that are workflows waiting for this signal"),
         Trait.PERSONAL | Trait.IN_URL,
+        singular="that waits for the signal {}",
         refusal=_WHEN_DUE,
         topic="an awaited signal",
     ),
@@ -345,6 +364,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "with this whole word in any argument, result or error; only for admins",
         ),
         Trait.PERSONAL | Trait.ARGS | Trait.SCHEDULES | Trait.IN_URL,
+        singular="that mentions “{}” anywhere",
         refusal="reads every value of a job, which would slow down each claim",
         topic="a value",
         scan="reads the arguments, result and errors of each job that matches the other fields",
@@ -354,6 +374,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "with “{}” in their kind, queue or tags",
         Word("text", "text", "acme", "with this word anywhere in the kind, the queue or a tag"),
         Trait.PERSONAL | Trait.SCOPE | Trait.OWN_MATCH | Trait.IN_URL,
+        singular="with “{}” in its kind, queue or tags",
         rule_type="text",
         topic="a search text",
         parameter=_patterns,

@@ -33,6 +33,8 @@ class Tie:
     sql: str
     """The condition for a job `j`. Null counts as false."""
     _: KW_ONLY
+    singular: str = ""
+    """The phrase after "1 job that is", if it differs."""
     keys: tuple[str, ...] = ()
     """The keys of the metadata that stand for the tie."""
     hint: str | None = None
@@ -93,9 +95,15 @@ TIES: Final[dict[str, Tie]] = {
     "checkpointed": Tie(
         "partly done, with a checkpoint in their metadata",
         "j.metadata ? '_awa_checkpoint'",
+        singular="partly done, with a checkpoint in its metadata",
         keys=("_awa_checkpoint",),
     ),
-    "tick": Tie("ticks of a schedule", "j.metadata ? '_awa_cron'", keys=("_awa_cron",)),
+    "tick": Tie(
+        "ticks of a schedule",
+        "j.metadata ? '_awa_cron'",
+        singular="a tick of a schedule",
+        keys=("_awa_cron",),
+    ),
     "debounced": Tie(
         "debounced", "awa.is_debounced((awa.stored_keys(j.id)).unique_key)", hint=_MAY_HAVE_KEY
     ),
@@ -104,12 +112,22 @@ TIES: Final[dict[str, Tie]] = {
         "followed by other Celery tasks",
         f"""({CANVAS} ~ '"(chain|callbacks|chord)":|^$' OR {HAS_OPAQUE_BODY})""",
     ),
-    "grouped": Tie("members of a Celery group", "j.metadata -> 'celery' ? 'group'"),
-    "child": Tie("children of a workflow", "j.metadata ? '_awa_parent'", keys=("_awa_parent",)),
+    "grouped": Tie(
+        "members of a Celery group",
+        "j.metadata -> 'celery' ? 'group'",
+        singular="a member of a Celery group",
+    ),
+    "child": Tie(
+        "children of a workflow",
+        "j.metadata ? '_awa_parent'",
+        singular="a child of a workflow",
+        keys=("_awa_parent",),
+    ),
     "started": Tie(
         "workflows with a journal",
         "(j.metadata ? '_awa_awaits' OR j.metadata ? '_awa_workflow' AND"
         " (SELECT true FROM awa.workflow_steps s WHERE s.workflow_id = j.id LIMIT 1))",
+        singular="a workflow with a journal",
         keys=("_awa_workflow", "_awa_awaits"),
     ),
     "callback": Tie(
@@ -120,6 +138,7 @@ TIES: Final[dict[str, Tie]] = {
     "compensation": Tie(
         "compensations for a cancelled workflow",
         "j.metadata ? '_awa_compensates'",
+        singular="a compensation for a cancelled workflow",
         keys=("_awa_compensates",),
         named_by=("kind", "kinds", *_IS_BY_ID),
     ),
@@ -127,11 +146,13 @@ TIES: Final[dict[str, Tie]] = {
         "cancelled because another job does their work",
         "j.state = 'cancelled' AND (j.errors #>> '{-1,error}') ^@ ANY ("
         "ARRAY['duplicate of job ', 'superseded by job ', 'its rerun was undone'])",
+        singular="cancelled because another job does its work",
         named_by=_IS_BY_ID,
     ),
     "copy": Tie(
         "copies made by a rerun",
         "j.metadata ? '_awa_rerun_of'",
+        singular="a copy made by a rerun",
         keys=("_awa_rerun_of",),
         named_by=("operation_id",),
     ),

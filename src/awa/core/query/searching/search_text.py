@@ -25,10 +25,15 @@ def sentence(job_filter: JobFilter | Mapping[str, Any], error: str | None = None
     return f"jobs {', '.join(conditions)}" if conditions else "all jobs"
 
 
-def phrases(job_filter: JobFilter | Mapping[str, Any], error: str | None = None) -> tuple[str, ...]:
-    """Return each field in words. `error` is a message to show instead of a fingerprint."""
+def phrases(
+    job_filter: JobFilter | Mapping[str, Any], error: str | None = None, *, singular: bool = False
+) -> tuple[str, ...]:
+    """Return each field in words, to follow "jobs", or "1 job" if `singular`.
+
+    `error` is a message to show instead of a fingerprint.
+    """
     fields = JobFilter.parse(job_filter).given()
-    by_field = {name: _phrase(name, value) for name, value in fields.items()}
+    by_field = {name: _phrase(name, value, singular=singular) for name, value in fields.items()}
     if error:
         by_field["error_fingerprint"] = (
             f"whose last error is like “{shortened(error, SHOWN_MAX_CHARS)}”"
@@ -36,23 +41,27 @@ def phrases(job_filter: JobFilter | Mapping[str, Any], error: str | None = None)
     return tuple(by_field.values())
 
 
-def _phrase(name: str, value: Any) -> str:
+def _phrase(name: str, value: Any, *, singular: bool) -> str:
+    that_is = "that is" if singular else "that are"
+    template = (singular and FIELDS[name].singular) or FIELDS[name].phrase
     match name:
         case "ids" | "ids_in" | "args_in":
             return _of_list(name, value)
         case "exclude":
-            return ", ".join(f"except those {' and '.join(phrases(part))}" for part in value)
+            without = "other than" if singular else "except"
+            return ", ".join(f"{without} those {' and '.join(phrases(part))}" for part in value)
         case "is_workflow":
-            return "that are workflows" if value else "that aren't workflows"
+            noun = "a workflow" if singular else "workflows"
+            return f"{that_is} {noun}" if value else f"{that_is}n't {noun}"
         case "ties":
-            return "that are " + " and ".join(TIES[tie].phrase for tie in value)
+            return f"{that_is} {' and '.join(_of_ties(value, singular=singular))}"
         case "ties_none":
-            return "that aren't " + " or ".join(TIES[tie].phrase for tie in value)
+            return f"{that_is}n't {' or '.join(_of_ties(value, singular=singular))}"
         case "tags_all":
-            return f"with the tags {_list_text(value, 'and')}"
+            return f"with the {plural('tag', len(value))} {_names(value, 'and')}"
         case "state" | "states":
             states = [value] if isinstance(value, str) else value
-            return f"that are {_list_text([state_in_words(state) for state in states])}"
+            return f"{that_is} {_list_text([state_in_words(state) for state in states])}"
         case "attempt_gte" | "attempt_lt":
             bound = "at least" if name == "attempt_gte" else "fewer than"
             return f"with {bound} {value} {plural('attempt', value)} started"
@@ -60,18 +69,30 @@ def _phrase(name: str, value: Any) -> str:
             text = json.dumps(value, ensure_ascii=False)
             return f"whose arguments contain {shortened(text, SHOWN_MAX_CHARS)}"
         case _ if isinstance(value, datetime) and value.microsecond == 1:
-            phrase = FIELDS[name].phrase.replace("at {} or later", "after {}")
+            phrase = template.replace("at {} or later", "after {}")
             return phrase.replace("before {}", "at {} or earlier").format(
                 _moment(value.replace(microsecond=0))
             )
         case _:
-            return FIELDS[name].phrase.format(_in_words(value))
+            return template.format(
+                _in_words(value, is_name="“" not in template and name != "args_match")
+            )
 
 
-def _in_words(value: object) -> str:
+def _of_ties(names: list[str], *, singular: bool) -> list[str]:
+    return [(singular and TIES[name].singular) or TIES[name].phrase for name in names]
+
+
+def _names(values: list[str], conjunction: str = "or") -> str:
+    """List values. Those with spaces are quoted, so that they don't merge with the sentence."""
+    return _list_text([f"“{value}”" if " " in value else value for value in values], conjunction)
+
+
+def _in_words(value: object, *, is_name: bool) -> str:
     if isinstance(value, datetime):
         return _moment(value)
-    return _list_text(value) if isinstance(value, list) else shortened(str(value), SHOWN_MAX_CHARS)
+    values = value if isinstance(value, list) else [shortened(str(value), SHOWN_MAX_CHARS)]
+    return _names(values) if is_name else _list_text(values)
 
 
 def _moment(value: datetime) -> str:
@@ -93,7 +114,7 @@ def _of_list(name: str, value: Any) -> str:
     count = length_of(value["list"]) if "list" in value else len(value["values"])
     if "list" in value or not 0 < count <= SHOWN_MAX_VALUES:
         return f"whose argument {value['path']} is {_one_of(count, 'value')}"
-    values = _list_text([key_of(item) for item in value["values"]])
+    values = _names([key_of(item) for item in value["values"]])
     return f"whose argument {value['path']} is {shortened(values, SHOWN_MAX_CHARS)}"
 
 
