@@ -49,8 +49,7 @@ def _respelled_format(template: str) -> str:
 
 
 def _respelled(part: object) -> object:
-    if isinstance(part, dict):
-        return {name: _respelled(value) for name, value in part.items()}
+    """Respell a text. Named values, such as a job's error, are data and stay as they are."""
     return respelled(part) if type(part) is str else part
 
 

@@ -99,7 +99,7 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
     yield f"The queue {row['queue']} {outlook_words(now)}."
     if row["paused"]:
         by = f" by {row['paused_by']}" if row["paused_by"] else ""
-        reason = f": {row['paused_reason']}" if row["paused_reason"] else ""
+        reason = f": “{row['paused_reason']}”" if row["paused_reason"] else ""
         yield f"It was paused{by} at {short_time(row['paused_at'])}{reason}."
     for title, states in _GROUPS.items():
         parts = [f"{row[state]:,} {words}" for state, words in states.items() if row[state]]

@@ -88,5 +88,5 @@ def _event(event: Row) -> str:
     happened = f"{short_time(event['at'])} {event['event'].replace('_', ' ')}"
     if "words" in event:
         return f"{happened}: {event['words']}"
-    reason = f": {event['reason']}" if event["reason"] else ""
+    reason = f": “{event['reason']}”" if event["reason"] else ""
     return f"{happened} by {with_login(event['actor'], event['login'])}{reason}"

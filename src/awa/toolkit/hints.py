@@ -3,7 +3,9 @@
 A hint is written where nobody knows how the reader starts Awa, or on which database, sometimes in
 SQL. So it says plain `awa …`, and is completed where the text is shown: first with the option that
 chooses the database, and then with the prefix that starts the program. JSON gets only the option.
-Text in single quotes doesn't change, and a command that already has such an option gets no other.
+A command that already has such an option gets no other.
+
+Quoted text never changes, so a sentence must put a user's text in quotation marks.
 """
 
 import json
@@ -15,10 +17,11 @@ import sys
 import sysconfig
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final, NamedTuple, Self, TypeVar, cast
 
-from awa.core.errors import respellers
+from awa.core.errors import respelled, respellers
 
 T = TypeVar("T")
 
@@ -39,13 +42,18 @@ _OTHER_COMMANDS: Final = (
     "demo",
     "dev",
     "enqueue",
+    "help",
     "serve",
     "maintenance",
     "worker",
 )
 _SPELLING_VARIABLE: Final = "_AWA_SPELLING"
 
-_QUOTED: Final = r"""(?<!\w)'(?:[^'\n]|'"'"')*'"""  # as `shlex.quote` writes it
+_QUOTED: Final = (
+    r"""(?<!\w)'(?:[^'\n]|'"'"')*'"""  # as `shlex.quote` writes it
+    r'|(?<![\w\\])"(?:[^"\\\n]|\\.)*"(?!\w)'  # as in JSON and searches
+    r"|“(?:[^“”]|“[^“”]*”)*”"  # as in sentences
+)
 _NEEDS_OPTION: Final = r"(?![\w -]* --(?:database|embedded|help)\b)"
 _IN_DATABASE: Final = rf"(?= (?:{'|'.join(PER_DATABASE)})\b)"
 _IN_MEMBER: Final = re.compile(
@@ -60,7 +68,7 @@ _ADVICE_FIELDS: Final = ("warnings", "hints")
 _ALL_COMMANDS: Final = "|".join((*PER_DATABASE, *_PER_INSTALLATION, *_OTHER_COMMANDS))
 _BARE_PROGRAM: Final = rf"(?<![\w./-])(?<!-m )awa(?= (?:--\w|(?:{_ALL_COMMANDS})\b))"
 _WITH_DATABASE: Final = re.compile(
-    rf"{_QUOTED}|(?P<start>{_BARE_PROGRAM})(?! (?:celery|demo|dev)\b){_NEEDS_OPTION}"
+    rf"{_QUOTED}|(?P<start>{_BARE_PROGRAM})(?! (?:celery|demo|dev|help)\b){_NEEDS_OPTION}"
 )
 
 
@@ -85,7 +93,7 @@ class Spelling(NamedTuple):
         if "awa " not in text:
             return text
         return re.sub(
-            rf'{re.escape(self.prefix)}|{_QUOTED}|"[^"\n]*"|(?P<program>{_BARE_PROGRAM})',
+            rf"{re.escape(self.prefix)}|{_QUOTED}|(?P<program>{_BARE_PROGRAM})",
             lambda match: self.prefix if match["program"] else match[0],
             _inserted(_WITH_DATABASE, text, self.option) if self.option else text,
         )
@@ -99,6 +107,11 @@ def respelling(respell: Callable[[str], str]) -> Iterator[None]:
         yield
     finally:
         respellers.pop()
+
+
+def respelled_lines(text: str) -> Iterator[tuple[str, str]]:
+    """Return each line as written and as respelled. A quotation can span several lines."""
+    return zip_longest(text.split("\n"), respelled(text).split("\n"), fillvalue="")
 
 
 def for_console(text: str) -> str:

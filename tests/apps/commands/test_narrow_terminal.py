@@ -3,7 +3,7 @@
 
 def test_job_list_shortens_the_arguments_before_the_kind(awa, monkeypatch):
     monkeypatch.setattr("awa.toolkit.cli.output.PLAIN_WIDTH", 80)
-    kind, arguments = "send_weekly_newsletter", '{"to": "a.reader.with.a.long.name@example.org"}'
+    kind, arguments = "send_daily_summary", '{"to": "a.reader.with.a.long.name@example.org"}'
     awa("enqueue", "--kind", kind, "--queue", "mail", "--args", arguments)
     row = awa("job", "list").out.splitlines()[1]
     assert kind in row

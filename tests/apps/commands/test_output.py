@@ -93,3 +93,14 @@ def test_markup_in_names_is_printed_as_text(awa: Awa) -> None:
     assert "[bold]" in awa("queue", "list").out
     assert "[red]k[/red]" in awa("job", "list").out
     assert "[bold]" in awa("queue", "pause", "[bold]").out
+
+
+@pytest.mark.parametrize("kind", ["issues.transferred", "pull_request_review_comment.created"])
+def test_job_list_omits_columns_before_it_cuts_the_kind(awa, monkeypatch, kind: str) -> None:
+    monkeypatch.setattr("awa.toolkit.cli.output.PLAIN_WIDTH", 80)
+    details = ("--queue", "webhooks", "--tag", "source:github", "--args", '{"action": "created"}')
+    awa("enqueue", "--kind", kind, *details)
+    header, row, *notes = awa("job", "list").out.splitlines()
+    assert row.split()[1:4] == [kind, "webhooks", "available"]
+    assert "…" not in header
+    assert "ARGUMENTS" in notes[0]

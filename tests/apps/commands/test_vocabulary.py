@@ -95,5 +95,5 @@ def test_queue_stats_are_sentences(awa, rows):
     awa("queue", "pause", "mail", "--by", "ada", "--reason", "outage")
     lines = awa("queue", "stats", "mail").out.splitlines()
     assert lines[0] == "The queue mail is paused."
-    assert re.fullmatch(r"It was paused by ada at .+: outage\.", lines[1])
+    assert re.fullmatch(r"It was paused by ada at .+: “outage”\.", lines[1])
     assert {"Waiting: 3 jobs (3 available).", "No worker serves it."} <= set(lines)

@@ -115,7 +115,7 @@ async def test_result_suggests_commands_in_the_database_of_the_url(
     await follow(text, lead, source="batch/cli/render.py", changes=[ids[nth]], runner=runner)
 
 
-@pytest.mark.parametrize("lead", ["End it with", "all other jobs with"])
+@pytest.mark.parametrize("lead", ["To end it", "To change all other jobs"])
 async def test_failed_trial_suggests_stopping_or_resuming(conn, runner, printed, follow, lead):
     operation = await sampled(conn, runner, jobs=12)
     await work(conn, fail=10)

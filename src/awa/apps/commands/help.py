@@ -10,6 +10,9 @@ from typing import Any, Final
 
 import typer
 
+from awa.core.errors import respelled
+from awa.toolkit.hints import offers_command
+
 PAGE_MAX_COLUMNS: Final = 100
 NAME_MAX_COLUMNS: Final = 26
 
@@ -44,9 +47,14 @@ def show(command: Any, context: Any, _formatter: Any) -> None:
         *_panels([(child, "Commands", child.name, _summary(child)) for child in subcommands]),
         _section("Examples" if examples[1:] else "Example", examples),
         *_panels(parameters),
-        *(_wrapped(line) for line in epilog if not line.startswith("$ ")),
+        *(_closing_lines(line) for line in epilog if not line.startswith("$ ")),
     ]
     typer.echo("\n\n".join("\n".join(lines) for lines in blocks if any(lines)))
+
+
+def _closing_lines(text: str) -> list[str]:
+    """Wrap a line of the epilog, unless it suggests a command."""
+    return [respelled(text)] if offers_command(text) else _wrapped(text)
 
 
 def _summary(command: Any) -> str:

@@ -36,6 +36,7 @@ from awa.core.units.formatting import quantity, with_login
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
 from awa.toolkit.cli.output import (
     Column,
+    StoredText,
     cell,
     fields_table,
     rows_table,
@@ -245,7 +246,7 @@ def _fates(fates: Since | None) -> list[RenderableType]:
     return [
         Text(f"What became of the jobs: {counts}"),
         *(
-            Text(f"  {cause['jobs'].words()}: {cell(cause['error'] or 'no error recorded')}")
+            StoredText(f"  {cause['jobs'].words()}: {cell(cause['error'] or 'no error recorded')}")
             for cause in fates.errors
         ),
         *(Text(f"The queue {cell(name)} is paused.", "yellow") for name in fates.paused),
@@ -280,7 +281,7 @@ def missing_lines(row: Operation) -> list[Text]:
 
 def held_words(hold: Hold) -> str:
     """Describe that all operations are frozen, by whom, since when and why."""
-    reason = f": {hold['reason']}" if hold["reason"] else ""
+    reason = f": “{hold['reason']}”" if hold["reason"] else ""
     where = f" in {', '.join(hold['only_in'])}" if hold.get("only_in") else ""
     since = hold["held_at"] and short_time(hold["held_at"])
     return f"{hold['held_by']} froze all operations{where} at {since}{reason}."
@@ -338,7 +339,7 @@ def _history(events: Sequence[Event]) -> list[RenderableType]:
         + (f": {event['reason']}" if event["reason"] else "")
         for event in events
     ]
-    return [Text("\n".join(lines), style="dim")] if lines else []
+    return [StoredText("\n".join(lines), style="dim")] if lines else []
 
 
 def _compact(value: Any) -> str:
@@ -390,8 +391,8 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         name = short(row["id"])
         raise OperationFailed(
             f"the trial has paused the operation: {row['trial']['verdict']}",
-            hint=f"end it with awa bulk stop {name}, or change all other jobs with "
-            f"awa bulk resume {name}",
+            hint=f"to end it, run: awa bulk stop {name}\n"
+            f"To change all other jobs, run: awa bulk resume {name}",
         )
     if row["state"] == OperationState.FAILED:
         raise OperationFailed(

@@ -176,7 +176,7 @@ async def release_all(conn: Connection, **author: Unpack[Author]) -> Hold:
 
 async def _held_already(conn: Connection) -> Conflict:
     hold = await present_hold(conn)
-    reason = f": {hold['reason']}" if hold["reason"] else ""
+    reason = f": “{hold['reason']}”" if hold["reason"] else ""
     return Conflict(
         f"operations are already frozen, by {hold['held_by']} since {hold['held_at']}{reason}",
         hint="unfreeze them with: awa bulk unfreeze",

@@ -60,7 +60,7 @@ def list_causes(
 
 def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
     error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
-    out.say(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
+    out.stored(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
     states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
     out.say(f"  {states}; {', '.join(cause['kinds'][:3])} in {', '.join(cause['queues'][:3])}")
     if cause["last_at"]:
@@ -69,7 +69,7 @@ def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
     if cause["variants"]:
         out.say("  The messages differ, and may need different fixes:", style="yellow")
     for variant in cause["variants"]:
-        out.say(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
+        out.stored(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
         if variant["contains"]:
             narrowed = f"{search} {word('error', variant['contains'])}"
             for words in _retries(cause, narrowed):

@@ -39,7 +39,7 @@ from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import Limit, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
-from awa.toolkit.cli.output import Column, Output, cell, fields_table, short_time
+from awa.toolkit.cli.output import Column, Output, StoredText, cell, fields_table, short_time
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, in_session, require_choice, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
@@ -105,7 +105,7 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
             trace = error.get("traceback")
             # Attempts usually fail in the same way, so only the last one shows how.
             if trace and (later is None or trace != later.get("traceback")):
-                parts.append(Padding(Text(trace.rstrip()), (0, 0, 0, 4), expand=False))
+                parts.append(Padding(StoredText(trace.rstrip()), (0, 0, 0, 4), expand=False))
     return Group(*parts)
 
 
@@ -127,7 +127,7 @@ def _error_line(error: dict[str, Any]) -> RenderableType:
     kind = f"{error['kind']}: " if error.get("kind") else ""
     at = datetime.fromisoformat(error["at"]) if error.get("at") else None
     words = f"  attempt {error.get('attempt', '?')}, {cell(at)}: {kind}"
-    return Text(words + str(error.get("error", "")))
+    return StoredText(words + str(error.get("error", "")))
 
 
 app = typer.Typer(help="Show and change single jobs.", no_args_is_help=True)
@@ -139,8 +139,8 @@ _COLUMNS = (
     Column("kind", "KIND", elastic=True),
     Column("queue", "QUEUE", elastic=True),
     Column("state", "STATE"),
-    Column("priority", "PRIO", right=True),
-    Column("attempts", "TRY", right=True),
+    Column("priority", "PRIO", right=True, minor=True),
+    Column("attempts", "TRY", right=True, minor=True),
     Column("run_at", "RUN AT"),
     Column("waits", "WORKFLOW", elastic=True, wrap=True),
     Column("tags", "TAGS", elastic=True, minor=True),

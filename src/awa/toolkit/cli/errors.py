@@ -17,11 +17,11 @@ import orjson
 import typer
 
 from awa.core import errors
-from awa.core.errors import AwaError, install_hint, nearest, respelled
+from awa.core.errors import AwaError, install_hint, nearest
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.suggestions import in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import offers_command
+from awa.toolkit.hints import offers_command, respelled_lines
 
 # The exit codes are part of the public interface.
 
@@ -214,8 +214,8 @@ def _plain_text(report: ErrorReport) -> str:
 
 def _write(text: str, *, as_json: bool) -> None:
     """Write to stderr. On a terminal, lines without a command are wrapped."""
-    for line in text.split("\n"):
-        formatted = line if as_json else respelled(line)
+    for line, typed in respelled_lines(text):
+        formatted = line if as_json else typed
         if sys.stderr.isatty() and formatted == line and not offers_command(line):
             formatted = fill(line, get_terminal_size().columns, break_long_words=False)
         print(formatted, file=sys.stderr)

@@ -31,13 +31,15 @@ from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
 from awa.toolkit.cli.suggestions import in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import in_document, offers_command
+from awa.toolkit.hints import in_document, offers_command, respelled_lines
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
 
 
 ELASTIC_MIN_WIDTH: Final = 8
+MINOR_MIN_WIDTH: Final = 10
+WRAPPED_MIN_WIDTH: Final = 20
 GAP_WIDTH: Final = 2
 
 about_input: Final = ContextVar[Sequence[str]]("awa_about_input", default=())
@@ -57,7 +59,11 @@ class Column:
     elastic: bool = False
     """May be shortened on a narrow terminal."""
     minor: bool = False
-    """Is shortened before the other elastic columns."""
+    """Is shortened if it is elastic, and then left out, before other columns are shortened."""
+
+
+class StoredText(Text):
+    """Users' text, such as an error. The commands that it mentions aren't completed."""
 
 
 class _Console(Console):
@@ -98,10 +104,14 @@ class Output:
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
-            for line in without_passwords(self._in_database(words)).split("\n"):
-                typed = respelled(line)
+            for line, typed in respelled_lines(without_passwords(self._in_database(words))):
                 has_command = typed != line or offers_command(line)
                 self.console.print(Text(typed, style or ""), soft_wrap=has_command)
+
+    def stored(self, words: str, *, style: str = "") -> None:
+        """Write a line with users' text, whose commands aren't completed. Nothing with --json."""
+        if not self.as_json:
+            self.console.print(Text(self.label + without_passwords(words), style))
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
@@ -155,7 +165,10 @@ class Output:
         if self.as_json:
             self.json({"items": list(rows)})
         elif rows:
-            self.console.print(rows_table(rows, columns, width=self.console.width))
+            shown = _fitting(rows, columns, self.console.width)
+            self.console.print(rows_table(rows, shown, width=self.console.width))
+            if omitted := [column.title for column in columns if column not in shown]:
+                self.literally(f"A wider terminal also shows: {', '.join(omitted)}", style="dim")
         else:
             self.say(empty)
 
@@ -191,6 +204,8 @@ class Output:
     def _copyable(self, renderable: RenderableType) -> RenderableType:
         """Complete the commands in lines of text. Tables hold data, so they stay as they are."""
         match renderable:
+            case StoredText() | Padding(renderable=StoredText()):
+                pass
             case Text() if offers_command(renderable.plain):
                 words = self._as_typed(renderable.plain)
                 return Text(words, renderable.style, no_wrap=True, overflow="ignore")
@@ -225,6 +240,24 @@ def rows_table(
     return table
 
 
+def _fitting(
+    rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], width: int
+) -> list[Column]:
+    """Leave out minor columns, from the right, until the others fit."""
+    needs = {column: _least_width(rows, column) for column in columns}
+    for column in reversed(columns):
+        if column.minor and sum(needs.values()) + (len(needs) - 1) * GAP_WIDTH > width:
+            del needs[column]
+    return list(needs)
+
+
+def _least_width(rows: Sequence[Mapping[str, Any]], column: Column) -> int:
+    whole = max(len(column.title), *(_cell_of(row, column).cell_len for row in rows))
+    if column.wrap:
+        return min(whole, WRAPPED_MIN_WIDTH)
+    return min(whole, MINOR_MIN_WIDTH) if column.minor and column.elastic else whole
+
+
 def _cell_of(row: Mapping[str, Any], column: Column) -> Text:
     value = row.get(column.key)
     return Text(str(value)) if column.plain and value is not None else cell(value)
@@ -242,7 +275,7 @@ def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: i
     for index in reversed(elastic):
         if columns[index].minor:
             available = free_width - sum(needs[other] for other in elastic if other != index)
-            needs[index] = min(needs[index], max(available, ELASTIC_MIN_WIDTH))
+            needs[index] = min(needs[index], max(available, MINOR_MIN_WIDTH))
     # Starting with the narrowest, because wider columns can use what it leaves.
     for rank, index in enumerate(sorted(elastic, key=needs.__getitem__)):
         share = max(free_width // (len(elastic) - rank), ELASTIC_MIN_WIDTH)

@@ -11,7 +11,7 @@ from rich.text import Text
 
 from awa.core.units.formatting import brief
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
-from awa.toolkit.cli.output import PLAIN_WIDTH, Column, rows_table, short_time
+from awa.toolkit.cli.output import PLAIN_WIDTH, Column, StoredText, rows_table, short_time
 
 BREAKDOWN_VALUES: Final = 5
 SAMPLE_ROWS: Final = 5
@@ -61,7 +61,7 @@ def sample_lines(sample: Sequence[dict[str, Any]]) -> list[RenderableType]:
         columns = (*columns, Column("args", "ARGS", elastic=True))
         rows = [row | {"args": brief(row["args"])} for row in rows]
     table = _Sample(rows, columns)
-    changes = [Text(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
+    changes = [StoredText(f"  {row['id']}: {line}") for row in rows for line in _changes(row)]
     return [Text("First jobs:"), table, *([Text("Their changes:"), *changes] if changes else [])]
 
 

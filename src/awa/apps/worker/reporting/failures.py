@@ -20,7 +20,7 @@ from awa.apps.worker.support.workflow_parts import WaitFailed
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
-from awa.core.errors import AwaError
+from awa.core.errors import AwaError, respelled
 from awa.core.logs import Log
 from awa.core.outcome import TerminalError
 from awa.core.query.hiding.masking import MASKED
@@ -200,6 +200,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     advice = failure.later_jobs()
     stop = "" if (advice or fields["error"]).endswith((".", "!", "?")) else "."
     advice += f"{stop} To run it again: {command}" if command else ""
+    advice = respelled(advice)  # the log leaves named values as they are
     # The exception itself still has the secrets that were replaced in its stored form.
     stored = (failure.ending.error or {}).get("traceback") or ""
     if MASKED in stored:
@@ -241,7 +242,7 @@ def _log_summary(cause: _Cause, repeated: _Repeated, last: dict[str, Any], span_
         "permanently": " permanently" if cause.level == logging.ERROR else "",
         "span": format_span(span_s),
         "place": f" (at {cause.place})" if cause.place else "",
-        "later_jobs": repeated.later_jobs,
+        "later_jobs": respelled(repeated.later_jobs),
     }
     log.log(
         cause.level,
