@@ -152,3 +152,10 @@ async def test_a_fleet_reports_values_that_match_in_no_database(
             await run_to_end(await new_runner(conn, pool))
     async with package.Fleet(two.urls) as fleet:
         assert await fleet.get_unmatched_values(operation["id"]) == report | {"unreachable": {}}
+
+
+def test_whole_lines_are_not_reported_as_a_column(awa, tmp_path):
+    path = tmp_path / "names.txt"
+    path.write_text("Smith, Ada\n")
+    listed = ("--values-from", str(path), "--arg", "name", "--column", "line")
+    assert "Read 1 value from whole lines" in awa("bulk", "cancel", *listed, "--preview").out

@@ -45,7 +45,7 @@ async def test_continued_search_ends_with_all_matches_and_their_number(console):
     assert not any("part=" in link for link in page.links())
     page = await last_step(console, "tag:none")
     assert page.says("No job matches")
-    assert page.says("could look back")
+    assert page.says("The search covers")
 
 
 @pytest.mark.usefixtures("history")

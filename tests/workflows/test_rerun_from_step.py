@@ -104,7 +104,10 @@ async def test_children_of_one_gather_run_again_together(shop, step):
     job = await complete(shop, body)
     other = "mail" if step == "invoice" else "invoice"
     warnings = await shop.warnings("rerun", FLOW, from_step=step)
-    assert (f"job {job}, the step {other} ran beside" in warnings, warnings.count("beside")) == (
+    assert (
+        f"job {job}, a call of the step {other} ran" in warnings,
+        warnings.count("in parallel"),
+    ) == (
         True,
         1,
     )
@@ -170,7 +173,7 @@ async def test_calls_with_the_same_number_are_listed_with_their_branches(shop):
 async def beside(shop, verb="ran"):
     """Return the concurrent steps that the preview names, and whether each runs again."""
     text = await shop.warnings("rerun", FLOW, from_step="invoice")
-    said = re.findall(rf"the step (\S+) {verb} beside that step. It (\w+)", text)
+    said = re.findall(rf"the step (\S+) {verb} in parallel with the call [^.]+\. It (\w+)", text)
     return {name: fate == "runs" for name, fate in said}
 
 

@@ -228,7 +228,7 @@ class _Part:
 
 def _result(row: Operation, changed: int) -> Result:
     after = f"after changing {row['processed']:,} of its jobs"
-    hint = f"see: awa bulk show {row['id']}"
+    hint = f"for details, run: awa bulk show {row['id']}"
     if row["state"] == "cancelled":
         raise Conflict(f"the operation was cancelled {after}", hint=hint)
     if row["state"] == "failed":

@@ -175,7 +175,7 @@ def no_database() -> NoDatabase:
     return NoDatabase(
         "no database is configured",
         hint='set AWA_DATABASE_URL, or pass a URL: AsyncClient("postgresql://…") or '
-        "awa --database-url postgresql://…; awa --embedded starts a server without installing one",
+        "--database-url postgresql://…; --embedded starts a server without installing one",
     )
 
 

@@ -248,7 +248,7 @@ class Settings:
         if self.max_connections in range(1, BUDGET_MIN_CONNECTIONS):
             message = (
                 f"AWA_MAX_CONNECTIONS is {self.max_connections}, but must be at least "
-                f"{BUDGET_MIN_CONNECTIONS} for all programs, because awa worker run needs two "
+                f"{BUDGET_MIN_CONNECTIONS} for all programs, because a worker needs two "
                 "connections for its worker process and two for maintenance"
             )
             problems.append(FieldProblem("max_connections", message))

@@ -461,7 +461,9 @@ def _document(row: Row) -> CronJob:
 
 
 def _no_such(name: str) -> NotFound:
-    return NotFound(f"there is no schedule {name!r}", hint="see: awa cron list --all")
+    return NotFound(
+        f"there is no schedule {name!r}", hint="to list the schedules, run: awa cron list --all"
+    )
 
 
 async def retire(conn: Connection, now: datetime | None = None) -> int:

@@ -35,7 +35,7 @@ RATE_PERIOD_MAX_S: Final = rates.PERIOD_MAX_S
 Limit: TypeAlias = int | Literal[Unchanged.UNCHANGED] | None
 T = TypeVar("T")
 
-LIST_HINT: Final = "see: awa queue list"
+LIST_HINT: Final = "to list the queues, run: awa queue list"
 
 
 class QueueState(Result):

@@ -107,7 +107,9 @@ async def _require(target: Target, release: str) -> None:
 async def _read(conn: Connection, release: str) -> Row:
     row = await run.row(conn, "releases/list", {"release": release, "max_rows": 1})
     if row is None:
-        raise NotFound(f"there is no release {release!r}", hint="see: awa release list")
+        raise NotFound(
+            f"there is no release {release!r}", hint="to list the releases, run: awa release list"
+        )
     return row
 
 

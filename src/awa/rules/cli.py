@@ -52,7 +52,9 @@ Per = Annotated[
 ]
 Observe = Annotated[
     bool | None,
-    typer.Option("--observe/--enforce", help="Only report what the rule would do, or do it."),
+    typer.Option(
+        "--observe/--enforce", help="Only report what the rule would do (--observe), or apply it."
+    ),
 ]
 FailureRate = Annotated[
     float | None,
@@ -64,7 +66,10 @@ MinAttempts = Annotated[
 ]
 MaxOpen = Annotated[
     str | None,
-    typer.Option(metavar="TIME", help="When jobs use their attempts again. Default: 24h."),
+    typer.Option(
+        metavar="TIME",
+        help="After this long, an open breaker lets jobs use their attempts again. Default: 24h.",
+    ),
 ]
 
 
@@ -320,7 +325,9 @@ def _create(
             if flags.only_preview:
                 return
             confirm(session.out, "Create this rule?")
-        session.if_interrupted = "Interrupted. The rule may be in force: see awa rule list."
+        session.if_interrupted = (
+            "Interrupted. The rule may be in force. To check, run: awa rule list"
+        )
         row = await service.create(session.databases, action, spec, rule.filter, **options)
         words = f"In force: {row['description']}, {render.expiry(row)}."
         ending = command("rule", "end", str(row["id"]))

@@ -356,7 +356,9 @@ async def _resolve(databases: Databases, rule_id: UUID | str) -> UUID:
 
 
 def _no_rule(rule_id: object) -> NotFound:
-    return NotFound(f"there is no rule {str(rule_id)[:100]}", hint="see: awa rule list --all")
+    return NotFound(
+        f"there is no rule {str(rule_id)[:100]}", hint="to list the rules, run: awa rule list --all"
+    )
 
 
 def _spread_s(spread: float | timedelta | None) -> float | None:

@@ -101,7 +101,7 @@ def test_unknown_queue_can_be_paused_but_not_drained(awa: Awa) -> None:
     drained = awa("queue", "drain", "maill", "--yes")
     assert (drained.code, "no queue 'maill'" in drained.err) == (3, True)
     paused = awa("queue", "pause", "maill")
-    assert (paused.code, "This queue is new" in paused.out) == (0, True)
+    assert (paused.code, " is new." in paused.out) == (0, True)
     add(awa, "--queue", "mail")
     assert awa("queue", "pause", "mail").out == "The queue mail is paused.\n"
     assert awa("queue", "drain", "mail", "--yes").code == 0

@@ -96,7 +96,7 @@ def migrate(
             with database(options) as url:
                 asyncio.run(_migrate_one(out, url, storage, only_pending))
             if options.member and not only_pending:
-                out.say("New databases join the fleet when you run awa migrate without --database.")
+                out.say("New databases join the fleet when you migrate without --database.")
     except KeyboardInterrupt:
         raise Interrupted("Interrupted. Run the command again to continue.") from None
 

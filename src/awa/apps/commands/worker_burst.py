@@ -51,7 +51,7 @@ async def claimed_if_done(workers: Collection[Worker], *, maintains: bool) -> in
         try:
             async with (
                 connection(worker.pool) as conn,
-                bounded(conn, "looking for due jobs", "run awa doctor"),
+                bounded(conn, "looking for due jobs", "run: awa doctor"),
             ):
                 if await run.value(conn, "claiming/has_work", params) is not False:
                     return None

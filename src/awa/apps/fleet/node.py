@@ -171,7 +171,7 @@ class FleetNode:
         if name in by_database and (missing := controls.lacking(by_database, name)):
             raise SchemaNotMigrated(
                 f"the database {name} hasn't joined the fleet, and lacks {missing[0]['label']}",
-                hint="run awa migrate for the whole fleet",
+                hint="for the whole fleet, run: awa migrate",
             )
 
     async def _stop(self, name: str, timeout_s: float) -> int:

@@ -355,7 +355,7 @@ def refuse_unattended(context: typer.Context, preview_command: str) -> None:
     if not Output(as_json=options_of(context).as_json).can_ask:
         raise NotConfirmed(
             "confirmation is required, but this is not a terminal",
-            hint=f"check the preview with {preview_command}, then submit with --yes",
+            hint=f"add --yes to submit; to check the preview first, run: {preview_command}",
         )
 
 

@@ -318,7 +318,7 @@ class Kind(BaseModel):
                 )
             raise invalid_field(
                 "state",
-                f"{cls.name} changes jobs that are {allowed}, not {searched_state}",
+                f"{cls.name} can't change {searched_state} jobs, only those that are {allowed}",
                 hint=hint if searched_state in cls.eligible else instead,
             )
         for field in ("finalized_at_gte", "finalized_at_lt"):

@@ -202,7 +202,7 @@ def _about_steps(steps: list[Row]) -> list[str]:
         f"Steps that run again, with all their effects: {_names(_distinguished(repeated, kept))}.",
     ]
     sentences += _about_concurrent(again, "It runs again, too.")
-    sentences += _about_concurrent(kept, "It ended earlier there, so it doesn't run again.")
+    sentences += _about_concurrent(kept, "It ended first, so it doesn't run again.")
     sentences += map(_about_signal, signals[:NAMED_MAX_STEPS])
     if steps[0]["examined"] == EXAMINED_MAX_WORKFLOWS:
         sentences.append(f"These are the steps of the first {EXAMINED_MAX_WORKFLOWS:,} workflows.")
@@ -231,8 +231,9 @@ def _about_concurrent(steps: list[Row], fate: str) -> list[str]:
     """Warn about the steps whose fate depends on the order in which concurrent calls have ended."""
     beside = [step for step in steps if step["beside"]]
     sentences = [
-        f"In {quantity(step['beside'], 'workflow')}, such as job {step['example']}, the step "
-        f"{step['name']} {'ran' if step['is_certain'] else 'may have run'} beside that step. {fate}"
+        f"In {quantity(step['beside'], 'workflow')}, such as job {step['example']}, a call of "
+        f"the step {step['name']} {'ran' if step['is_certain'] else 'may have run'} in parallel "
+        f"with the call at which the rerun starts. {fate}"
         for step in beside[:NAMED_MAX_STEPS]
     ]
     if more := beside[NAMED_MAX_STEPS:]:

@@ -72,4 +72,4 @@ class SetConcurrency(EditingKind):
         if self.limit is None or not counts["jobs"]:
             return []
         jobs = number_of_jobs(counts["jobs"])
-        return [f"This skips {jobs} without a concurrency key. To limit those, use awa rule limit."]
+        return [f"This skips {jobs} without a concurrency key. To limit those, use: awa rule limit"]

@@ -13,8 +13,8 @@ from awa.core.query.advising import remarks
 from awa.toolkit.fleet import Target
 
 NO_LEADER: Final = (
-    "No maintenance leader is running, so the operation waits until you start a worker or "
-    "awa maintenance run."
+    "No maintenance leader is running, so the operation waits. Start a worker, or run: "
+    "awa maintenance run"
 )
 EXAMINED_MAX_ITEMS: Final = 20_000
 

@@ -91,8 +91,8 @@ async def read_progress(
 
 SILENT_AFTER_S: Final = 10.0
 NO_LEADER_TEXT: Final = (
-    "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or awa "
-    "maintenance run."
+    "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or run: "
+    "awa maintenance run"
 )
 
 

@@ -31,4 +31,4 @@ async def explain(conn: Connection, error: SchemaNotMigrated) -> None:
             error.message = "this database is the coordinator of Citus, and stores no jobs"
             error.hint = USE_THE_NODES
     except DatabaseError:  # the error has aborted the caller's transaction
-        error.hint = f"on a Citus coordinator, see awa citus setup --help; otherwise {error.hint}"
+        error.hint = f"{error.hint}\nOn a Citus coordinator, see instead: awa citus setup --help"

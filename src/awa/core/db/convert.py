@@ -74,7 +74,7 @@ async def convert_to_lanes(
 async def _refuse_if_in_use(conn: Connection, stale_s: float) -> None:
     (counts,) = await run.rows(conn, "db/in_the_way", {"stale_s": stale_s})
     obstacles = {
-        "runtimes": ("live processes", "stop every worker and every awa maintenance run"),
+        "runtimes": ("live processes", "stop every worker and every maintenance process"),
         "running": ("running jobs", "wait until they end or are rescued, or cancel them"),
         "operations": ("active batch operations", "wait for them, or cancel them"),
     }

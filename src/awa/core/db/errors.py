@@ -41,8 +41,8 @@ UNKNOWN_OUTCOME_HINT: Final = (
     "if this call was a change, it may have been committed; check before you repeat it"
 )
 DISK_FULL_HINT: Final = (
-    "enlarge the database's disk or free space on it; awa doctor shows what keeps Awa from freeing "
-    "its own"
+    "enlarge the database's disk or free space on it; to see what keeps Awa from freeing "
+    "its own space, run: awa doctor"
 )
 # The driver reports connection failures without a SQLSTATE.
 _NO_CONNECTIONS: Final = re.compile(
@@ -51,9 +51,9 @@ _NO_CONNECTIONS: Final = re.compile(
     "|EMAXCONN|[Mm]ax client(s| connections) reached|[Uu]nable to check out "  # Supabase
 )
 NO_CONNECTION_HINT: Final = (
-    "set AWA_MAX_CONNECTIONS for workers and awa serve (awa doctor adds them up), lower "
+    "set AWA_MAX_CONNECTIONS for workers and the console's server, lower "
     "AWA_POOL_MAX_SIZE or the number of processes, raise the connection limit of the server, the "
-    "role or the pooler, or connect through PgBouncer"
+    "role or the pooler, or connect through PgBouncer; to add up the connections, run: awa doctor"
 )
 _MIGRATE_HINT = "run: awa migrate"
 _OTHER_SCHEMA: Final = "this database has no awa schema of this version"
@@ -62,7 +62,7 @@ _PREPARED_HINT: Final = "remove prepare=True if a pooler doesn't support prepare
 _HINTS: Final[dict[type[Exception], str]] = {
     pg.DuplicatePreparedStatement: _PREPARED_HINT,
     pg.InvalidSqlStatementName: _PREPARED_HINT,
-    pg.ReadOnlySqlTransaction: "connect to the primary server; awa doctor shows the cause",
+    pg.ReadOnlySqlTransaction: "connect to the primary server; to see the cause, run: awa doctor",
     pg.UntranslatableCharacter: "use a database with the encoding UTF8",
 }
 

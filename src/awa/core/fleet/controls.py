@@ -89,7 +89,7 @@ async def _copy(conn: Connection, control: Row, names: list[str]) -> None:
     except (Conflict, ValidationError) as error:
         raise Conflict(
             f"{control['label']} can't be copied: {error.message}",
-            hint="end or change it, and run awa migrate again",
+            hint="end or change it, then run again: awa migrate",
         ) from error
 
 

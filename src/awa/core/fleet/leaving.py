@@ -31,7 +31,9 @@ async def drain(
     """
     entries = [e for e in await _entries(databases, name) if not e.is_removed]
     if all(entry.name != name for entry in entries):
-        raise Conflict(f"the database {name} has left the fleet", hint="run awa migrate to add it")
+        raise Conflict(
+            f"the database {name} has left the fleet", hint="to add it, run: awa migrate"
+        )
     if is_draining and all(entry.name == name or entry.is_draining for entry in entries):
         raise Conflict(f"only the database {name} takes new jobs", hint="add another one first")
     losing_keys = only(
@@ -132,7 +134,8 @@ async def _refuse_open_jobs(conn: Connection, name: str) -> None:
     if jobs := await run.value(conn, "fleet/open_jobs"):
         raise Conflict(
             f"the database {name} still has {quantity(jobs, 'open job')}",
-            hint=f"run awa migrate --drain {name}, and wait for its jobs or cancel them",
+            hint=f"wait for its jobs or cancel them; to stop new ones, run: "
+            f"awa migrate --drain {name}",
         )
 
 

@@ -83,7 +83,7 @@ class Roster:
         if name not in self.members and self.applies_to([name]):
             raise Conflict(
                 f"the database {name} has left the fleet",
-                hint="enqueue in another database, or list it and run awa migrate to add it again",
+                hint="enqueue in another database, or list it again and run: awa migrate",
             )
 
 

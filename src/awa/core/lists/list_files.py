@@ -62,6 +62,7 @@ class ListReader:
             rows = printouts.split(self.file, text[declared.end() :], declared[1])
             return self._of_table(reading, rows)
         if self.column == "line":
+            reading.whole_lines = True
             return self._of_table(reading, printouts.split(self.file, text, NO_SEPARATOR))
         if self.column is None and _NUMBERS.fullmatch(text.strip()):
             return ((1, number[0]) for number in re.finditer(r"\d+", text))

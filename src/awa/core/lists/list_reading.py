@@ -27,6 +27,8 @@ class Reading:
     header: Row | None = None
     index: int | None = None
     """The position of the column, or None if every item is a value."""
+    whole_lines: bool = False
+    """Each line is one value, whatever separators it contains."""
     sheet: str = ""
     key: str = ""
     """The key of the values in JSON objects."""
@@ -89,6 +91,8 @@ class Reading:
         if self.index is None:
             return f" from all cells{sheet}" if self.head else ""
         title = _quoted(self.title) if self.header else "without a header"
+        if self.whole_lines:
+            return f" from whole lines, {'below ' if self.header else ''}{title}"
         return f" from column {self.index + 1}{sheet}, {title}"
 
     def _lines(self, category: str) -> str:

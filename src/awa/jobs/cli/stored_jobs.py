@@ -40,9 +40,9 @@ _REMARKS: Final = {
     "workflow": "Journals aren't copied, so copies of workflows run all their steps again. "
     "This affects {}.",
     "child": "Copies of children belong to no workflow. This affects {}.",
-    "keyless": "Only awa job export writes unique, ordering and concurrency keys, so these copies "
+    "keyless": "Only an export has unique, ordering and concurrency keys, so these copies "
     "have none. This affects {}.",
-    "page": "The list has more pages, so there are more jobs than these. Use awa job export.",
+    "page": "The list has more pages, so there are more jobs than these. Use: awa job export",
 }
 
 
@@ -73,7 +73,7 @@ class StoredJobs:
         hidden = [key for key in _KEYS if job.get(key, MASKED) == MASKED]
         self._counts["keyless"] += bool(hidden)
         if "args" not in job:
-            raise wrong("args", "this job was written without its arguments", "use awa job export")
+            raise wrong("args", "this job was written without its arguments", "use: awa job export")
         new = {
             name: job[name]
             for name in ("args", *JOB_OPTIONS)
@@ -113,7 +113,7 @@ def refuse_placeholders(job: Mapping[str, Any], args_json: bytes) -> None:
     for name in ["metadata", "tags", *(["args"] if is_suspect else [])]:
         value = job.get(name)
         if isinstance(value, dict) and _OMITTED in value:
-            hint = "use awa job export, or awa job show --large-args"
+            hint = "add --large-args to `job show`, or use: awa job export"
             raise wrong(name, f"{name}: the value was too large to be printed", hint)
         if any(text == CUT or is_placeholder(text) for text in texts_in(value)):
             hint = "export with the command line, or as an admin with hidden values"

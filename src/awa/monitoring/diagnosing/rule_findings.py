@@ -27,7 +27,7 @@ _STATES: Final = {
     "rule_observes": (
         Severity.NOTE,
         "A rule would act on {}",
-        "It only observes, and holds no job. To let it act, use awa rule change with --enforce.",
+        "It only observes, and holds no job. To let it act, run: awa rule change ID --enforce",
     ),
 }
 

@@ -90,7 +90,7 @@ def _short(text: str, max_chars: int) -> str:
 def _whole_step(next_step: str) -> str:
     """Refer to the doctor if a command would be cut off, because it would select other jobs."""
     if len(next_step) > DETAIL_MAX_CHARS and "awa " in next_step:
-        return "For the next step, run awa doctor."
+        return "For the next step, run: awa doctor"
     return _short(next_step, DETAIL_MAX_CHARS)
 
 

@@ -106,7 +106,7 @@ def _oldest(row: Row, states: set[JobState]) -> str:
         if state in states and row[column] is not None
     ]
     if parts:
-        return f"The search could look back through {', and '.join(parts)}."
+        return f"The search covers {', and '.join(parts)}."
     absent = [str(state) for state in (JobState.COMPLETED, JobState.FAILED) if state in states]
     if not absent:
         return "Cancelled jobs are deleted after AWA_FAILED_RETENTION_HOURS (30 days by default)."

@@ -235,7 +235,7 @@ async def about_setting(conn: Connection, queue: str) -> list[str]:
         unknown = _Unknown([queue], is_sure=False)
     if not unknown.is_sure:
         return _name_remarks("queue", unknown)
-    return [f"This queue is new: {name}.{unknown.hint(name)}" for name in unknown.values]
+    return [f"The queue {name} is new.{unknown.hint(name)}" for name in unknown.values]
 
 
 class NewNames:

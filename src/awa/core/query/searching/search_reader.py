@@ -110,7 +110,7 @@ def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> Search
     excludes_text = before.is_negated and before.word.takes in {"names", "values", "text"}
     is_open = (before.word.name in _WITH_SPACES or excludes_text) and not before.values[-1].quoted
     if is_time or is_open or before.text.endswith(","):
-        both = f"{shortened(word, 60)!r} can belong to {before.word.name}: or be free text"
+        both = f"{shortened(word, 60)!r} could be free text or part of the {before.word.name} term"
         raise Unreadable(term.end, f"{both}; quote a value with spaces, or put text: before it")
     return term
 
