@@ -65,7 +65,11 @@ class QueueState(Result):
 
 
 class QueueSettings(QueueState):
-    """All settings of a queue: the fields of `QueueState`, and its `description`."""
+    """All settings of a queue. It also has all fields of `QueueState`.
+
+    Attributes:
+        description: The text that describes the queue to operators, or None.
+    """
 
     description: str | None
 

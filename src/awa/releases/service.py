@@ -21,7 +21,20 @@ UNSERVED_SHOWN_COUNT: Final = 10
 
 
 class Release(Result):
-    """A release of the workers' code."""
+    """A release of the workers' code.
+
+    Attributes:
+        release: The `AWA_RELEASE` of its workers.
+        deployed_at: When it was last deployed, or None if no worker has started.
+        last_seen_at: When one of its workers was last seen.
+        workers: The number of its running worker processes.
+        crashes: The number of its workers that crashed or stopped sending heartbeats.
+        queues: The queues that its workers serve.
+        paused: Whether its workers are kept from starting jobs.
+        paused_by: Who paused it.
+        paused_at: When it was paused.
+        paused_reason: Why it was paused.
+    """
 
     release: Annotated[str, "the AWA_RELEASE of its workers"]
     deployed_at: Annotated[datetime | None, "its latest deploy; null if no worker has started"]
