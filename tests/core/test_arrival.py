@@ -22,6 +22,7 @@ import awa
 from awa import ArgumentWarning
 from awa.core.arguments.payload import decoder
 from awa.core.arguments.signature import restore_details
+from awa.core.arguments.stable_types import check_of_class
 from awa.core.tasks.prepare import prepare
 
 BERLIN = datetime(2027, 3, 27, 9, tzinfo=ZoneInfo("Europe/Berlin"))
@@ -210,10 +211,75 @@ class Login(pydantic.BaseModel):
     password: pydantic.SecretStr
 
 
-@pytest.mark.parametrize("args", [Hidden("a"), Doubled(1), Login(password="hunter2")])
+@pytest.mark.parametrize("args", [Hidden("a"), Doubled(1)])
 def test_object_whose_class_changes_a_field_warns(args):
     with pytest.warns(ArgumentWarning, match="another value"):
         prepare(args, {})
+
+
+class Upload(pydantic.BaseModel):
+    token: str = pydantic.Field(exclude=True)
+
+
+class AliasedUpload(pydantic.BaseModel):
+    token: str = pydantic.Field(exclude=True, alias="Token")
+
+
+def holding(hint, value):
+    return pydantic.create_model("Holder", held=(hint, ...))(held=value)
+
+
+@pytest.mark.parametrize(
+    ("args", "place"),
+    [
+        (Login(password="hunter2"), "password"),
+        (holding(list[Login], [Login(password="hunter2")]), "held[…].password"),
+        (holding(pydantic.SecretBytes, b"hunter2"), "held"),
+        (holding(Any, pydantic.SecretStr("hunter2")), "held"),
+    ],
+)
+def test_secret_in_an_object_warns_that_asterisks_arrive(args, place):
+    with pytest.warns(ArgumentWarning) as caught:
+        prepare(args, {"kind": "log_in"})
+    assert [str(warning.message) for warning in caught] == [
+        f"argument {place} of log_in will arrive as asterisks instead of the secret; "
+        "pass the name of the secret, and look it up in the task"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("args", "place"),
+    [
+        (Upload(token="a"), "token"),
+        (AliasedUpload(Token="a"), "token"),
+        (holding(list[Upload], [Upload(token="a")] * 2), "held[…].token"),
+        (holding(dict[str, Upload | int], {"key": Upload(token="a")}), "held[…].token"),
+        (make_dataclass("Holder", [("held", Upload)])(Upload(token="a")), "held.token"),
+    ],
+)
+def test_required_excluded_field_warns_that_every_attempt_fails(args, place):
+    with pytest.warns(ArgumentWarning) as caught:
+        prepare(args, {"kind": "upload"})
+    assert [str(warning.message) for warning in caught] == [
+        f"argument {place} of upload will arrive without a value, so every attempt will fail; "
+        "give the field a default, or remove exclude=True"
+    ]
+
+
+@pytest.mark.filterwarnings("error")
+def test_excluded_field_that_the_worker_can_fill_does_not_warn():
+    class WithDefault(pydantic.BaseModel):
+        token: str = pydantic.Field(default="", exclude=True)
+
+    class WithValidator(Upload):
+        @pydantic.model_validator(mode="before")
+        @classmethod
+        def add_token(cls, values):
+            return {"token": "a"} | values
+
+    assert prepare(WithValidator(), {})
+    assert prepare(WithDefault(token="a"), {})
+    assert check_of_class(WithDefault)([WithDefault(token="a")])  # so it isn't read back
 
 
 def test_dict_does_not_warn_if_its_handler_restores_the_types():

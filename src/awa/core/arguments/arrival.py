@@ -43,6 +43,7 @@ _LOSSY_CONVERSIONS: Final = frozenset(
 )
 _COLLECTIONS: Final = (dict, list, tuple, set, frozenset)
 _LOOKUPS: Final = ("__getitem__", "__missing__", "_fields", "move_to_end")
+_SECRET_MASK: Final = "**********"  # what pydantic writes instead of a secret
 _DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
@@ -157,7 +158,7 @@ def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
     if kind is not type(read):
         is_listed = isinstance(original, Iterator) and type(read) is list
         if not is_listed and not (kind is int and type(read) is float and original == read):
-            yield _other_type(original, read, place)
+            yield _masked_secret(original, read, place) or _other_type(original, read, place)
     elif kind in _SCALARS:
         if original != read:
             yield _other_value(place)
@@ -172,7 +173,7 @@ def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
     elif isinstance(original, Mapping | list | tuple | deque | set | frozenset):
         yield from _in_collection(original, read, place)
     elif _is_different(original, read):
-        yield _other_value(place)
+        yield _masked_secret(original, read, place) or _other_value(place)
 
 
 def _as_base(value: Any) -> Any:
@@ -206,6 +207,24 @@ def named_changes(
             yield from changes(value, read[name], f"{place}.{name}")
         else:
             yield _other_value(f"{place}.{name}")
+
+
+def required_exclusions(value: Any, place: str = "") -> Iterator[Change]:
+    """Yield the fields that the models in a value require, but leave out of their JSON."""
+    if isinstance(value, pydantic.BaseModel):
+        for name, field in type(value).model_fields.items():
+            if field.exclude and field.is_required():
+                yield Change(
+                    f"{place}.{name}",
+                    "without a value, so every attempt will fail",
+                    "give the field a default, or remove exclude=True",
+                )
+    if isinstance(value, _COLLECTIONS):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from required_exclusions(item, f"{place}[…]")
+    else:
+        for name in _compared_fields(type(value)) or ():
+            yield from required_exclusions(getattr(value, name, None), f"{place}.{name}")
 
 
 def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
@@ -337,6 +356,17 @@ def _is_different(original: Any, read: Any) -> bool:
         return bool(original != read)
     except (TypeError, ValueError, RuntimeError):  # arrays have no truth value
         return False
+
+
+def _masked_secret(original: object, read: Any, place: str) -> Change | None:
+    """Return the change of a pydantic secret that was written as asterisks, or None."""
+    if not hasattr(type(original), "get_secret_value"):
+        return None
+    value = read.get_secret_value() if type(read) is type(original) else read
+    if not are_equal(value, _SECRET_MASK.encode() if isinstance(value, bytes) else _SECRET_MASK):
+        return None
+    remedy = "pass the name of the secret, and look it up in the task"
+    return Change(place, "as asterisks instead of the secret", remedy)
 
 
 def _other_type(original: object, read: object, place: str) -> Change:

@@ -10,6 +10,7 @@ import dataclasses
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -25,6 +26,7 @@ from awa.core.arguments.arrival import (
     named_changes,
     per_class,
     report,
+    required_exclusions,
 )
 from awa.core.errors import FieldProblem, ValidationError
 
@@ -147,7 +149,7 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
     ):  # only the worker may be able to resolve the types
         return
     except Exception as problem:  # also from the application's validators, which ran before
-        yield _unreadable(problem)
+        yield from _unreadable(args, problem)
         return
     if may_be_partial(type(args)):
         read = restore(read, details_of(args, args))
@@ -169,10 +171,17 @@ def _fields_of(args: Any) -> dict[str, Any]:
     return {field.name: getattr(args, field.name) for field in dataclasses.fields(args)}
 
 
-def _unreadable(problem: Exception) -> Change:
-    where = problem.errors()[0]["loc"][:1] if isinstance(problem, pydantic.ValidationError) else ()
+def _unreadable(args: object, problem: Exception) -> list[Change]:
+    """Return the reasons why a worker can't read these arguments."""
+    errors = problem.errors() if isinstance(problem, pydantic.ValidationError) else []
+    if any(error["type"] == "missing" for error in errors):
+        # A custom serializer can hide a cycle. The general warning below still applies then.
+        with suppress(RecursionError):
+            if excluded := list(required_exclusions(args)):
+                return excluded
+    where = errors[0]["loc"][:1] if errors else ()
     remedy = "pass the annotated type, and use one alias for reading and writing"
-    return Change("".join(map(str, where)), "in a form that the worker can't read", remedy)
+    return [Change("".join(map(str, where)), "in a form that the worker can't read", remedy)]
 
 
 @per_class

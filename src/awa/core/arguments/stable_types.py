@@ -149,6 +149,8 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
 
 def _is_stored_as_it_is(field: FieldInfo) -> bool:
     """Constraints such as `Field(gt=0)` only reject values."""
+    if field.exclude and field.is_required():
+        return False
     only_constraints = all(
         type(annotation).__module__ == "annotated_types" for annotation in field.metadata
     )
