@@ -59,7 +59,7 @@ class WorkerProcess:
 
     @classmethod
     async def launch(cls, command: Sequence[str], config: ProcessConfig) -> WorkerProcess:
-        """Start a process. Sets the file descriptors of `place`."""
+        """Start a process. Sets the file descriptors of `config`."""
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours, limit=MESSAGE_MAX_BYTES)
         starts = new_file()

@@ -459,9 +459,8 @@ async def preview_candidates(
             else await groups.read(conn, change, unskipped, hints=False)
         )
         queue_moves = await moves.read(conn, change, unskipped_groups.changing)
-        to_sample = (
-            jobs if change.spec.changes_args else unskipped
-        )  # an edit marks those that it skips
+        # An edit marks the jobs that it skips.
+        to_sample = jobs if change.spec.changes_args else unskipped
         first_jobs = await sample.read(conn, change, to_sample, has_skips=count.skipped > 0)
         duration = await estimate(conn, subject.op_kind, count.changing)
         warnings = await findings() if findings else []

@@ -74,9 +74,8 @@ def details_of(original: Any, read: Any, rebuild: Rebuild | None = None) -> Deta
     """Return what `restore` needs to make a value that was read more like the original."""
     if type(original) in _SCALARS:
         return {}
-    if type(original) is type(read) and _is_flat_model(
-        original
-    ):  # a shortcut for the usual argument
+    # A shortcut for the usual argument.
+    if type(original) is type(read) and _is_flat_model(original):
         unset = _model_fields(type(original)).keys() - original.model_fields_set
         return {"unset": sorted(unset)} if unset else {}
     details: Details = {}

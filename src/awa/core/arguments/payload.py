@@ -143,10 +143,8 @@ def _changes(args: Any, text: bytes, handler_type: type[Any] | None) -> Iterator
         decode = decoder(handler_type or (dict if is_mapping else type(args)))
         keys = omitted_keys(args, text)
         read = unset.read_without(keys, text, decode, encode) if keys else decode(text)
-    except (
-        pydantic.PydanticUserError,
-        NameError,
-    ):  # only the worker may be able to resolve the types
+    except (pydantic.PydanticUserError, NameError):
+        # Only the worker may be able to resolve the types.
         return
     except Exception as problem:  # also from the application's validators, which ran before
         yield from _unreadable(args, problem)

@@ -136,9 +136,8 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
     ):
         return None
     declared = dataclasses.fields(kind)
-    if any(
-        not field.init or field.name.startswith("_") for field in declared
-    ):  # orjson omits the latter
+    # orjson omits fields whose names start with an underscore.
+    if any(not field.init or field.name.startswith("_") for field in declared):
         return None
     try:
         hints = get_type_hints(kind, include_extras=True)

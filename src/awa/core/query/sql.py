@@ -104,9 +104,8 @@ def compile_filter(
     `reads_few` for those that see only what a prefilter has left.
     """
     refuse_hidden_fields(job_filter)
-    if (
-        job_filter.near_matches == "accept" and job_filter.args_in is not None
-    ):  # see `near_matches.settle`
+    # See `near_matches.settle`.
+    if job_filter.near_matches == "accept" and job_filter.args_in is not None:
         hint = "spell the values exactly as they appear in the jobs"
         raise invalid_field(
             "near_matches", "accept works only in job lists and operations", hint=hint

@@ -136,9 +136,8 @@ class Tracer:
                 return self._rejected(call, attempt, value, info.retval)
             if custom_request is not None:
                 ended = (1, value, runtime) if info else (0, value_repr, runtime)
-                call_hook(
-                    Request.on_success, custom_request, ended
-                )  # Celery ignores an override of it
+                # Celery ignores an override of `on_success`.
+                call_hook(Request.on_success, custom_request, ended)
         is_kept = not (task.ignore_result or request["ignore_result"])
         return report_of(call, attempt, info, value if is_kept else None)
 
