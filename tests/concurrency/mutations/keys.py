@@ -103,8 +103,8 @@ MUTATIONS = (
         (
             Rewrite(
                 FOLLOW,
-                "awa.held_key(u.recipe, u.queue) AND k.job_id = u.id AND (u.to_state",
-                "awa.held_key(u.recipe, u.queue) AND (u.to_state",
+                "awa.held_key(u.uniqueness, u.queue) AND k.job_id = u.id AND (u.to_state",
+                "awa.held_key(u.uniqueness, u.queue) AND (u.to_state",
             ),
         ),
         test_unique_races.test_cancelling_a_job_that_lost_its_key_does_not_release_the_new_holders_key,

@@ -106,11 +106,11 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
                         FROM (SELECT coalesce(f.unique_key, d.unique_key, (
                                   SELECT r.unique_key FROM awa.ready_entries r
                                    WHERE r.slot = j.slot AND r.lane_id = j.lane_id
-                                     AND r.lane_seq = j.lane_seq)) AS recipe OFFSET 0) u,
+                                     AND r.lane_seq = j.lane_seq)) AS uniqueness OFFSET 0) u,
                              LATERAL (SELECT awa.held_key(
-                                 u.recipe, coalesce(i.before ->> 'queue', n.queue)) AS key) h
-                       WHERE awa.holds_key_in(u.recipe, coalesce(i.before ->> 'state', n.state))
-                         AND (f.job_id IS NOT NULL OR h.key <> awa.held_key(u.recipe, n.queue)))
+                                 u.uniqueness, coalesce(i.before ->> 'queue', n.queue)) AS key) h
+                       WHERE awa.holds_key_in(u.uniqueness, coalesce(i.before ->> 'state', n.state))
+                         AND (f.job_id IS NOT NULL OR h.key <> awa.held_key(u.uniqueness, n.queue)))
                      <> i.job_id THEN 'unique_conflict' END) AS why
   FROM {items} i
   LEFT JOIN awa.lanes l ON l.lane_id = i.lane_id

@@ -8,22 +8,22 @@ CREATE OR REPLACE FUNCTION awa.wanted_key(
     p_new_state text, p_new_queue text, p_new_kind text, p_new_args json) RETURNS bytea
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    recipe constant bytea := (awa.stored_keys(p_id)).unique_key;
-    new_recipe bytea := recipe;
+    uniqueness constant bytea := (awa.stored_keys(p_id)).unique_key;
+    new_uniqueness bytea := uniqueness;
 BEGIN
-    IF recipe IS NULL OR NOT awa.holds_key_in(recipe, p_new_state) THEN RETURN NULL; END IF;
+    IF uniqueness IS NULL OR NOT awa.holds_key_in(uniqueness, p_new_state) THEN RETURN NULL; END IF;
     IF p_new_kind <> p_kind OR p_new_args::text <> p_args::text THEN
-        new_recipe := coalesce(awa.changed_recipe(recipe, p_kind, p_new_kind, p_args, p_new_args),
-                               recipe);
+        new_uniqueness := coalesce(
+            awa.changed_recipe(uniqueness, p_kind, p_new_kind, p_args, p_new_args), uniqueness);
     END IF;
     IF p_state = 'failed' AND p_new_state <> 'failed' AND awa.waits_behind(
            (SELECT u.job_id FROM awa.unique_keys u
-             WHERE u.key = awa.held_key(new_recipe, p_new_queue)), p_id) THEN
+             WHERE u.key = awa.held_key(new_uniqueness, p_new_queue)), p_id) THEN
         RETURN NULL;  -- see awa.refuse_duplicates
     END IF;
-    RETURN nullif(awa.held_key(new_recipe, p_new_queue),
-                  CASE WHEN p_state <> 'completed' AND awa.holds_key_in(recipe, p_state)
-                       THEN awa.held_key(recipe, p_queue) END);
+    RETURN nullif(awa.held_key(new_uniqueness, p_new_queue),
+                  CASE WHEN p_state <> 'completed' AND awa.holds_key_in(uniqueness, p_state)
+                       THEN awa.held_key(uniqueness, p_queue) END);
 END $$;
 
 -- Returns whether a moved job can get another shard than a new job with the same ordering key.

@@ -122,8 +122,8 @@ BEGIN
       INTO k FROM unnest(p_edits) e
      WHERE e.skip_reason IS NULL AND e.unique_key <> e.old_unique_key;
     refused := ARRAY(SELECT r FROM awa.refused_keys(k.ids, k.new, k.queues, k.states) r);
-    PERFORM awa.release_keys(array_agg(u.id), array_agg(u.recipe), array_agg(u.queue))
-       FROM unnest(k.ids, k.old, k.queues) u(id, recipe, queue)
+    PERFORM awa.release_keys(array_agg(u.id), array_agg(u.uniqueness), array_agg(u.queue))
+       FROM unnest(k.ids, k.old, k.queues) u(id, uniqueness, queue)
       WHERE u.id NOT IN (SELECT r.job_id FROM unnest(refused) r);
     RETURN QUERY SELECT * FROM unnest(refused);
 END $$;
@@ -231,14 +231,14 @@ BEGIN
                                         o.args, steps.paths, steps.sources, steps.new_values) AS new
                                FROM (SELECT to_json(j.args) AS args OFFSET 0) o OFFSET 0) a
          CROSS JOIN LATERAL (SELECT
-               awa.changed_recipe(j.unique_key, j.kind, j.kind, a.old, a.new) AS recipe,
+               awa.changed_recipe(j.unique_key, j.kind, j.kind, a.old, a.new) AS uniqueness,
                awa.edited_key(j.concurrency_key, j.kind, a.old, a.new) AS key,
                CASE WHEN j.metadata ? '_awa_awaits' OR j.job_id IN (SELECT unnest(started))
                          THEN 'workflow_started'
                     WHEN a.new IS NULL THEN 'not_editable'
                     WHEN a.new::text = a.old::text THEN 'noop' END AS skip_reason OFFSET 0) n
          CROSS JOIN LATERAL awa.edit_of(
-               j, n.skip_reason, NULL, a.new, coalesce(n.recipe, j.unique_key),
+               j, n.skip_reason, NULL, a.new, coalesce(n.uniqueness, j.unique_key),
                coalesce(n.key, j.concurrency_key), j.concurrency_limit) e));
 END $$;
 
@@ -290,7 +290,7 @@ BEGIN
                CASE WHEN decode(i.before ->> 'instead_of_unique_key', 'hex') <> j.unique_key
                     THEN awa.changed_recipe(j.unique_key, j.kind, coalesce(o.kind, j.kind), j.args,
                                             coalesce(o.args, j.args))
-                    ELSE decode(i.before ->> 'unique_key', 'hex') END AS recipe,
+                    ELSE decode(i.before ->> 'unique_key', 'hex') END AS uniqueness,
                CASE WHEN o.args IS NOT NULL AND (j.metadata ? '_awa_awaits'
                                                  OR j.job_id IN (SELECT unnest(started)))
                          THEN 'workflow_started'
@@ -298,7 +298,7 @@ BEGIN
                         i.before, i.attempt, i.processed_at, j.kind, j.args, j.concurrency_limit,
                         j.attempt, j.replaced_at) END AS skip_reason OFFSET 0) n
          CROSS JOIN LATERAL awa.edit_of(
-               j, n.skip_reason, o.kind, o.args, coalesce(n.recipe, j.unique_key),
+               j, n.skip_reason, o.kind, o.args, coalesce(n.uniqueness, j.unique_key),
                CASE WHEN o.most IS NOT NULL
                     THEN coalesce(i.before ->> 'concurrency_key', j.concurrency_key) END, o.most) e
          WHERE coalesce(j.job_id, 0) > 0));

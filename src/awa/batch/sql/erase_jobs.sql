@@ -120,7 +120,7 @@ BEGIN
         RETURNING f.job_id, f.queue, f.unique_key, f.concurrency_key, f.parent_step, f.state
     )
     SELECT array_agg(j.job_id) AS ids, array_agg(j.queue) AS queues,
-           array_agg(j.unique_key) AS recipes, array_agg(j.concurrency_key) AS keys,
+           array_agg(j.unique_key) AS uniqueness_list, array_agg(j.concurrency_key) AS keys,
            array_agg(j.parent_step) AS steps, array_agg(j.state) AS states INTO keyed
       FROM (SELECT * FROM deferred UNION ALL SELECT * FROM ended
             UNION ALL
@@ -135,7 +135,7 @@ BEGIN
      WHERE num_nonnulls(j.unique_key, j.concurrency_key, j.parent_step) > 0;
     PERFORM awa.leave_lanes(p_lanes, p_seqs, p_slots, 'cancelled');
     IF keyed.ids IS NOT NULL THEN
-        PERFORM awa.release_keys(keyed.ids, keyed.recipes, keyed.queues);
+        PERFORM awa.release_keys(keyed.ids, keyed.uniqueness_list, keyed.queues);
         PERFORM awa.release_places(p_txid, keyed.ids, keyed.keys);
         PERFORM awa.admit(p_txid, keyed.keys);  -- sequential jobs hold up a key without a place
         PERFORM awa.forget_children(keyed.ids, keyed.steps, keyed.states, NULL);

@@ -38,11 +38,11 @@ BEGIN
                       ELSE substr(j.unique_key, 1, 2) || substr(awa.unique_recipe(
                           p_kind, NULL, jsonb_build_object('key', p_kind || ' ' || d.key),
                           now()), 3)
-                      END AS recipe
+                      END AS uniqueness
                  FROM (SELECT awa.renamed_debounce_key(j.unique_key, j.queue, j.concurrency_key,
                                                        j.kind, p_kind) OFFSET 0) d(key) OFFSET 0) n
          CROSS JOIN LATERAL awa.edit_of(
                j, CASE j.kind WHEN p_kind THEN 'noop' END, p_kind, NULL,
-               coalesce(n.recipe, j.unique_key), coalesce(n.key, j.concurrency_key),
+               coalesce(n.uniqueness, j.unique_key), coalesce(n.key, j.concurrency_key),
                j.concurrency_limit) e));
 END $$;

@@ -62,10 +62,10 @@ RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE AS $$
     UPDATE awa.unique_keys u SET job_id = n.id
       FROM unnest(p_originals, p_ids, p_recipes, p_queues, p_states)
-           n(original, id, recipe, queue, state)
-     WHERE awa.holds_key_in(n.recipe, n.state) AND u.job_id = n.original
+           n(original, id, uniqueness, queue, state)
+     WHERE awa.holds_key_in(n.uniqueness, n.state) AND u.job_id = n.original
        AND u.ctid = (SELECT x.ctid FROM awa.unique_keys x
-                      WHERE x.key = awa.held_key(n.recipe, n.queue));
+                      WHERE x.key = awa.held_key(n.uniqueness, n.queue));
     SELECT * FROM awa.refused_keys(p_ids, p_recipes, p_queues, p_states);
 $$;
 

@@ -14,10 +14,11 @@ DECLARE
     refused bigint[];
     holders bigint[];
 BEGIN
-    SELECT array_agg(k.id) AS ids, array_agg(k.recipe) AS recipes, array_agg(k.queue) AS queues,
+    SELECT array_agg(k.id) AS ids, array_agg(k.uniqueness) AS uniqueness_list,
+           array_agg(k.queue) AS queues,
            array_agg(p_queue) AS new_queues,
            array_agg(k.state) AS states INTO keyed
-      FROM (SELECT r.job_id AS id, r.unique_key AS recipe, l.queue, 'available' AS state
+      FROM (SELECT r.job_id AS id, r.unique_key AS uniqueness, l.queue, 'available' AS state
               FROM awa.ranges_of(p_lanes, p_seqs, p_slots) g
               JOIN awa.lanes l ON l.lane_id = g.lane_id AND l.queue <> p_queue
              CROSS JOIN LATERAL (SELECT e.job_id, e.unique_key FROM awa.ready_entries e
@@ -32,12 +33,12 @@ BEGIN
                      ORDER BY x.job_id OFFSET 0) d
              WHERE d.queue <> p_queue AND d.unique_key IS NOT NULL
                AND d.state <> 'waiting_external') k
-     WHERE awa.held_key(k.recipe, k.queue) <> awa.held_key(k.recipe, p_queue);
+     WHERE awa.held_key(k.uniqueness, k.queue) <> awa.held_key(k.uniqueness, p_queue);
     IF keyed.ids IS NULL THEN RETURN; END IF;
     SELECT array_agg(k.job_id), array_agg(k.holder) INTO refused, holders
-      FROM awa.take_keys(keyed.ids, keyed.recipes, keyed.new_queues, keyed.states) k;
+      FROM awa.take_keys(keyed.ids, keyed.uniqueness_list, keyed.new_queues, keyed.states) k;
     RETURN QUERY SELECT * FROM unnest(refused, holders);
-    PERFORM awa.release_keys(array_agg(u.id), array_agg(u.recipe), array_agg(u.queue))
-       FROM unnest(keyed.ids, keyed.recipes, keyed.queues) u(id, recipe, queue)
+    PERFORM awa.release_keys(array_agg(u.id), array_agg(u.uniqueness), array_agg(u.queue))
+       FROM unnest(keyed.ids, keyed.uniqueness_list, keyed.queues) u(id, uniqueness, queue)
       WHERE u.id <> ALL (coalesce(refused, '{}'));
 END $$;

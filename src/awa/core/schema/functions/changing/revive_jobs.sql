@@ -50,11 +50,11 @@ CREATE OR REPLACE FUNCTION awa.refuse_duplicates(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE sql VOLATILE AS $$
     SELECT r.*
-      FROM (SELECT array_agg(c.job_id) AS ids, array_agg(c.unique_key) AS recipes,
+      FROM (SELECT array_agg(c.job_id) AS ids, array_agg(c.unique_key) AS uniqueness_list,
                    array_agg(c.queue) AS queues, array_agg(c.state) AS states
               FROM unnest(p_changes) c
              WHERE c.unique_key IS NOT NULL AND awa.is_revival(c.source, c.target)) a
-     CROSS JOIN LATERAL awa.take_keys(a.ids, a.recipes, a.queues, a.states) k
+     CROSS JOIN LATERAL awa.take_keys(a.ids, a.uniqueness_list, a.queues, a.states) k
      CROSS JOIN LATERAL awa.key_conflict(k.job_id, k.holder) r
      WHERE NOT awa.waits_behind(k.holder, k.job_id);
 $$;

@@ -13,8 +13,8 @@ CREATE OR REPLACE FUNCTION awa.enqueue_debounced(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    recipe constant bytea := awa.unique_recipe(o.kind, p_args, o.unique_opts, now());
-    job_key constant bytea := awa.held_key(recipe, o.queue);
+    uniqueness constant bytea := awa.unique_recipe(o.kind, p_args, o.unique_opts, now());
+    job_key constant bytea := awa.held_key(uniqueness, o.queue);
     no_job constant bigint := 0;
 BEGIN
     IF o.concurrency_key IS NULL THEN
@@ -30,7 +30,7 @@ BEGIN
             -- Drawn while the key is held, so that the later call has the higher id.
             job_id := nextval('awa.job_positions');
             UPDATE awa.unique_keys k SET job_id = enqueue_debounced.job_id WHERE k.key = job_key;
-            PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[recipe],
+            PERFORM awa.insert_jobs(own_txid, created_at, ARRAY[job_id], ARRAY[uniqueness],
                                     ARRAY[p_args], ARRAY[o]);
             PERFORM awa.cancel_superseded(ARRAY[job_key]);
             outcome := 'inserted'; state := 'scheduled';
@@ -128,10 +128,10 @@ DECLARE
     overtaken bytea[];
 BEGIN
     WITH changed AS MATERIALIZED (
-        SELECT u.id, awa.held_key(u.recipe, u.queue) AS key, u.from_state, u.to_state
+        SELECT u.id, awa.held_key(u.uniqueness, u.queue) AS key, u.from_state, u.to_state
           FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to)
-               u(id, recipe, queue, from_state, to_state)
-         WHERE awa.is_debounced(u.recipe)
+               u(id, uniqueness, queue, from_state, to_state)
+         WHERE awa.is_debounced(u.uniqueness)
     ), ended AS (
         DELETE FROM awa.older_debounced_jobs x USING changed c
          WHERE x.job_id = c.id AND c.to_state = ANY (ends)

@@ -72,7 +72,7 @@ BEGIN
         SELECT u.*, awa.shard_for(q.shards, u.ordering_key) AS shard,
                coalesce(u.run_at > p_started, false) AS later
           FROM ROWS FROM (unnest(p_ids), unnest(p_recipes), unnest(p_args), unnest(p_parent_steps),
-                          unnest(p_options)) AS u(id, recipe, args, parent_step)
+                          unnest(p_options)) AS u(id, uniqueness, args, parent_step)
           JOIN queues q ON q.queue = u.queue
     ), lanes AS MATERIALIZED (
         -- In one order, so that two transactions that create the same lanes can't deadlock.
@@ -88,7 +88,7 @@ BEGIN
         SELECT g.id, p_started, coalesce(g.run_at, p_started), g.priority, g.max_attempts,
                CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END,
                CASE WHEN g.later THEN 'scheduled' ELSE 'available' END, g.queue, g.kind, g.args,
-               g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key),
+               g.tags, g.metadata, g.uniqueness, awa.route_key(g.ordering_key),
                g.concurrency_key,
                CASE WHEN g.concurrency_key IS NOT NULL THEN g.concurrency_limit END, g.parent_step
           FROM new_jobs g WHERE g.later OR g.concurrency_key IS NOT NULL
@@ -98,7 +98,7 @@ BEGIN
             route_shard, kind, args, tags, metadata, unique_key, route_key, parent_step)
     SELECT g.id, g.id, p_txid, p_started, p_started, g.run_at, l.lane_id, c.current_slot,
            g.max_attempts, CASE WHEN g.ordering_key IS NOT NULL THEN g.shard END, g.kind, g.args,
-           g.tags, g.metadata, g.recipe, awa.route_key(g.ordering_key), g.parent_step
+           g.tags, g.metadata, g.uniqueness, awa.route_key(g.ordering_key), g.parent_step
       FROM new_jobs g
       JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
      CROSS JOIN awa.ring c

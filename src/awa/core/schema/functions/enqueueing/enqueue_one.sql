@@ -15,28 +15,28 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     started constant timestamptz := clock_timestamp();
     new_state constant text := CASE WHEN o.run_at > started THEN 'scheduled' ELSE 'available' END;
-    recipe constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN
+    uniqueness constant bytea := CASE WHEN o.unique_opts IS NOT NULL THEN
         awa.new_recipe(o.kind, p_args, o.unique_opts, coalesce(o.run_at, started), o.queue) END;
-    job_key constant bytea := awa.held_key(recipe, o.queue);
+    job_key constant bytea := awa.held_key(uniqueness, o.queue);
     new_id constant bigint := nextval('awa.job_positions');
     rounds_limit constant int := 100;
 BEGIN
-    IF awa.is_debounced(recipe) THEN
+    IF awa.is_debounced(uniqueness) THEN
         SELECT * INTO job_id, outcome, state, created_at FROM awa.enqueue_debounced(p_args, o);
         RETURN;
     END IF;
     created_at := started;
     FOR round IN 1 .. rounds_limit LOOP
-        IF recipe IS NOT NULL THEN
+        IF uniqueness IS NOT NULL THEN
             job_id := awa.settle_key(
-                job_key, CASE WHEN awa.holds_key_in(recipe, new_state) THEN new_id END);
+                job_key, CASE WHEN awa.holds_key_in(uniqueness, new_state) THEN new_id END);
         END IF;
         IF job_id IS NULL OR job_id = new_id THEN
             IF new_state = 'available' AND (CASE WHEN o.concurrency_key IS NULL THEN true
                                                  ELSE awa.admit_new(new_id, o) END) THEN
-                PERFORM awa.append_job(own_txid, started, new_id, recipe, p_args, o);
+                PERFORM awa.append_job(own_txid, started, new_id, uniqueness, p_args, o);
             ELSE
-                PERFORM awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[recipe],
+                PERFORM awa.insert_jobs(own_txid, started, ARRAY[new_id], ARRAY[uniqueness],
                                         ARRAY[p_args], ARRAY[o]);
             END IF;
             job_id := new_id; outcome := 'inserted'; state := new_state;

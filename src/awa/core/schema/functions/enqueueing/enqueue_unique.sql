@@ -15,16 +15,17 @@ DECLARE
     batch record;
     taken record;
 BEGIN
-    SELECT array_agg(k.id ORDER BY k.ord) AS ids, array_agg(k.recipe ORDER BY k.ord) AS recipes,
-           array_agg(awa.held_key(k.recipe, k.queue) ORDER BY k.ord) AS keys,
+    SELECT array_agg(k.id ORDER BY k.ord) AS ids,
+           array_agg(k.uniqueness ORDER BY k.ord) AS uniqueness_list,
+           array_agg(awa.held_key(k.uniqueness, k.queue) ORDER BY k.ord) AS keys,
            array_agg(CASE WHEN k.run_at > started THEN 'scheduled' ELSE 'available' END
                      ORDER BY k.ord) AS states INTO batch
       FROM (SELECT u.ordinality AS ord, u.queue, u.run_at, nextval('awa.job_positions') AS id,
                    CASE WHEN u.unique_opts IS NOT NULL
                         THEN awa.new_recipe(u.kind, u.args, u.unique_opts,
-                                            coalesce(u.run_at, started), u.queue) END AS recipe
+                                            coalesce(u.run_at, started), u.queue) END AS uniqueness
               FROM ROWS FROM (unnest(p_args), unnest(p_options)) WITH ORDINALITY AS u(args)) k;
-    taken := awa.take_keys_of_set(batch.ids, batch.recipes, batch.keys, batch.states);
+    taken := awa.take_keys_of_set(batch.ids, batch.uniqueness_list, batch.keys, batch.states);
     -- Jobs whose key was taken by an earlier job, of this set or another.
     RETURN QUERY
     SELECT u.ordinality::int, CASE WHEN t.holder <> ALL (batch.ids) THEN t.holder END, 'conflict',
@@ -45,14 +46,14 @@ BEGIN
         SELECT u.*, CASE WHEN t.holder < u.id OR t.holder <> ALL (batch.ids)
                          THEN t.holder END AS holder
           FROM (SELECT generate_subscripts(batch.ids, 1) AS ord, unnest(batch.ids) AS id,
-                       unnest(batch.recipes) AS recipe, unnest(batch.keys) AS key,
+                       unnest(batch.uniqueness_list) AS uniqueness, unnest(batch.keys) AS key,
                        unnest(batch.states) AS state, unnest(p_args) AS args,
                        unnest(p_options) AS options) u
           LEFT JOIN unnest(taken.keys, taken.holders) t(key, holder)
             ON t.key = u.key AND t.holder <> u.id
     ), stored AS MATERIALIZED (
         SELECT awa.insert_jobs(own_txid, started, array_agg(s.id ORDER BY s.ord),
-                               array_agg(s.recipe ORDER BY s.ord),
+                               array_agg(s.uniqueness ORDER BY s.ord),
                                array_agg(s.args ORDER BY s.ord),
                                array_agg(s.options ORDER BY s.ord))
           FROM settled s WHERE s.holder IS NULL HAVING count(*) > 0
@@ -75,8 +76,8 @@ DECLARE
 BEGIN
     SELECT array_agg(k.key ORDER BY k.key) AS keys, array_agg(k.id ORDER BY k.key) AS ids
       INTO keys, ids
-      FROM (SELECT u.key, min(u.id) FILTER (WHERE awa.holds_key_in(u.recipe, u.state)) AS id
-              FROM unnest(p_ids, p_recipes, p_keys, p_states) u(id, recipe, key, state)
+      FROM (SELECT u.key, min(u.id) FILTER (WHERE awa.holds_key_in(u.uniqueness, u.state)) AS id
+              FROM unnest(p_ids, p_recipes, p_keys, p_states) u(id, uniqueness, key, state)
              WHERE u.key IS NOT NULL GROUP BY u.key) k;
     holders := awa.settle_keys(keys, ids);
 END $$;

@@ -45,7 +45,7 @@ DECLARE
     complete jsonb;
     shortest jsonb;
     earlier jsonb;
-    recipe bytea;
+    uniqueness bytea;
 BEGIN
     IF by_args <> 'false' AND json_typeof(p_args) = 'object' THEN
         SELECT k.args_form INTO form FROM awa.task_keys k WHERE k.kind = p_kind;
@@ -60,9 +60,10 @@ BEGIN
         IF by_args <> 'true' THEN
             CONTINUE WHEN NOT earlier ?& ARRAY(SELECT jsonb_array_elements_text(by_args));
         END IF;
-        recipe := awa.unique_recipe(p_kind, earlier::json, p_opts, p_at);
-        IF EXISTS (SELECT FROM awa.unique_keys k WHERE k.key = awa.held_key(recipe, p_queue)) THEN
-            RETURN recipe;
+        uniqueness := awa.unique_recipe(p_kind, earlier::json, p_opts, p_at);
+        IF EXISTS (SELECT FROM awa.unique_keys k
+                    WHERE k.key = awa.held_key(uniqueness, p_queue)) THEN
+            RETURN uniqueness;
         END IF;
     END LOOP;
     RETURN awa.unique_recipe(p_kind, complete::json, p_opts, p_at);

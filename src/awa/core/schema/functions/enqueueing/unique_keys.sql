@@ -17,28 +17,29 @@ DECLARE
 BEGIN
     IF 'gone' = ANY (p_to) THEN
         INSERT INTO awa.kept_unique_keys (job_id, key, state, kept_until)
-        SELECT u.id, k.key, u.from_state, awa.period_end(u.recipe)
+        SELECT u.id, k.key, u.from_state, awa.period_end(u.uniqueness)
           FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to)
-               u(id, recipe, queue, from_state, to_state)
-          JOIN awa.unique_keys k ON k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
-         WHERE u.to_state = 'gone' AND awa.period_end(u.recipe) > now()
+               u(id, uniqueness, queue, from_state, to_state)
+          JOIN awa.unique_keys k ON k.key = awa.held_key(u.uniqueness, u.queue) AND k.job_id = u.id
+         WHERE u.to_state = 'gone' AND awa.period_end(u.uniqueness) > now()
         ON CONFLICT DO NOTHING;
     END IF;
     DELETE FROM awa.unique_keys k
      USING unnest(p_ids, p_recipes, p_queues, p_from, p_to)
-           u(id, recipe, queue, from_state, to_state)
-     WHERE awa.holds_key_in(u.recipe, u.from_state) AND NOT awa.holds_key_in(u.recipe, u.to_state)
-       AND k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id
-       AND (u.to_state = 'gone' AND awa.period_end(u.recipe) > now()) IS NOT TRUE;
+           u(id, uniqueness, queue, from_state, to_state)
+     WHERE awa.holds_key_in(u.uniqueness, u.from_state)
+       AND NOT awa.holds_key_in(u.uniqueness, u.to_state)
+       AND k.key = awa.held_key(u.uniqueness, u.queue) AND k.job_id = u.id
+       AND (u.to_state = 'gone' AND awa.period_end(u.uniqueness) > now()) IS NOT TRUE;
     SELECT array_agg(w.key ORDER BY w.key, w.id) AS keys,
            array_agg(w.id ORDER BY w.key, w.id) AS ids,
            EXISTS (SELECT FROM unnest(p_recipes) r WHERE awa.is_debounced(r)) AS has_debounced
       INTO wanted
-      FROM (SELECT awa.held_key(u.recipe, u.queue) AS key, u.id
-              FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to) u(id, recipe, queue, from_state,
-                  to_state)
-             WHERE NOT awa.holds_key_in(u.recipe, u.from_state)
-               AND awa.holds_key_in(u.recipe, u.to_state)) w;
+      FROM (SELECT awa.held_key(u.uniqueness, u.queue) AS key, u.id
+              FROM unnest(p_ids, p_recipes, p_queues, p_from, p_to)
+                   u(id, uniqueness, queue, from_state, to_state)
+             WHERE NOT awa.holds_key_in(u.uniqueness, u.from_state)
+               AND awa.holds_key_in(u.uniqueness, u.to_state)) w;
     IF wanted.keys IS NOT NULL THEN PERFORM awa.take_free_keys(wanted.keys, wanted.ids); END IF;
     IF wanted.has_debounced THEN
         PERFORM awa.follow_debounced(p_ids, p_recipes, p_queues, p_from, p_to);
@@ -76,7 +77,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     claimed record;
 BEGIN
-    SELECT array_agg(r.job_id) AS ids, array_agg(r.unique_key) AS recipes,
+    SELECT array_agg(r.job_id) AS ids, array_agg(r.unique_key) AS uniqueness_list,
            array_agg(l.queue) AS queues,
            array_agg('available'::text) AS from_state, array_agg('running'::text) AS to_state
       INTO claimed
@@ -88,8 +89,8 @@ BEGIN
                           ORDER BY e.lane_seq OFFSET 0) r
      WHERE l.lane_id = p_lane AND awa.claim_changes_key(r.unique_key);
     IF claimed.ids IS NOT NULL THEN
-        PERFORM awa.follow_keys(claimed.ids, claimed.recipes, claimed.queues, claimed.from_state,
-                                claimed.to_state);
+        PERFORM awa.follow_keys(claimed.ids, claimed.uniqueness_list, claimed.queues,
+                                claimed.from_state, claimed.to_state);
     END IF;
 END $$;
 
@@ -110,9 +111,9 @@ DECLARE
 BEGIN
     SELECT array_agg(w.key ORDER BY w.key, w.id) AS keys,
            array_agg(w.id ORDER BY w.key, w.id) AS ids INTO wanted
-      FROM (SELECT awa.held_key(u.recipe, u.queue) AS key, u.id
-              FROM unnest(p_ids, p_recipes, p_queues, p_states) u(id, recipe, queue, state)
-             WHERE awa.holds_key_in(u.recipe, u.state)) w;
+      FROM (SELECT awa.held_key(u.uniqueness, u.queue) AS key, u.id
+              FROM unnest(p_ids, p_recipes, p_queues, p_states) u(id, uniqueness, queue, state)
+             WHERE awa.holds_key_in(u.uniqueness, u.state)) w;
     IF wanted.keys IS NULL THEN RETURN; END IF;
     -- Taken before the short timeout for keys applies, because a vacuum holds this lock while it
     -- truncates the table.
@@ -133,8 +134,8 @@ CREATE OR REPLACE FUNCTION awa.release_keys(p_ids bigint[], p_recipes bytea[], p
     RETURNS void
 LANGUAGE sql VOLATILE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
-    DELETE FROM awa.unique_keys k USING unnest(p_ids, p_recipes, p_queues) u(id, recipe, queue)
-     WHERE k.key = awa.held_key(u.recipe, u.queue) AND k.job_id = u.id;
-    DELETE FROM awa.older_debounced_jobs x USING unnest(p_ids, p_recipes) u(id, recipe)
-     WHERE awa.is_debounced(u.recipe) AND x.job_id = u.id;
+    DELETE FROM awa.unique_keys k USING unnest(p_ids, p_recipes, p_queues) u(id, uniqueness, queue)
+     WHERE k.key = awa.held_key(u.uniqueness, u.queue) AND k.job_id = u.id;
+    DELETE FROM awa.older_debounced_jobs x USING unnest(p_ids, p_recipes) u(id, uniqueness)
+     WHERE awa.is_debounced(u.uniqueness) AND x.job_id = u.id;
 $$;

@@ -15,15 +15,16 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     SELECT ARRAY(SELECT s
                    FROM unnest('{scheduled,available,running,completed,retryable,failed,'
                                'cancelled,waiting_external}'::text[]) s
-                  WHERE awa.holds_key_in(k.recipe, s)),
+                  WHERE awa.holds_key_in(k.uniqueness, s)),
            f & 1 <> 0, f & 2 <> 0, f & 4 <> 0, f & 8 <> 0, f & 16 <> 0,
-           awa.holds_key_in(k.recipe, p_state),
-           (SELECT u.job_id FROM awa.unique_keys u WHERE u.key = awa.held_key(k.recipe, p_queue)),
-           awa.is_debounced(k.recipe)
+           awa.holds_key_in(k.uniqueness, p_state),
+           (SELECT u.job_id FROM awa.unique_keys u
+             WHERE u.key = awa.held_key(k.uniqueness, p_queue)),
+           awa.is_debounced(k.uniqueness)
       FROM (SELECT coalesce((SELECT d.unique_key FROM awa.deferred_jobs d WHERE d.job_id = p_id),
                             (SELECT f.unique_key FROM awa.finished_jobs f WHERE f.job_id = p_id),
                             (SELECT r.unique_key FROM awa.ready_entries r WHERE r.job_id = p_id
-                              ORDER BY r.lane_seq DESC LIMIT 1)) AS recipe) k
-     CROSS JOIN LATERAL get_byte(k.recipe, 1) f
-     WHERE k.recipe IS NOT NULL;
+                              ORDER BY r.lane_seq DESC LIMIT 1)) AS uniqueness) k
+     CROSS JOIN LATERAL get_byte(k.uniqueness, 1) f
+     WHERE k.uniqueness IS NOT NULL;
 $$;
