@@ -241,10 +241,11 @@ def holding(hint, value):
 def test_secret_in_an_object_warns_that_asterisks_arrive(args, place):
     with pytest.warns(ArgumentWarning) as caught:
         prepare(args, {"kind": "log_in"})
-    assert [str(warning.message) for warning in caught] == [
+    [warning] = caught
+    assert str(warning.message) == (
         f"argument {place} of log_in will arrive as asterisks instead of the secret; "
         "pass the name of the secret, and look it up in the task"
-    ]
+    )
 
 
 @pytest.mark.parametrize(
@@ -260,10 +261,11 @@ def test_secret_in_an_object_warns_that_asterisks_arrive(args, place):
 def test_required_excluded_field_warns_that_every_attempt_fails(args, place):
     with pytest.warns(ArgumentWarning) as caught:
         prepare(args, {"kind": "upload"})
-    assert [str(warning.message) for warning in caught] == [
+    [warning] = caught
+    assert str(warning.message) == (
         f"argument {place} of upload will arrive without a value, so every attempt will fail; "
         "give the field a default, or remove exclude=True"
-    ]
+    )
 
 
 @pytest.mark.filterwarnings("error")
