@@ -156,7 +156,7 @@ def _described(module: Any, names: list[str], full: bool) -> list[str]:
         if text := OTHER_NAMES.get(f"{module.__name__}.{name}"):
             parts += [f"### `{name}`", wrapped(text)]
         elif thing is awa.step:  # an instance, which mkdocstrings would describe as an attribute
-            parts += ["### `step`", as_markdown(docstring_of(thing))]
+            parts += ["### `step`", as_markdown(docstring_of(type(thing)))]
             parts += [_markdown("step", thing.__call__), "#### `step.options`"]
             parts += [_markdown("step.options", thing.options)]
         elif full:

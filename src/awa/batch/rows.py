@@ -282,7 +282,15 @@ class Hold(Result):
 
 
 class Unmatched(Result):
-    """The values or ids of a list that select no job, by reason."""
+    """The values or IDs of a list that select no job, by reason.
+
+    Attributes:
+        path: The argument that the list is compared with, or None for a list of job IDs.
+        no_job: The values for which no job matches the rest of the filter.
+        not_eligible: The values that only have jobs which the operation doesn't change.
+        unchecked: The values without a job to change, for which not all other jobs were searched.
+        similar: In a preview, the near matches that are left out, by value.
+    """
 
     path: Annotated[str | None, "the argument; null for job ids"]
     no_job: Annotated[list[str], "no job has the value and matches the rest of the filter"]

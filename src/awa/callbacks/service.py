@@ -124,7 +124,17 @@ class Callback(JobCallback):
 
 
 class CallbackResult(TypedDict):
-    """The effect of a response."""
+    """The effect of a response to a callback.
+
+    Attributes:
+        callback_id: The callback's ID.
+        action: The type of response, such as "complete".
+        outcome: "applied", "recorded" (the attempt is still running and will receive the response)
+            or "extended".
+        job_id: The ID of the job that registered the callback.
+        state: The job's current state.
+        expires_at: When the callback times out.
+    """
 
     callback_id: UUID
     action: str

@@ -106,7 +106,13 @@ class WaitForCallback:
 
 
 class TerminalError(Exception):
-    """Raised by a handler to fail the job without further attempts."""
+    """Raise this in a handler to fail the job without further attempts.
+
+    Use it, or a subclass, for errors that a retry can't fix, such as an invalid address.
+
+    Args:
+        *args: The error message, as for any exception. It is stored in the job's errors.
+    """
 
 
 Outcome: TypeAlias = RetryAfter | Snooze | Cancel | WaitForCallback

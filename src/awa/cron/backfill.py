@@ -35,10 +35,19 @@ CONTINUE_MAX_SCHEDULES: Final = 10
 
 
 class Backfill(Result):
-    """The missed `ticks` from `since` to `until`, both included, oldest first.
+    """The result or the preview of a backfill of a schedule's missed ticks.
 
-    `recorded` counts the other ticks of the range. After a backfill, `job_ids` has the new jobs,
-    and `queued` counts the ticks that the leader enqueues later.
+    Attributes:
+        name: The schedule's name.
+        timezone: The schedule's time zone.
+        kind: The kind of the schedule's jobs.
+        queue: The queue of the schedule's jobs.
+        since: The start of the range, inclusive.
+        until: The end of the range, inclusive.
+        ticks: The missed ticks in the range, oldest first.
+        recorded: The number of other ticks in the range.
+        job_ids: After a backfill, the IDs of the new jobs.
+        queued: After a backfill, the number of ticks that the leader enqueues later.
     """
 
     name: str

@@ -54,10 +54,15 @@ class Tick(TypedDict):
 
 
 class CronHistory(CronJob):
-    """A schedule with its last `ticks`, newest first.
+    """A schedule with its latest ticks. It also has all fields of `CronJob`.
 
-    `missed_ticks` counts among its last `counted_ticks`, at most 1,000. `first_missed_at` is the
-    start of the first gap among them, which may be earlier.
+    Attributes:
+        ticks: The latest ticks, newest first.
+        has_older_ticks: Whether there are ticks before the listed ticks.
+        counted_ticks: How many of the latest ticks were checked for gaps, at most 1,000.
+        missed_ticks: How many of the counted ticks were missed.
+        first_missed_at: The start of the first gap among the counted ticks, or None. The gap may
+            have begun before the oldest counted tick.
     """
 
     ticks: list[Tick]

@@ -85,11 +85,16 @@ class Sampled(TypedDict):
 
 
 class CronChange(Result):
-    """The `count` of schedules that an `action` has changed, or would change, and a `sample`.
+    """The result or the preview of a change to many schedules.
 
-    `unchanged` counts the selected schedules that needed no change, and `declared` those that only
-    their code can change or remove. A preview has a `plan_token`. A pause that has changed
-    schedules has the `paused_since` with which to resume them.
+    Attributes:
+        action: The name of the change, such as "pause".
+        count: The number of schedules that were changed, or would be changed.
+        unchanged: The number of selected schedules that needed no change.
+        declared: The number of selected schedules that only their code can change or remove.
+        sample: The `name`, `kind` and `queue` of some of the schedules, before the change.
+        plan_token: In a preview, the token that limits the change to the previewed schedules.
+        paused_since: After a pause that changed schedules, the time with which to resume them.
     """
 
     action: str

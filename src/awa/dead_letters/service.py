@@ -103,7 +103,12 @@ class Summary(Result):
 
 
 class DlqSetting(Result):
-    """The setting of a queue for dead letters."""
+    """The setting of a queue for dead letters.
+
+    Attributes:
+        queue: The queue name.
+        dlq_enabled: Whether the queue's failed jobs become dead letters.
+    """
 
     queue: str
     dlq_enabled: bool

@@ -94,7 +94,20 @@ class Wait(TypedDict):
 
 
 class WorkflowDetail(TypedDict):
-    """A workflow with its latest steps."""
+    """A workflow with its latest steps.
+
+    Attributes:
+        id: The ID of the workflow's job.
+        kind: The job's kind.
+        state: The job's state.
+        waits_for: The children, signals or time that the workflow is waiting for, or None.
+        blocked_by: One descendant for each reason why the workflow is waiting.
+        continued: How often the workflow has continued as new.
+        total_steps: The number of steps, including the steps on other pages.
+        steps: One page of steps, oldest first, with the steps of each branch together.
+        next_cursor: The cursor for the page of earlier steps, or None if there are none.
+        unreceived_signals: The oldest 20 signals that the workflow hasn't received.
+    """
 
     id: int
     kind: str

@@ -73,7 +73,18 @@ def retries(*, max_attempts: int | None = None, backoff: Backoff | None = None) 
     """Set the attempts of a Django task and the delay between them. Put it above `@task`.
 
     It works with every backend and version, whereas `@task(max_attempts=…)` needs Awa's backend and
-    a version that passes options on. Raises ValidationError.
+    a version that passes options on.
+
+    Args:
+        max_attempts: How often the task may run, including its first attempt.
+        backoff: The delay before a retry, in seconds or as a timedelta. It can also be a list of
+            delays, or a function that receives the attempt's number and its exception.
+
+    Returns:
+        A decorator that returns a copy of the task with these options.
+
+    Raises:
+        ValidationError: If an option is invalid, or the decorated object isn't a Django task.
     """
 
     def with_options(task: T) -> T:
@@ -191,7 +202,16 @@ class AwaBackend(BaseTaskBackend):
 
 
 def draft(task: Any, /, *args: object, **kwargs: object) -> Draft[Any]:
-    """Return a call of a Django task without enqueueing it, for schedules, follow-ups and tests."""
+    """Return a call of a Django task without enqueueing it, for schedules, follow-ups and tests.
+
+    Args:
+        task: A function that is decorated with Django's `@task`.
+        *args: The positional arguments for the task.
+        **kwargs: The keyword arguments for the task.
+
+    Returns:
+        An `awa.Draft` with the arguments and the task's options.
+    """
     backend = task.get_backend()
     if not isinstance(backend, AwaBackend):  # test settings often replace it
         backend = AwaBackend(backend.alias, {"QUEUES": backend.queues})

@@ -152,7 +152,12 @@ def _for_views(
 
 
 class DjangoClient(AsyncClient):
-    """A client whose methods for single jobs and for schedules use Django's open transaction."""
+    """A client whose methods for single jobs and for schedules use Django's open transaction.
+
+    Don't construct it yourself: import `client` from `awa.contrib.django.worker`. It has all
+    methods of `awa.AsyncClient`. The methods that join the transaction also have synchronous
+    versions for views, such as `get_job_sync` and `cancel_sync`.
+    """
 
     get_job, get_job_sync = _for_views(AsyncClient.get_job, "read")
     list_jobs, list_jobs_sync = _for_views(AsyncClient.list_jobs, "read")

@@ -47,7 +47,15 @@ BY_EXAMPLES: Final = "state, kind, queue, release, cause, tag:tenant, arg:custom
 
 
 class Group(TypedDict):
-    """The jobs that have one value."""
+    """The jobs that share one value.
+
+    Attributes:
+        value: The shared value, or None for the jobs that have no such value.
+        jobs: The number of jobs.
+        exact: False if the number is an estimate, or if a database is missing.
+        is_partial: True if `value` is truncated or partly hidden. The key may be absent.
+        error: When grouping by cause, one of the error messages.
+    """
 
     value: Annotated[str | bool | None, "null for the jobs that have no such value"]
     jobs: int

@@ -66,7 +66,22 @@ class Finding(Remedy):
 class Explanation(Remedy):
     """A comparison of failed attempts with successful ones.
 
-    Its own next steps are for all failures, and null if there are findings.
+    `hold`, `release` and `retry` suggest next steps for all failures. They are None if they don't
+    apply, or if there are findings, which have their own next steps.
+
+    Attributes:
+        since: The start of the compared period.
+        until: The end of the period, or None if it has no end.
+        failures: The number of failed attempts that were compared, one for each job.
+        successes: The number of successful attempts that were compared.
+        failed_jobs: The count of all matching jobs that failed in the period.
+        summary: A sentence that describes the sample.
+        verdict: A sentence that says why there is no finding, or None.
+        findings: The values that failures have much more often than comparable successes.
+        hold: The search for a rule that holds the jobs.
+        release: The release whose workers to pause.
+        retry: The search for the jobs to retry.
+        unreachable: In a fleet, the error of each database that was left out, by name.
     """
 
     since: datetime

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, replace
 from datetime import timedelta
@@ -30,7 +31,7 @@ class _Transaction(Protocol):
     async def insert_many(self, jobs: Any) -> Any: ...
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Steps:
     """Run a function inside a workflow and record its result: `await awa.step(function, …)`.
 
@@ -45,6 +46,9 @@ class Steps:
     _timeout_s: float | None = None
     _max_attempts: int | None = None
     _waits: bool = True
+
+    def __repr__(self) -> str:
+        return "awa.step" if self is step else "awa.step.options(…)"
 
     @overload
     def __call__(
@@ -137,6 +141,10 @@ commit with the record, exactly once. Other steps run at least once. An exceptio
 workflow's attempt and can't be caught, unless it is a `TerminalError`. To configure a step, use
 `awa.step.options(name=…, timeout=…, max_attempts=…, wait=…)`.
 """
+# For an instance without a docstring of its own, `help` would list the internals of its class.
+vars(step)["__doc__"] = "\n\n".join(
+    inspect.getdoc(part) or "" for part in (Steps, Steps.__call__, Steps.options)
+)
 
 
 async def signal_once(name: str, send: Callable[[], Awaitable[int]]) -> int:
