@@ -312,7 +312,7 @@ class Estimate(TypedDict):
 
 
 class Consequence(TypedDict):
-    """What an operation means for those of its jobs that have a tie, such as a hold."""
+    """What an operation means for the jobs that have a tie, such as a hold."""
 
     tie: Annotated[str, "the name that the search terms `is:` and `-is:` take"]
     jobs: int

@@ -33,7 +33,7 @@ SELECT c.callback_id, c.job_id, c.attempt, c.queue, c.kind, c.registered_at, c.t
 
 -- name: get_callback
 -- Returns a callback with the current state of its job.
--- index: callbacks primary key; that of awa.find_job
+-- index: callbacks primary key; the indexes of awa.find_job
 -- params: callback_id
 SELECT c.callback_id, c.job_id, c.attempt, c.queue, c.kind, c.registered_at, c.timeout_s,
        c.expires_at, c.waiting_since, c.resolution,

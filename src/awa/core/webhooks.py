@@ -8,7 +8,7 @@ TIMEOUT_S: Final = 10.0
 RANKS: Final = ("note", "warning", "problem")
 
 _START: Final = rf"(?:({'|'.join(RANKS)})=)?([a-zA-Z][a-zA-Z0-9]{{0,19}})://"
-# A comma can also be a part of a URL, such as that of an e-mail with two recipients.
+# A comma can also be a part of a URL, such as the URL of an e-mail with two recipients.
 _SEPARATOR: Final = re.compile(r"[\s,]*\s[\s,]*|,+(?=(?:\w+=)?[a-zA-Z0-9]+://)")
 _LOOKALIKES: Final = {ord(char): ord(char) + 0xFEE0 for char in "<>@#&*`~|[]\\"}
 # An underscore between two letters or digits isn't markup.

@@ -4,7 +4,7 @@ Each database does it in one statement, and records one event. Declared schedule
 code, so they can only be paused and resumed.
 
 With the token of a preview, a change leaves out the schedules that have arrived since. It is
-refused unless the others are exactly those of the preview.
+refused unless the others are exactly the schedules of the preview.
 """
 
 import json

@@ -16,7 +16,7 @@ SELECT c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') 
 -- name: sample_selected
 -- Returns the first schedules that the change affects.
 -- bound: max_rows
--- params: those of count_selected, max_rows
+-- params: the parameters of count_selected, max_rows
 SELECT c.name, c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'default') AS queue
   FROM awa.cron_jobs c
  WHERE awa.schedule_outcome(c, %(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s,
@@ -26,7 +26,7 @@ SELECT c.name, c.options ->> 'kind' AS kind, coalesce(c.options ->> 'queue', 'de
 
 -- name: selected_times
 -- Returns the different times of the schedules that the change affects.
--- params: those of count_selected
+-- params: the parameters of count_selected
 SELECT DISTINCT awa.times_key(c) AS key, c.cron_expr, c.every_s, c.timezone, c.start_at,
        NULL AS end_at, statement_timestamp() AS now
   FROM awa.cron_jobs c
@@ -39,7 +39,7 @@ SELECT DISTINCT awa.times_key(c) AS key, c.cron_expr, c.every_s, c.timezone, c.s
 -- The largest pauses have a row each, and one more row sums up the others. With paused_since,
 -- the first pause always has its own row.
 -- index: seq scan of cron_jobs
--- params: those of count_selected, max_pauses
+-- params: the parameters of count_selected, max_pauses
 WITH pauses AS (
     SELECT c.paused_by, c.paused_at, count(*) AS schedules, min(c.name) AS example,
            row_number() OVER (ORDER BY count(*) DESC, c.paused_at DESC) AS place,
@@ -60,7 +60,7 @@ SELECT array_agg(DISTINCT coalesce(p.paused_by, 'somebody')) AS actors,
 
 -- name: change_selected
 -- Carries out the change. Returns the result of awa.change_schedules, and the time of a pause.
--- params: those of awa.change_schedules
+-- params: the parameters of awa.change_schedules
 SELECT awa.change_schedules(%(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_queue)s, %(nexts)s,
                             %(actor)s, %(reason)s, %(paused_since)s, %(last_at)s, %(checksum)s),
        statement_timestamp()

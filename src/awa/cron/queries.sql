@@ -27,7 +27,7 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.next_fire_
 
 
 -- name: due_dynamic
--- Locks and returns dynamic schedules that are due, except those of an open transaction.
+-- Locks and returns dynamic schedules that are due, except the schedules of an open transaction.
 -- index: cron_jobs_due
 -- bound: max_rows
 -- params: now (null: the clock), max_rows
@@ -103,8 +103,9 @@ SELECT c.name, c.app, c.cron_expr, c.every_s, c.timezone, c.missed, c.args, c.op
 -- index: cron_jobs_declared; seq scan of cron_declarations and runtimes, small tables
 -- bound: max_rows
 -- params: max_rows
--- Among those of live workers, the version that appeared last wins. What a worker of an older
--- release has written (version '') stays until it stops or a worker of this release disagrees.
+-- Among the versions of live workers, the version that appeared last wins. What a worker of an
+-- older release has written (version '') stays until it stops or a worker of this release
+-- disagrees.
 WITH live AS MATERIALIZED (SELECT * FROM awa.live_schedules())
 SELECT w.*, c.version AS seen, clock_timestamp() AS now
   FROM (SELECT DISTINCT ON (d.name) d.name, d.app, d.version, d.cron_expr, d.every_s, d.timezone,

@@ -1,6 +1,6 @@
 """Load a time zone from the system's files or from the package tzdata, whichever is newer.
 
-`ZoneInfo` prefers the system's files, and those of a container image can be years old.
+`ZoneInfo` prefers the system's files, and the files of a container image can be years old.
 """
 
 import re

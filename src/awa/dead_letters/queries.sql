@@ -61,7 +61,7 @@ SELECT g.kind, g.fingerprint, g.depth, g.oldest_at, g.newest_at, g.error, g.queu
 -- index: dlq_entries (dlq_at); with a queue (queue, dlq_at); with a fingerprint (kind,
 --         fingerprint)
 -- bound: max_rows
--- params: after_at and after_id (the last row shown), max_rows, and those of {selected}
+-- params: after_at and after_id (the last row shown), max_rows, and the parameters of {selected}
 SELECT d.job_id AS id, d.dlq_at, d.reason, d.fingerprint, d.error, f.kind, f.queue, f.state,
        f.priority, f.attempt, f.max_attempts, unless_large(f.args, per_row) AS args,
        coalesce(f.tags, '{{}}') AS tags,

@@ -19,10 +19,10 @@ SELECT least((SELECT r.job_id FROM awa.ready_entries r WHERE %(lanes)s AND r.job
 -- name: export_page
 -- Returns the matching jobs in a range of ids as JSON objects, each followed by the character 30,
 -- which JSON can't contain. The page ends early, at `last_id`, if it gets too large.
--- index: those of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the range; returns about max_bytes and one job
--- params: after, upto, max_bytes, the places as for export_range, and those of the filter. {range}
---         is a condition on job_id.
+-- params: after, upto, max_bytes, the places as for export_range, and the parameters of the filter.
+--         {range} is a condition on job_id.
 -- The keys are stored as digests, which awa.unique_recipe and awa.route_key accept in this form.
 -- A job's current row has its keys: the one outside of the lanes, or else the newest.
 -- Most rows of a backlog lie past their lane's cursor and tombstones, which shows that they wait.

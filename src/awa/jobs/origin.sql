@@ -1,7 +1,7 @@
 -- name: parents
 -- Returns the job with this id, its parent and so on, nearest first. The last one has only an id if
 -- it is gone, or in another database of the fleet.
--- index: those of awa.find_job
+-- index: the indexes of awa.find_job
 -- bound: max_rows jobs
 -- params: id, max_rows
 WITH RECURSIVE chain(depth, id, kind, state, parent) AS (
@@ -19,7 +19,7 @@ SELECT c.id, c.kind, c.state FROM chain c WHERE c.depth > 0 ORDER BY c.depth
 
 -- name: last_runtime
 -- Returns the runtime of a job's last attempt.
--- index: those of awa.find_job and awa.last_attempt
+-- index: the indexes of awa.find_job and awa.last_attempt
 -- params: id
 SELECT t.id, t.host, t.pid, t.state, t.release
   FROM awa.known_runtimes t

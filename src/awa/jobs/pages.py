@@ -427,7 +427,7 @@ async def _job_page(
 
 
 def _search_of(request: Request) -> str:
-    """Return the search that found a job. A form's search is that of the page that sent it."""
+    """Return the search that found a job. A form's search comes from the page that sent it."""
     if request.method == "GET":
         return request.query_params.get("q", "")
     return parse_qs(request.headers.get("referer", "").partition("?")[2]).get("q", [""])[0]

@@ -50,7 +50,7 @@ SELECT k.locked, k.unlocked, pg_current_xact_id()::text::bigint AS txid,
 
 -- name: awaited_jobs
 -- Returns the state of each job (null: not found), and the other columns once it has ended.
--- index: those of awa.find_job and awa.result_of
+-- index: the indexes of awa.find_job and awa.result_of
 -- params: ids
 SELECT u.id AS awaited_id, j.state AS awaited_state, e.*,
        CASE WHEN j.state = 'completed' THEN awa.result_of(u.id) END AS result
@@ -84,7 +84,7 @@ SELECT t.id, t.host, t.pid, t.state, t.release FROM awa.known_runtimes t
 -- name: sorted
 -- Returns a page of matching jobs in the order of a column.
 -- bound: all jobs of {source}, within the caller's time limit
--- params: skipped, max_rows, and those of the filter
+-- params: skipped, max_rows, and the parameters of the filter
 SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.tags, j.errors,
        j.run_at, j.created_at, j.ready_at, j.attempted_at, j.finalized_at, j.runtime_id, j.progress,
        unless_large(j.args, per_row) AS args, unless_large(j.metadata, per_row) AS metadata
@@ -109,7 +109,7 @@ SELECT c.job_id FROM awa.deferred_jobs d, awa.current_of_key(d.concurrency_key) 
 
 -- name: line_obstacles
 -- Returns what the key of a job waits for: a failed job, a retry, a handler, or an operation.
--- index: deferred_jobs and finished_jobs primary keys; those of awa.first_in_line
+-- index: deferred_jobs and finished_jobs primary keys; the indexes of awa.first_in_line
 -- bound: one job
 -- params: id
 SELECT (SELECT f.job_id FROM awa.finished_jobs f
@@ -147,7 +147,7 @@ SELECT EXISTS (SELECT FROM awa.finished_jobs f CROSS JOIN LATERAL (
 
 -- name: behind_halt
 -- Counts the jobs that can go on without a failed job.
--- index: finished_jobs primary key; those of awa.released_by
+-- index: finished_jobs primary key; the indexes of awa.released_by
 -- bound: the line
 -- params: id
 SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
@@ -158,7 +158,7 @@ SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
 -- Returns the number of jobs that workers claim before one in a lane, and of those with its
 -- priority. `aged` is true if ageing has raised its lane, and `aged_behind` counts the jobs behind
 -- it in such lanes. No row if it doesn't wait in a lane.
--- index: those of awa.lane_waiting and awa.job_sample
+-- index: the indexes of awa.lane_waiting and awa.job_sample
 -- bound: `sample` rows
 -- params: id, queue, sample
 WITH job AS MATERIALIZED (

@@ -1,4 +1,4 @@
-"""The overview and the metrics of a fleet, combined from those of its databases."""
+"""The overview and the metrics of a fleet, combined from the figures of its databases."""
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace

@@ -30,7 +30,7 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 -- Returns the kinds with recent permanent failures, with the latest job of each. A kind
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
 -- workflow_kind is the kind of the workflows that most of the latest jobs made fail, if any.
--- index: finished_jobs_failed_at, finished_jobs primary key; those of awa.failed_workflow_of
+-- index: finished_jobs_failed_at, finished_jobs primary key; the indexes of awa.failed_workflow_of
 -- bound: max_rows jobs, and the errors of 20 for each kind
 -- params: window_s, max_rows
 SELECT k.kind, k.jobs, k.queues, k.looked, j.*,
@@ -132,7 +132,7 @@ SELECT j.place, j.kind, j.state, j.queue,
 
 -- name: kinds_waiting
 -- Returns available jobs by kind and queue.
--- index: those of awa.lane_backlog and awa.parked_backlog_of
+-- index: the indexes of awa.lane_backlog and awa.parked_backlog_of
 -- bound: looked_max rows in lanes, and as many that are parked
 -- params: looked_max
 SELECT 'backlog' AS place, k.kind, 'available' AS state, coalesce(k.queue, l.queue) AS queue,
@@ -170,7 +170,7 @@ SELECT k.kind, k.queue, (
 
 -- name: returned_in_backlogs
 -- Returns the same as maintaining/unknown_kinds, for the returned jobs that are available again.
--- index: those of awa.lane_backlog_of and awa.parked_backlog_of; runtimes_unsettled
+-- index: the indexes of awa.lane_backlog_of and awa.parked_backlog_of; runtimes_unsettled
 -- bound: for each queue, max_rows jobs in lanes and as many that are parked
 -- params: queues, max_rows
 SELECT k.*, w.*

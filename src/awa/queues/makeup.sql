@@ -1,7 +1,8 @@
 -- name: makeup
 -- Returns the most common kinds and tags among the available jobs of a queue, and among its newest
 -- jobs, with their shares and one of their jobs.
--- index: those of awa.job_sample; ready_entries (lane_id, lane_seq), deferred_jobs (queue, job_id)
+-- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq), deferred_jobs (queue,
+--        job_id)
 -- bound: `sample` rows of the backlog, of each lane and of the deferred jobs
 -- params: queue, sample, window_s (the greatest age of a new job), shown (names in each group)
 WITH newest AS (
@@ -35,7 +36,7 @@ SELECT part, by, name, least(share, 1) AS share, job_id
 -- name: dominating_tag
 -- Returns the tag such as tenant:acme with the largest share of a queue's available jobs, if that
 -- is at least `share` and the backlog or the newest jobs have other tags of the same name.
--- index: those of awa.job_sample; ready_entries (lane_id, lane_seq)
+-- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq)
 -- bound: `sample` rows of the backlog, and of each lane
 -- params: queue, sample, share
 WITH jobs AS MATERIALIZED (

@@ -1,6 +1,6 @@
 -- name: queue_backlog
 -- Returns the number of available jobs in each non-empty lane, and the time of the oldest.
--- index: those of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
+-- index: the indexes of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
 -- bound: looked_max rows in lanes, and as many parked ones
 -- params: queues (null: all), looked_max
 -- Parked jobs have a row without a lane for each queue and priority, and those that rules hold
@@ -43,7 +43,7 @@ SELECT q.queue, count(*) AS jobs, min(d.ready_at) AS oldest
 -- name: behind_failures
 -- Counts by queue the parked jobs whose key waits because of a failure, and returns the time of the
 -- oldest other one. No rows if no key waits.
--- index: those of awa.key_blockers; deferred_jobs (queue, job_id) of parked jobs
+-- index: the indexes of awa.key_blockers; deferred_jobs (queue, job_id) of parked jobs
 -- bound: looked_max keys, and as many jobs of each queue
 -- params: queues, looked_max
 WITH blocked AS MATERIALIZED (SELECT b.key FROM awa.key_blockers b LIMIT %(looked_max)s)
@@ -167,7 +167,7 @@ SELECT EXISTS (SELECT FROM awa.queue_meta WHERE queue = %(queue)s)
 
 -- name: queue_room
 -- Returns how much of a queue's limits is used: running jobs, and jobs started within the period.
--- index: those of awa.count_running and awa.started_since
+-- index: the indexes of awa.count_running and awa.started_since
 -- bound: running jobs, claims since each runtime's open_since, and a binary search in each lane
 -- params: queue
 SELECT CASE WHEN m.max_running IS NOT NULL THEN awa.count_running(l.lanes) END AS running,

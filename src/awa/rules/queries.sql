@@ -195,7 +195,7 @@ SELECT r.id, r.name, r.action, r.spec, r.filter, r.state, r.reason, r.created_by
 
 -- name: of_job
 -- Returns the rule that holds a waiting job, or else the one that will apply to it.
--- index: deferred_jobs primary key, those of awa.waiting_jobs and awa.match_rules
+-- index: deferred_jobs primary key, the indexes of awa.waiting_jobs and awa.match_rules
 -- params: id
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
        r.guards_up_to IS NOT NULL AS is_operation, r.id = d.held_by IS TRUE AS is_held,
@@ -217,14 +217,14 @@ SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r
 
 -- name: running
 -- Counts the running jobs that match a filter.
--- index: those of awa.running_jobs
+-- index: the indexes of awa.running_jobs
 SELECT count(*) AS jobs FROM awa.running_jobs j WHERE {filter}
 
 
 -- name: states
 -- Returns the values for which active rules are in force, oldest first.
 -- index: rule_values primary key, deferred_jobs_held_by_value, rule_failures (rule_id, value_key,
---        at), those of awa.find_job
+--        at), the indexes of awa.find_job
 -- bound: the values in force; counted_max held jobs for each of `limit` values
 -- params: id and key (null: any), limit, counted_max
 SELECT v.*, awa.count_held(v.rule_id, v.value_key, %(counted_max)s) AS held,

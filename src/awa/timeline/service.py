@@ -147,7 +147,7 @@ async def export(
 
 
 async def marks(target: Target, queue: str | None = None) -> list[Event]:
-    """Return the events that can explain a change in a chart: all but those of single jobs."""
+    """Return the events that can explain a change in a chart: all but the events of single jobs."""
     conditions = EventFilter(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
     parts = await each(
         target, lambda conn: _read(conn, conditions, MARKS_MAX_COUNT, for_chart=True)

@@ -135,7 +135,7 @@ class Connector:
 
     @cached_property
     def settings(self) -> Settings:
-        """The given settings, or those of the environment at the first use."""
+        """The given settings, or the settings of the environment at the first use."""
         return Settings.from_env() if self.given_settings is None else self.given_settings
 
     @property

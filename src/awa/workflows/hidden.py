@@ -17,7 +17,7 @@ async def hidden_steps(
     conn: Connection, job_id: int, parent_id: int | None, mask: Mask
 ) -> tuple[bool, list[Mapping[str, Any]]]:
     """Return whether a job is a step with a hidden name, and the values of all such steps in its
-    own journal and in that of its workflow.
+    own journal and in the journal of its workflow.
     """
     ids = {"id": job_id, "parent_id": parent_id}
     steps = await run.rows(conn, "workflows/step_names", ids)

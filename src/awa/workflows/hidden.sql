@@ -11,7 +11,7 @@ SELECT regexp_replace(s.key, '^.*#\d+/|#\d+(!\d*)?$', '', 'g') AS name,
 
 -- name: step_values
 -- Returns the results and payloads of the steps in both journals that have one of the names.
--- index: those of workflows/steps
+-- index: the indexes of workflows/steps
 -- bound: the entries of two journals; returns max_rows values of max_bytes
 -- params: id, parent_id, names, max_rows, max_bytes
 SELECT n.name, v.value

@@ -1,7 +1,8 @@
 -- name: record
 -- Adds entries and their children to journals. Returns the attempts that were no longer owned, and
 -- the latest signals of the workflows.
--- params: those of awa.record_steps; values and args are binary arrays as in engine/enqueue
+-- params: the parameters of awa.record_steps; values and args are binary arrays as in
+--         engine/enqueue
 SELECT awa.record_steps(
            %(runtime)s, %(ids)b::bigint[], %(lanes)b::int[], %(claim_nos)b::bigint[],
            %(seqs)b::bigint[], %(entries)s::jsonb, %(values)b::json[], %(entry_nos)b::int[],
@@ -19,14 +20,14 @@ DELETE FROM awa.workflow_steps s USING unnest(%(ids)b::bigint[], %(keys)s::text[
 
 -- name: look
 -- Returns the signals that a workflow doesn't know, once their senders have committed.
--- params: those of awa.look_for_signals
+-- params: the parameters of awa.look_for_signals
 SELECT * FROM awa.look_for_signals(%(job_id)s::bigint, %(lane_seq)s::bigint, %(names)s::text[],
                                    %(known)b::bigint[], %(ends_after_s)s::float8)
 
 
 -- name: add_children
 -- Inserts a part of many children. Returns the ids of each step's jobs as the text of a multirange.
--- params: those of awa.add_children
+-- params: the parameters of awa.add_children
 SELECT awa.add_children(%(steps)b::bigint[], %(args)b::json[], %(options)s::jsonb,
                         %(option_nos)b::int[])
 
@@ -38,7 +39,7 @@ SELECT ARRAY(SELECT nextval('awa.workflow_step_ids') FROM generate_series(1, %(c
 
 -- name: continue
 -- Gives workflows that have just snoozed new arguments and an empty journal.
--- params: those of awa.continue_workflows
+-- params: the parameters of awa.continue_workflows
 SELECT awa.continue_workflows(%(ids)b::bigint[], %(args)b::json[], %(shapes)s::jsonb)
 
 
@@ -96,7 +97,7 @@ SELECT awa.advance_workflows(%(ids)b::bigint[]), set_config('synchronous_commit'
 
 -- name: signal
 -- Stores a signal. Returns its id, or why it was refused.
--- params: those of awa.send_signal; payload is an array with one document
+-- params: the parameters of awa.send_signal; payload is an array with one document
 SELECT s.signal_id, s.refused
   FROM awa.send_signal(%(job_id)s::bigint, %(name)s::text, (%(payload)b::json[])[1],
                        %(by)s::text, %(idempotency_key)s::text, %(classes)s::text) s
@@ -120,7 +121,7 @@ SELECT g.name FROM signal g
 
 -- name: ended_at
 -- Returns the end times of the given jobs, unless they have been deleted.
--- index: those of awa.find_job
+-- index: the indexes of awa.find_job
 -- params: ids
 SELECT j.id, date_part('epoch', j.finalized_at)
   FROM unnest(%(ids)b::bigint[]) u(id), awa.find_job(u.id) j WHERE j.finalized_at IS NOT NULL

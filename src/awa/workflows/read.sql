@@ -52,7 +52,7 @@ SELECT s.id, s.key, s.type, s.function, s.recorded_at, s.wake_at, s.wake_at <= c
 
 -- name: waits
 -- Returns what each of these jobs awaits, if it is a waiting workflow.
--- index: deferred_jobs primary key; those of workflows/steps
+-- index: deferred_jobs primary key; the indexes of workflows/steps
 -- bound: the awaited steps, and the index entries of their failed children
 -- params: ids
 SELECT d.job_id, d.metadata #> '{_awa_awaits,signals}' AS signals,

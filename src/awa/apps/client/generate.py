@@ -80,7 +80,7 @@ def stub() -> str:
 
 
 def _lines(method: Callable[..., Any]) -> list[str]:
-    """Return the declaration of a method, or those of its overloads."""
+    """Return the declaration of a method, or the declarations of its overloads."""
     # Editors read only the stub, and show the docstring of the overload that a call matches.
     docstring = (inspect.getdoc(method) or "").replace("\\", "\\\\")
     body = textwrap.indent(f'"""{docstring}\n"""', "    ")

@@ -395,7 +395,7 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
             sent: A = context.call_from_here(self._send_sync, method, jobs)
             return sent
         fleet, key = self._client._fleet(), self._place.get("key")
-        if isinstance(getattr(connection, "aio", None), Transaction):  # that of a blocking client
+        if isinstance(getattr(connection, "aio", None), Transaction):  # from a blocking client
             if fleet is not None:
                 insert: Any = bridge.insert_job if method == "insert" else bridge.insert_many_jobs
                 checking = fleet._checked(connection.aio.connection, key, blocking=False)

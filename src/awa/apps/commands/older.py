@@ -50,7 +50,7 @@ def hide(command: Any, path: str) -> None:
 
 
 def _alias(option: Any, names: list[str], current: str) -> Any:
-    """Return a hidden option whose values the parser adds to those of `option`."""
+    """Return a hidden option whose values the parser adds to the values of `option`."""
     alias = copy.copy(option)
     alias.opts, alias.help = names, f"An older spelling of {current}."
     alias.hidden, alias.required, alias.expose_value = True, False, False

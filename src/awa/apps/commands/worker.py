@@ -372,7 +372,7 @@ def _check_burst(roles: Sequence[str], *, reload: bool) -> None:
 
 
 def _queues(client: AsyncClient, specs: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the given queues, or those of the registered tasks."""
+    """Return the given queues, or the queues of the registered tasks."""
     if (complete := getattr(client, "_complete_queues", None)) is not None:  # Celery's defaults
         return list(complete(specs))
     if specs:

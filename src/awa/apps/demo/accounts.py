@@ -65,7 +65,7 @@ class DemoTotals:
 
     @property
     def retried(self) -> int:
-        """Attempts that were retried, except those of the rescue, which closes them as snoozed."""
+        """Retried attempts, except rescued attempts, which the rescue closes as snoozed."""
         return self.endings.get("retried", 0) + self.endings.get("snoozed", 0) - self.rescued
 
 

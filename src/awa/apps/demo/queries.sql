@@ -22,7 +22,7 @@ SELECT outcome::text AS outcome, sum(jobs)::bigint AS attempts
 
 -- name: demo_totals
 -- Returns the number of jobs by state and queue, from the jobs themselves.
--- index: that of awa.jobs
+-- index: the indexes of awa.jobs
 -- bound: all jobs stored
 -- params: slow (the queue to which the flood was moved)
 SELECT count(*) AS jobs,

@@ -1,7 +1,7 @@
 -- name: agenda
 -- Returns when the leader's maintenance tasks have work.
--- bound: those of awa.agenda and awa.deadline_passed
--- params: those of awa.agenda, and check_s (seconds until the next check)
+-- bound: the bound of awa.agenda and awa.deadline_passed
+-- params: the parameters of awa.agenda, and check_s (seconds until the next check)
 SELECT * FROM awa.agenda(
     %(stale_after_s)s, awa.deadline_passed(clock_timestamp() + make_interval(secs => %(check_s)s)),
     %(keep_rules_s)s, %(undo_s)s)

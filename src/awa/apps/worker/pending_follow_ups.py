@@ -140,7 +140,7 @@ class PendingFollowUps:
     async def _insert(self, conn: Connection, row: Row, follow_ups: list[NewJob]) -> None:
         """Insert the follow-ups of one job.
 
-        If they can't be stored, those of other jobs still are.
+        If they can't be stored, the follow-ups of other jobs still are.
         """
         if not follow_ups:
             return

@@ -20,7 +20,7 @@ SELECT pg_notify('awa_control', %(message)s);
 
 -- name: next_steps
 -- Returns when failed jobs run again, the current time, and whether they are dead letters.
--- index: that of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the given jobs
 -- params: ids
 SELECT j.id, j.run_at, clock_timestamp(), d.job_id IS NOT NULL
@@ -54,7 +54,7 @@ SELECT array_agg(r.id) FROM awa.active_rules r
 
 -- name: attempts_under
 -- Returns the positions of a runtime's open attempts that these rules apply to.
--- index: those of awa.attempts_under
+-- index: the indexes of awa.attempts_under
 -- params: runtime, rules
 SELECT ARRAY(SELECT a.lane_seq FROM unnest(%(rules)s::uuid[]) r(id),
                     awa.attempts_under(r.id, %(runtime)s) a)

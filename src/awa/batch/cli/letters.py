@@ -119,7 +119,7 @@ def submit_both(
 async def _other_jobs(
     session: Session, chosen: list[ParsedOperation], *, included: bool
 ) -> list[int]:
-    """Return the jobs that an approval policy adds to those of each operation.
+    """Return the jobs that an approval policy adds to the jobs of each operation.
 
     An operation that is only offered may be declined, so it doesn't count for earlier ones.
     """

@@ -1,8 +1,8 @@
 -- name: cases
 -- Counts the jobs to which each of some cases applies, and returns a detail for each case.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs; the conditions are evaluated for one in `step` of those with the hint
--- params: step, and those of the filter and of the kind
+-- params: step, and the parameters of the filter and of the kind
 SELECT ARRAY[{counts}] AS jobs, ARRAY[{examples}] AS details
   FROM (SELECT {details}
           FROM (SELECT * FROM {jobs} j
@@ -14,9 +14,9 @@ SELECT ARRAY[{counts}] AS jobs, ARRAY[{examples}] AS details
 
 -- name: not_skipped
 -- Returns the ids of the matching jobs to which none of some cases applies, as a multirange.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: those of the filter and of the kind
+-- params: the parameters of the filter and of the kind
 SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS ids
   FROM (SELECT j.id, {is_skipped} AS is_skipped
           FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
@@ -26,9 +26,9 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 -- name: hints
 -- Counts the matching jobs by their hints, as previewing/groups does.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: those of the filter
+-- params: the parameters of the filter
 SELECT {hints} AS hints, count(*) AS jobs
   FROM (SELECT * FROM {jobs} j WHERE {filter} OFFSET 0) j
  GROUP BY 1

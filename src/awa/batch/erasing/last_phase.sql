@@ -11,8 +11,8 @@ SELECT v.all_values[:%(values_max)s::int + 1] AS searched,
 -- name: remains_copies
 -- Returns the copies that remain of the next erased jobs, and the id after which the next page
 -- begins, which is null at the end.
--- index: batch_operation_items primary key; those of awa.remaining_copies
--- bound: that of awa.remaining_copies for `rows` jobs
+-- index: batch_operation_items primary key; the indexes of awa.remaining_copies
+-- bound: the bound of awa.remaining_copies for `rows` jobs
 -- params: id, after (job id), rows
 SELECT awa.remaining_copies(array_agg(i.job_id) FILTER (WHERE i.state = 'processed'),
                             %(id)s) AS ids,
@@ -43,7 +43,7 @@ UPDATE awa.batch_operations SET remains = %(remains)s::jsonb, cursor = cursor - 
 -- Removes the retired schedules whose jobs would match the filter, and such declarations that no
 -- worker uses any more.
 -- bound: the schedules and their declarations
--- params: id (the erasure), and those of the filter
+-- params: id (the erasure), and the parameters of the filter
 WITH matching AS MATERIALIZED (
     SELECT j.name, j.app, j.version, j.is_schedule
       FROM (SELECT s.*, NULL::bigint AS id, NULL::jsonb AS errors, NULL::text AS state,

@@ -6,7 +6,7 @@
 - `watching`: it counts them as `succeeded`, `failed`, `waiting` or `ignored`, and stores `why`
   they wait.
 - `passed`: it changes the rest, and counts the results of `recent` jobs.
-- `failed`: the operation is paused. `errors` are those of the last count, until an erasure.
+- `failed`: the operation is paused. `errors` are the errors of the last count, until an erasure.
 - `overridden`: somebody has resumed it, and results no longer matter.
 
 Each part of a fleet's operation has a share of the jobs, and the verdict uses their totals.

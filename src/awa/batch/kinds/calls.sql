@@ -1,9 +1,9 @@
 -- name: renamed_calls
 -- Returns the number of jobs that get a new kind, a sample of them as kinds/edit_findings does, and
 -- the parameters of the old and the new tasks.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs; returns sample_jobs of them, and sample_bytes of arguments
--- params: to_kind, sample_jobs, sample_bytes, and those of the filter
+-- params: to_kind, sample_jobs, sample_bytes, and the parameters of the filter
 WITH matching AS MATERIALIZED (
     SELECT j.id, j.kind, j.args, j.metadata FROM {jobs} j
      WHERE j.kind <> %(to_kind)s::text AND {filter}

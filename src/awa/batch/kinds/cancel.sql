@@ -10,7 +10,7 @@ SELECT r.*
 -- name: cancel_running
 -- Cancels the selected jobs that are waiting or running.
 -- moves: available | scheduled | retryable | waiting_external | running -> cancelled
--- params: cancel_reason (null: none), and those of the filter
+-- params: cancel_reason (null: none), and the parameters of the filter
 WITH claimed AS MATERIALIZED (
     SELECT j.id, ({filter}) IS TRUE AS matches
       FROM (SELECT a.job_id AS id, e.kind, l.queue, 'running'::text AS state, l.priority,

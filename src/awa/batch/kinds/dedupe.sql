@@ -9,9 +9,9 @@ SELECT r.*
 
 -- name: duplicates
 -- Returns the matching jobs of which another one is kept. The `note` of each names that job.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the backlog; sorts the matching jobs
--- params: per, keeps_newest, and those of the filter
+-- params: per, keeps_newest, and the parameters of the filter
 SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
   FROM (SELECT c.*, first_value(c.id) OVER kept AS kept_id,
                first_value(c.created_at) OVER kept AS kept_created_at,
@@ -30,9 +30,9 @@ SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
 -- name: dedupe_findings
 -- Counts the matching jobs without a value, and the duplicates that differ from their kept
 -- job in their arguments, their due time or their queue.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the backlog; sorts the matching jobs
--- params: per, keeps_newest, compares_args, and those of the filter
+-- params: per, keeps_newest, compares_args, and the parameters of the filter
 SELECT count(*) FILTER (WHERE NOT k.is_compared) AS lacking,
        count(*) FILTER (WHERE k.is_compared AND k.has_other_args) AS differing,
        count(*) FILTER (WHERE k.is_compared AND k.is_earlier) AS earlier,
@@ -62,7 +62,7 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 
 -- name: kept_jobs
 -- Returns the jobs that are kept in the place of a sample's duplicates.
--- index: those of awa.job_places
+-- index: the indexes of awa.job_places
 -- params: ids
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args, k.tags,
        k.run_at

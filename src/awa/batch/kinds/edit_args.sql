@@ -21,7 +21,7 @@ awa.edited_args(j.args, (SELECT paths FROM awa.edit_steps(%(edits)s)),
 
 -- name: unchanged_edit_args
 -- Selects jobs whose arguments the edit doesn't change. Their items become noop.
--- params: those of {new_args}
+-- params: the parameters of {new_args}
 -- Looking at one value that is set is much quicker than editing. The job changes if that value is
 -- missing (here a lone quote), or differs and has only one notation. Escapes could raise an error.
 CASE WHEN CASE WHEN %(edits)s -> 'set' <> jsonb_build_object()
@@ -37,9 +37,9 @@ CASE WHEN CASE WHEN %(edits)s -> 'set' <> jsonb_build_object()
 -- name: edit_findings
 -- Counts the matching jobs, and those whose keys can't be computed for their new arguments. Also
 -- returns a random sample with its old and new arguments, and the parameters of its tasks.
--- index: those of {jobs} and awa.keys_of_job
+-- index: the indexes of {jobs} and awa.keys_of_job
 -- bound: the matching jobs; returns sample_jobs of them, and twice sample_bytes of arguments
--- params: sample_jobs, sample_bytes, and those of the filter and of {new_args}
+-- params: sample_jobs, sample_bytes, and the parameters of the filter and of {new_args}
 WITH matching AS MATERIALIZED (
     SELECT j.id, j.kind, j.args, j.metadata, j.lane_id, j.lane_seq, j.slot FROM {jobs} j
      WHERE {filter}

@@ -1,7 +1,7 @@
 -- name: delete
 -- Deletes the selected jobs.
 -- moves: failed | cancelled -> gone
--- params: those of {still_ended}
+-- params: the parameters of {still_ended}
 WITH checked AS MATERIALIZED ({still_ended})
 SELECT k.id AS job_id, CASE WHEN g.job_id IS NULL THEN 'filter_drift' ELSE 'moved' END AS outcome,
        NULL::text AS detail, to_jsonb(g) - 'job_id' AS before, NULL::bigint AS holder,

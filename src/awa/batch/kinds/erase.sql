@@ -1,7 +1,8 @@
 -- name: erase
--- Erases the selected jobs, and those of the chunk that are running or completed and still match.
+-- Erases the selected jobs, and the jobs of the chunk that are running or completed and still
+-- match.
 -- moves: any state -> gone
--- params: id (operation), and those of the filter
+-- params: id (operation), and the parameters of the filter
 WITH lookup AS MATERIALIZED (
     SELECT p.rest AS ids FROM chunk p
 ), claimed AS MATERIALIZED (
@@ -29,7 +30,7 @@ SELECT r.*, NULL::text AS detail, NULL::jsonb AS before, NULL::bigint AS holder,
 -- index: batch_operations and batch_operation_items primary keys
 -- bound: the operations, and `rows` items
 -- params: id (the erasure), edit and after (where the page begins), rows, only_gone (leave jobs
---         alone that still exist), and those of the filter
+--         alone that still exist), and the parameters of the filter
 WITH edit AS MATERIALIZED (
     SELECT o.id, CASE WHEN o.id = %(edit)s::uuid THEN %(after)s::bigint ELSE 0 END AS after
       FROM awa.batch_operations o
@@ -56,9 +57,9 @@ SELECT e.id::text AS edit, (SELECT count(*) FROM page) AS walked,
 
 -- name: erased_records
 -- Counts the operations that have erasable values, and selected one of the first matching jobs.
--- index: that of {jobs}; batch_operation_items primary key
+-- index: the indexes of {jobs}; batch_operation_items primary key
 -- bound: for each such operation, a probe for each of 5,000 jobs
--- params: those of the filter
+-- params: the parameters of the filter
 WITH matching AS MATERIALIZED (
     SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE {filter} LIMIT 5000) AS ids
 ), valued AS MATERIALIZED (
@@ -75,9 +76,9 @@ SELECT count(*) AS operations FROM valued o, matching m
 -- name: unerased_twins
 -- Returns the jobs that don't match, and are copies or originals of the first matching jobs, or
 -- other copies of these originals.
--- index: that of {jobs}; those of awa.remaining_copies
--- bound: that of awa.remaining_copies for 5,000 jobs and their originals
--- params: those of the filter
+-- index: the indexes of {jobs}; the indexes of awa.remaining_copies
+-- bound: the bound of awa.remaining_copies for 5,000 jobs and their originals
+-- params: the parameters of the filter
 WITH RECURSIVE matching AS MATERIALIZED (
     SELECT j.id, awa.original_of(j.metadata) AS original FROM {jobs} j WHERE {filter} LIMIT 5000
 ), originals(id) AS (

@@ -14,7 +14,7 @@ SELECT r.*
 -- name: rerun_from_step
 -- As rerun, for workflows whose copies keep the journal before a step.
 -- moves: nothing -> available | scheduled
--- params: from_step, ended, and those of rerun
+-- params: from_step, ended, and the parameters of rerun
 -- Somebody may retry a failed workflow, so an operation that takes those copies only locked jobs.
 SELECT r.*
   FROM (SELECT ARRAY(SELECT i.id
@@ -31,9 +31,9 @@ SELECT r.*
 -- from a step does with them: kept, again, or signal if it waits again. Null if it skips them.
 -- `beside` counts the workflows in which the step ran concurrently with the cut, or may have.
 -- `calls` counts the different calls of the step with that fate, such as invoice#2 and invoice#3.
--- index: that of {jobs}; those of awa.cut_journal; workflow_steps primary key
+-- index: the indexes of {jobs}; the indexes of awa.cut_journal; workflow_steps primary key
 -- bound: the journals of max_jobs jobs
--- params: from_step, max_jobs, and those of the filter
+-- params: from_step, max_jobs, and the parameters of the filter
 WITH cuts AS MATERIALIZED (
     SELECT k.id, c.refusal, c.kept, c.cut
       FROM (SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
@@ -69,9 +69,9 @@ SELECT awa.step_name(s.key) AS name, count(DISTINCT s.workflow_id) AS workflows,
 -- name: steps_unless_found
 -- Returns whether a matching workflow has a step. If none has, also returns whether any workflow
 -- matches, and their steps as `awa workflow show` names them, with repeated calls last.
--- index: that of {jobs}; workflow_steps (workflow_id, key)
+-- index: the indexes of {jobs}; workflow_steps (workflow_id, key)
 -- bound: the matching jobs and their journals, up to the first that has the step
--- params: from_step, max_jobs (whose steps are listed), max_names, and those of the filter
+-- params: from_step, max_jobs (whose steps are listed), max_names, and the parameters of the filter
 WITH workflows AS MATERIALIZED (
     SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
 ), with_step AS MATERIALIZED (
@@ -96,9 +96,9 @@ SELECT EXISTS (SELECT FROM with_step) AS is_found, EXISTS (SELECT FROM workflows
 
 -- name: with_step
 -- Returns the first matching workflows that have a step, each with the number of all of them.
--- index: that of {jobs}; workflow_steps (workflow_id, key)
+-- index: the indexes of {jobs}; workflow_steps (workflow_id, key)
 -- bound: the matching jobs and their journals
--- params: from_step, max_ids, and those of the filter
+-- params: from_step, max_ids, and the parameters of the filter
 WITH workflows AS MATERIALIZED (
     SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
 )
@@ -131,7 +131,7 @@ SELECT r.*
 
 -- name: undone_copies
 -- Returns the copies of a rerun that no undo has cancelled, as kinds/undone does.
--- index: batch_operation_items primary key; that of {current}
+-- index: batch_operation_items primary key; the indexes of {current}
 -- params: undo_of, undos (the earlier ones)
 SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
        j.created_at, j.run_at, j.tags, j.metadata, j.errors,
@@ -143,9 +143,9 @@ SELECT i.job_id AS id, j.kind, j.queue, j.state, j.priority, j.args, j.attempt,
 
 -- name: earlier_reruns
 -- Counts the matching jobs that are copies, and those that an earlier rerun has copied.
--- index: that of {jobs}; batch_operation_items primary key
+-- index: the indexes of {jobs}; batch_operation_items primary key
 -- bound: the matching jobs, and the items of the reruns that are kept
--- params: those of the filter
+-- params: the parameters of the filter
 WITH matching AS MATERIALIZED (
     SELECT j.id, j.metadata ? '_awa_rerun_of' AS is_copy FROM {jobs} j WHERE {filter}
 )

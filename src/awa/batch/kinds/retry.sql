@@ -12,9 +12,9 @@ SELECT r.*
 
 -- name: last_errors
 -- Returns the last errors of a sample of the matching jobs, and the number of those with an error.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs; returns 1,000
--- params: those of the filter
+-- params: the parameters of the filter
 SELECT awa.error_fingerprint(k.last) AS fingerprint, left(k.last ->> 'error', 300) AS error, k.total
   FROM (SELECT s.errors -> -1 AS last, s.total
           FROM (SELECT j.errors, count(*) OVER () AS total

@@ -9,7 +9,7 @@ SELECT r.*
 
 -- name: unchanged_set_concurrency
 -- Selects jobs that have this limit, or no key. Their items become noop.
--- index: those of awa.keys_of_job
+-- index: the indexes of awa.keys_of_job
 -- params: to_limit
 (SELECT x.concurrency_key IS NULL OR x.concurrency_limit = %(to_limit)s::smallint
    FROM awa.keys_of_job(j.id, j.lane_id, j.lane_seq, j.slot) x) IS TRUE
@@ -17,9 +17,9 @@ SELECT r.*
 
 -- name: without_concurrency_key
 -- Counts the matching jobs that have no concurrency key, unless the key is to be removed.
--- index: those of {jobs} and awa.keys_of_job
+-- index: the indexes of {jobs} and awa.keys_of_job
 -- bound: the matching jobs
--- params: to_limit, and those of the filter
+-- params: to_limit, and the parameters of the filter
 SELECT count(*) AS jobs
   FROM (SELECT j.id, j.lane_id, j.lane_seq, j.slot FROM {jobs} j WHERE {filter} OFFSET 0) j
  CROSS JOIN LATERAL awa.keys_of_job(j.id, j.lane_id, j.lane_seq, j.slot) x

@@ -16,9 +16,9 @@ j.kind = %(to_kind)s::text
 -- name: renamed_kinds
 -- Returns the old kinds of the matching jobs, the number of unique keys that can't follow, the
 -- kinds that workers know, and the rules and schedules that name an old kind.
--- index: those of {jobs} and awa.keys_of_job
+-- index: the indexes of {jobs} and awa.keys_of_job
 -- bound: the matching jobs, the workers, the active rules and the schedules
--- params: to_kind, and those of the filter
+-- params: to_kind, and the parameters of the filter
 WITH old AS MATERIALIZED (
     SELECT j.kind, count(*) FILTER (WHERE (
                SELECT x.unique_key IS NOT NULL AND awa.changed_recipe(

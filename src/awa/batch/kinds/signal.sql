@@ -1,8 +1,8 @@
 -- name: signal
 -- Sends a signal to the selected workflows. The item that this transaction records keeps a workflow
 -- from getting it twice.
--- index: those of awa.signal_waiting and awa.send_signal
--- params: id (operation), signal, payload, and those of the filter
+-- index: the indexes of awa.signal_waiting and awa.send_signal
+-- params: id (operation), signal, payload, and the parameters of the filter
 WITH lookup AS MATERIALIZED (
     SELECT p.rest AS ids FROM chunk p
 ), signal AS MATERIALIZED (
@@ -29,9 +29,9 @@ SELECT r.* FROM (SELECT * FROM waiting UNION ALL SELECT * FROM running) k,
 
 -- name: signal_receivers
 -- Counts the matching workflows that don't wait for a signal, and those that have one already.
--- index: that of {jobs}; those of awa.kept_signals
+-- index: the indexes of {jobs}; the indexes of awa.kept_signals
 -- bound: the matching jobs, and their signals
--- params: signal, and those of the filter
+-- params: signal, and the parameters of the filter
 SELECT count(*) FILTER (WHERE (j.metadata -> '_awa_awaits' -> 'signals' ? %(signal)s::text)
                               IS NOT TRUE) AS not_waiting,
        count((SELECT true FROM awa.kept_signals(j.id) g WHERE g.name = %(signal)s::text LIMIT 1))
@@ -42,9 +42,9 @@ SELECT count(*) FILTER (WHERE (j.metadata -> '_awa_awaits' -> 'signals' ? %(sign
 -- name: copies_ahead_of_originals
 -- Returns the first matching copies that would get a signal more often than the journal of their
 -- original has it, each with the number of all of them. A copy may have inherited earlier signals.
--- index: that of {jobs}; workflow_steps (workflow_id, key), workflow_signals primary key
+-- index: the indexes of {jobs}; workflow_steps (workflow_id, key), workflow_signals primary key
 -- bound: the matching jobs, and the journals of the copies and their originals
--- params: signal, max_ids, and those of the filter
+-- params: signal, max_ids, and the parameters of the filter
 WITH copies AS MATERIALIZED (
     SELECT j.id, awa.original_of(j.metadata) AS original_id FROM {jobs} j
      WHERE j.metadata ? '_awa_workflow' AND j.metadata ? '_awa_rerun_of' AND {filter}
@@ -64,9 +64,9 @@ SELECT c.id, count(*) OVER () AS total
 
 -- name: awaited_signals
 -- Returns the signals for which most of the matching workflows wait.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: max_names, and those of the filter
+-- params: max_names, and the parameters of the filter
 SELECT s.name, count(*) AS workflows
   FROM (SELECT j.metadata -> '_awa_awaits' -> 'signals' AS names FROM {jobs} j WHERE {filter}) k,
        jsonb_array_elements_text(CASE jsonb_typeof(k.names) WHEN 'array' THEN k.names END) s(name)

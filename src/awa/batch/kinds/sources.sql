@@ -22,7 +22,7 @@ SELECT f.*, NULL::int AS lane_id, NULL::bigint AS lane_seq, NULL::smallint AS sl
 
 -- name: or_available
 -- Returns the jobs of {jobs}, and the available ones of {waiting}.
--- bound: that of {jobs}, and the backlog
+-- bound: the bound of {jobs}, and the backlog
 SELECT * FROM {jobs} r
 UNION ALL
 SELECT * FROM {waiting} w WHERE w.state = 'available'
@@ -30,7 +30,7 @@ SELECT * FROM {waiting} w WHERE w.state = 'available'
 
 -- name: or_unsuccessful
 -- Returns the jobs of {waiting}, and the failed and cancelled ones, including dead letters.
--- bound: that of {waiting}, and the ended jobs that are kept
+-- bound: the bound of {waiting}, and the ended jobs that are kept
 SELECT * FROM {waiting} w
 UNION ALL
 SELECT f.*, NULL, NULL, NULL FROM awa.finished_places f WHERE f.state IN ('failed', 'cancelled')
@@ -38,7 +38,7 @@ SELECT f.*, NULL, NULL, NULL FROM awa.finished_places f WHERE f.state IN ('faile
 
 -- name: retriable
 -- Returns the jobs of {jobs}, and the retryable ones.
--- bound: that of {jobs}, and the deferred jobs
+-- bound: the bound of {jobs}, and the deferred jobs
 SELECT * FROM {jobs} f
 UNION ALL
 SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state = 'retryable'
@@ -46,7 +46,7 @@ SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state = 'retryab
 
 -- name: unended_or_running
 -- Returns the jobs of {jobs}, and the running ones.
--- bound: that of {jobs}, and the running jobs
+-- bound: the bound of {jobs}, and the running jobs
 SELECT * FROM {jobs} w
 UNION ALL
 SELECT r.*, NULL::int, NULL::bigint, NULL::smallint FROM awa.running_jobs r
@@ -54,7 +54,7 @@ SELECT r.*, NULL::int, NULL::bigint, NULL::smallint FROM awa.running_jobs r
 
 -- name: unended_by_id
 -- Returns the jobs of awa.waiting_places, and those that wait for a callback.
--- index: that of awa.waiting_places
+-- index: the indexes of awa.waiting_places
 SELECT * FROM awa.waiting_places
 UNION ALL
 SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
@@ -73,8 +73,8 @@ SELECT d.*, NULL::int, NULL::bigint, NULL::smallint
 -- name: undone
 -- Returns the jobs that an operation changed and no undo has restored, with their current values.
 -- `why` predicts the outcome of awa.undo_changes for those that can't be restored.
--- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; that of
---        {current}
+-- index: batch_operation_items, deferred_jobs, finished_jobs and unique_keys primary keys; the
+--        indexes of {current}
 -- params: undo_of, undos (the earlier ones), also_ran
 SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.state, n.priority,
        coalesce(j.args, d.args, f.args) AS args, i.before,
@@ -137,13 +137,13 @@ SELECT i.job_id AS id, coalesce(j.kind, d.kind, f.kind) AS kind, n.queue, n.stat
 
 -- name: undone_by_id
 -- Looks up the waiting job of one item of kinds/undone. For few jobs.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 SELECT w.* FROM {jobs} w WHERE w.id = i.job_id OFFSET 0
 
 
 -- name: undone_by_walk
 -- As undone_by_id, for many jobs: reads the backlog once instead of looking up each job.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 SELECT w.id, w.kind, w.queue, w.state, w.priority, w.lane_id, w.lane_seq, w.slot, w.attempt,
        w.max_attempts, w.tags, w.args, w.created_at, w.run_at, w.metadata, w.errors
   FROM {jobs} w OFFSET 0

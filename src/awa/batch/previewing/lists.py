@@ -54,7 +54,7 @@ async def previewed(
 
 
 def _has_unchecked_similar(report: Unmatched) -> bool:
-    """Return whether a value that resembles that of a job may still have a job of its own."""
+    """Return whether a value that resembles the value of a job may still have a job of its own."""
     return not report.get("similar", {}).keys().isdisjoint(report["unchecked"])
 
 

@@ -1,8 +1,9 @@
 -- name: list_eligible
 -- Returns the keys of the eligible jobs, each with up to `ids_max` of their ids.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the backlog; returns at most the length of the list
--- params: ids_max, and those of the filter. {key} is the text that the list is compared with.
+-- params: ids_max, and the parameters of the filter. {key} is the text that the list is compared
+--         with.
 SELECT {key} AS value, (array_agg(j.id))[:%(ids_max)s] AS ids
   FROM {jobs} j WHERE {filter} GROUP BY 1
 

@@ -7,7 +7,7 @@ SELECT coalesce((SELECT r.version FROM awa.leases l JOIN awa.runtimes r ON r.id 
 
 -- name: sequential_job
 -- Returns one of the matching jobs that is sequential.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: those of the filter
+-- params: the parameters of the filter
 SELECT j.id FROM {jobs} j WHERE {filter} AND j.metadata ? '_awa_sequential' LIMIT 1

@@ -117,7 +117,7 @@ class Part:
     jobs: Candidates
     counted: list[cases.Counted]
     findings: Sequence[str] = ()
-    """The kind's own warnings, whose numbers can't be added to those of other databases."""
+    """The kind's own warnings, whose numbers can't be added to the numbers of other databases."""
     why: str | None = None
     """Why it needs an approval, if the reason depends on the selected jobs."""
     uncounted: frozenset[JobState] = frozenset()
@@ -154,7 +154,7 @@ async def preview_jobs(
 ) -> Preview:
     """As `preview`, without the approval policy. A subset leaves out databases on purpose.
 
-    With `rule`, the consequences are those of a rule with this spec.
+    With `rule`, the consequences are computed for a rule with this spec.
     """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)

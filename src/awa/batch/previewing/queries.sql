@@ -1,9 +1,9 @@
 -- name: preview_ineligible
 -- Counts the matching jobs that aren't eligible, by state.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the jobs in the counted states; the caller sets a time limit
 -- params: counted and eligible (states), letters (whether the kind changes dead letters), among
---         (ids; null: any), and those of the filter
+--         (ids; null: any), and the parameters of the filter
 SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN 'dead_letter'
             ELSE j.state END AS state, count(*) AS jobs
   FROM {jobs} j
@@ -19,7 +19,7 @@ SELECT CASE WHEN j.state = ANY (%(eligible)s::text[]) AND NOT %(letters)s THEN '
 -- Returns a row if some {lanes} have more than max_rows rows.
 -- index: ready_entries (lane_id, lane_seq)
 -- bound: max_rows
--- params: max_rows, and those of the filter
+-- params: max_rows, and the parameters of the filter
 SELECT true AS is_long FROM awa.ready_entries r
  WHERE r.lane_id = ANY (ARRAY(SELECT j.lane_id FROM awa.lanes j WHERE {lanes}))
 OFFSET %(max_rows)s LIMIT 1
@@ -27,9 +27,9 @@ OFFSET %(max_rows)s LIMIT 1
 
 -- name: several_ticks
 -- Counts the schedules that have several matching jobs that will run again, and these jobs.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: reruns (false: only ended jobs count), and those of the filter and of the kind
+-- params: reruns (false: only ended jobs count), and the parameters of the filter and of the kind
 SELECT count(*) AS schedules, sum(s.jobs)::bigint AS jobs, max(s.jobs) AS most
   FROM (SELECT count(*) AS jobs FROM {jobs} j, LATERAL (SELECT {after}) n
          WHERE j.metadata ? '_awa_cron' AND {filter} AND n.state NOT IN ('failed', 'cancelled')
@@ -45,9 +45,9 @@ SELECT awa.approval_reason('cancel', NULL, NULL, NULL)
 -- name: groups
 -- Counts the jobs in groups that are alike before and after the change, with the range of their
 -- times. `new_timing` is null if they won't run. {hints} has a bit for each group of cases.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the backlog
--- params: those of the filter and of the kind
+-- params: the parameters of the filter and of the kind
 SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_queue, g.jobs,
        g.has_run, g.last_id, nullif(g.since, '-infinity') AS since,
        CASE WHEN g.state IN ('completed', 'failed', 'cancelled') THEN 'ended'
@@ -82,8 +82,8 @@ SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_
 -- name: sample_values
 -- Returns the values of a sample's jobs before and after the change. A job that has ended has no
 -- due time, and one that stays due keeps its time.
--- index: those of awa.job_places and awa.keys_of_job
--- params: sampled (by job id, the `before` that an undo restores), and those of the kind
+-- index: the indexes of awa.job_places and awa.keys_of_job
+-- params: sampled (by job id, the `before` that an undo restores), and the parameters of the kind
 SELECT j.id, j.kind, j.queue, j.state, j.priority, j.tags, j.max_attempts, j.concurrency_limit,
        n.kind AS new_kind, n.queue AS new_queue, n.priority AS new_priority, n.tags AS new_tags,
        n.max_attempts AS new_max_attempts, n.concurrency_limit AS new_concurrency_limit,
@@ -118,8 +118,8 @@ SELECT q.name, m.*,
 
 -- name: oldest
 -- Returns the ids of the oldest matching jobs, as a multirange.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the matching jobs
--- params: max_jobs, and those of the filter
+-- params: max_jobs, and the parameters of the filter
 SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS ids
   FROM (SELECT j.id FROM {jobs} j WHERE {filter} ORDER BY j.id LIMIT %(max_jobs)s) k

@@ -6,9 +6,9 @@ SELECT (SELECT min(s.id) FROM awa.workflow_steps s) IS NOT NULL AS has_workflows
 
 -- name: relatives
 -- Counts the workflows with a journal among the matching jobs, and their relatives.
--- index: that of {jobs}; those of awa.open_steps; finished_jobs_failed_children
+-- index: the indexes of {jobs}; the indexes of awa.open_steps; finished_jobs_failed_children
 -- bound: as selecting/preview_counts; the caller sets a short statement timeout
--- params: those of the filter
+-- params: the parameters of the filter
 WITH RECURSIVE started AS MATERIALIZED (
     SELECT awa.with_journal(ARRAY(
         SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter})) AS ids
@@ -62,10 +62,10 @@ SELECT count(c.before) AS restored,
 -- name: descendants
 -- Counts the descendants of the matching workflows that don't match themselves, but would be
 -- cancelled or revived with them.
--- index: that of {jobs}; those of awa.descendants; finished_jobs primary key
+-- index: the indexes of {jobs}; the indexes of awa.descendants; finished_jobs primary key
 -- bound: the matching jobs, the backlog, and the descendants
--- params: operation (null, or only its confirmed jobs count), cancels, revives, and those of the
---         filter
+-- params: operation (null, or only its confirmed jobs count), cancels, revives, and the parameters
+--         of the filter
 WITH matched AS MATERIALIZED (
     SELECT j.id FROM {jobs} j
      WHERE {filter} AND (%(operation)s::uuid IS NULL OR j.id <@ (

@@ -21,8 +21,8 @@ SELECT i.operation_id, i.job_id, i.state, i.reason, i.error, i.processed_at,
 -- name: item_page_with_jobs
 -- Returns the items of {page} with the current state of their jobs, or nulls for deleted jobs. For
 -- a rerun, these are the copies.
--- index: that of {page}, then one look-up per job (views/find_job.sql)
--- params: those of {page}
+-- index: the indexes of {page}, then one look-up per job (views/find_job.sql)
+-- params: the parameters of {page}
 SELECT i.*, j.state AS job_state, j.queue AS job_queue, j.priority AS job_priority,
        j.attempt AS job_attempt, j.finalized_at AS job_finalized_at
   FROM ({page}) i

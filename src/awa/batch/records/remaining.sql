@@ -1,10 +1,10 @@
 -- name: remaining
 -- Counts by state the matching jobs that an operation was meant to change and hasn't changed.
--- index: that of {jobs}; batch_operation_items and announced_skips primary keys
+-- index: the indexes of {jobs}; batch_operation_items and announced_skips primary keys
 -- bound: the backlog and the items; the caller sets a statement timeout
 -- params: id (operation), bound (greatest job id), selected_at (later jobs weren't meant), ids_max,
 --         whole (whether to return all ids), looked_up_max, operations (those whose changes
---         count), and those of the filter and of the kind
+--         count), and the parameters of the filter and of the kind
 WITH matched AS MATERIALIZED (
     SELECT j.id, j.state,
            (greatest(j.created_at, {since}) > %(selected_at)s) IS TRUE AS is_later
@@ -34,7 +34,7 @@ SELECT coalesce(jsonb_object_agg(k.state, k.jobs), jsonb_build_object()) AS by_s
 -- name: in_or_between_states
 -- Selects the matching jobs `j` in the named states, those between two failures if retryable is
 -- named, and those that the operation had listed before they started.
--- params: operations, named, and those of the filter
+-- params: operations, named, and the parameters of the filter
 {filter} AND (j.state = ANY (%(named)s::text[])
     OR 'retryable' = ANY (%(named)s::text[]) AND j.state IN ('available', 'running')
        AND j.errors <> '[]'

@@ -1,6 +1,6 @@
 -- name: oldest_of_key
 -- Returns the first pending item with the key of a sequential job, or no row for another job.
--- index: batch_operation_items primary key; those of awa.find_job and awa.stored_keys
+-- index: batch_operation_items primary key; the indexes of awa.find_job and awa.stored_keys
 -- bound: items_max pending items, and the trial's own
 -- params: id (operation), drawn (job id), items_max
 -- If these items lack the key, it returns the first item, which is the oldest of its own key.
@@ -28,10 +28,10 @@ SELECT EXISTS (SELECT FROM awa.batch_operation_items i JOIN awa.deferred_jobs d 
 
 -- name: list_oldest
 -- Replaces the newest items of a scan with older matching jobs. Their number stays the same.
--- index: that of {jobs}; batch_operation_items and confirmed_jobs primary keys
+-- index: the indexes of {jobs}; batch_operation_items and confirmed_jobs primary keys
 -- bound: the backlog; the caller sets a statement timeout
 -- params: id (operation), bound (greatest job id), max_jobs (the number of items), has_confirmed,
---         and those of the filter
+--         and the parameters of the filter
 WITH oldest AS MATERIALIZED (
     SELECT DISTINCT ON (k.id) k.*
       FROM (SELECT j.id, j.lane_id, j.lane_seq, j.slot, true AS is_new

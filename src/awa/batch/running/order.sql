@@ -1,8 +1,8 @@
 -- name: due_later
 -- Returns the jobs of the {chunk} that a new due time brings forward.
--- index: that of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the jobs of the chunk
--- params: due_at, and those of {chunk}
+-- params: due_at, and the parameters of {chunk}
 SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk})) OFFSET 0) j
  WHERE j.run_at > %(due_at)s
 
@@ -24,7 +24,7 @@ UPDATE awa.batch_operations b SET waits_for = NULL
 
 
 -- name: has_holds
--- Returns whether a rule holds jobs, other than that of the operation's own hold_jobs.
+-- Returns whether a rule holds jobs, other than the rule of the operation's own hold_jobs.
 -- index: rules (created_at, id) WHERE ended_at IS NULL
 -- bound: the active rules
 -- params: id
@@ -36,7 +36,7 @@ SELECT EXISTS (SELECT FROM awa.rules r
 -- Returns whether another operation has yet to change a job of the {chunk}.
 -- index: batch_operation_items primary key
 -- bound: a probe for each job of the chunk
--- params: other (id), and those of {chunk}
+-- params: other (id), and the parameters of {chunk}
 SELECT EXISTS (SELECT FROM awa.batch_operation_items k
                 WHERE k.operation_id = %(other)s AND k.job_id = ANY (ARRAY({chunk}))
                   AND k.state = 'pending') AS selects
@@ -44,9 +44,9 @@ SELECT EXISTS (SELECT FROM awa.batch_operation_items k
 
 -- name: has_listed_match
 -- Returns whether another operation has yet to change a job that matches a filter.
--- index: those of the filter, batch_operation_items primary key
+-- index: the indexes of the filter, batch_operation_items primary key
 -- bound: a search with the filter, and the caller's time limit
--- params: other (id), and those of the filter
+-- params: other (id), and the parameters of the filter
 -- Begins with the jobs, because a look-up of each item of a long operation would take much longer.
 SELECT EXISTS (SELECT FROM (SELECT j.id FROM awa.jobs j WHERE {filter} OFFSET 0) m
                 WHERE EXISTS (SELECT FROM awa.batch_operation_items k
@@ -56,9 +56,9 @@ SELECT EXISTS (SELECT FROM (SELECT j.id FROM awa.jobs j WHERE {filter} OFFSET 0)
 
 -- name: may_list
 -- Returns whether a job of the {chunk} matches a filter.
--- index: that of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the jobs of the chunk
--- params: those of {chunk} and of the filter
+-- params: the parameters of {chunk} and of the filter
 SELECT EXISTS (SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk}))
                             OFFSET 0) j
                 WHERE {filter}) AS selects
@@ -68,7 +68,7 @@ SELECT EXISTS (SELECT FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARR
 -- Returns the operations that an operation's filter names, with their continuations. Confirmed jobs
 -- can only become fewer, so then only the excluded operations count. For an undo, it returns the
 -- other undos of the same chain, so that sequential jobs return in the order of the submissions.
--- index: batch_operations primary key and (undo_of); those of awa.operation_chain
+-- index: batch_operations primary key and (undo_of); the indexes of awa.operation_chain
 -- params: id
 SELECT ARRAY(
     SELECT unnest(awa.operation_chain(f.part ->> 'operation_id'))::text

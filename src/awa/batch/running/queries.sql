@@ -93,8 +93,8 @@ SELECT o.id
 -- Waits until the last chunk is on disk, if other sessions are waiting for the disk.
 -- bound: the sessions of the server
 -- Their commits have to write the chunk's log records too. A message in the log makes this commit
--- wait for all earlier records. Server versions spell the wait events differently, and those of
--- other roles are hidden.
+-- wait for all earlier records. Server versions spell the wait events differently, and the events
+-- of other roles are hidden.
 SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_activity a
                           WHERE a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()
                             AND upper(a.wait_event) IN ('WALSYNC', 'WALWRITE', 'WALINITSYNC',

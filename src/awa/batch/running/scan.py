@@ -235,7 +235,7 @@ class Scan:
         return Walked(page["walked"], listed, following if page["walked"] == rows else None)
 
     async def _list_stored(self, ids: list[int]) -> int:
-        """List those of these jobs that match, and return their number."""
+        """List the matching jobs among these, and return their number."""
         params = {"ids": ids, "states": sorted(self._spec.states)}
         scanned = await self._list("running/scan_stored", params)
         if "mentions" in self._phases:

@@ -46,7 +46,7 @@ SELECT ARRAY(SELECT DISTINCT awa.changed_job(p.job_id, p.before) FROM page p
 -- name: unsteady_ids
 -- Returns the next ids of jobs that may have moved during a scan: the running ones, and those that
 -- were deferred or have entered a lane since its start. One snapshot shows all three places.
--- index: those of awa.running_jobs; deferred_jobs primary key; ready_entries (lane_id, txid)
+-- index: the indexes of awa.running_jobs; deferred_jobs primary key; ready_entries (lane_id, txid)
 -- bound: the running and the deferred jobs, and the rows that have entered lanes since `seen`
 -- params: after (job id), bound (greatest job id), queue (null: any), started_at, seen, rows
 -- The margin covers an attempt whose end wasn't committed when the scan began.
@@ -73,15 +73,16 @@ SELECT ARRAY(
 
 -- name: in_scan
 -- Selects the matching jobs `j` that are older than the scan.
--- params: bound (greatest job id), ids (null: any), and those of the filter
+-- params: bound (greatest job id), ids (null: any), and the parameters of the filter
 j.id <= %(bound)s AND (%(ids)s::bigint[] IS NULL OR j.id = ANY (%(ids)s::bigint[])) AND {filter}
 
 
 -- name: scan_compared
 -- Adds all jobs that a comparison selects. Until its result replaces it, `before` has their note.
--- index: that of {places}
+-- index: the indexes of {places}
 -- bound: the backlog; the caller sets a statement timeout
--- params: id (operation), left (items that may be listed; null: any number), and those of {places}
+-- params: id (operation), left (items that may be listed; null: any number), and the parameters of
+--         {places}
 WITH matched AS MATERIALIZED (
     SELECT j.id, j.lane_id, j.lane_seq, j.slot, j.note FROM {places} j
 ), listed AS (
@@ -100,7 +101,7 @@ SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}
 --         primary key
 -- params: id (operation), after (job id), bound (greatest job id), queue (null: any), states
 --         (eligible ones), parked_only (available ones alone), rows, left (items that may still be
---         listed; null: any number), and those of the filter
+--         listed; null: any number), and the parameters of the filter
 -- Jobs that were added before don't count towards the limit.
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter}) AS matches
@@ -131,10 +132,10 @@ SELECT count(*) AS walked, max(k.id) AS last_id, (SELECT count(*) FROM listed) A
 
 -- name: scan_ids
 -- Adds a page of matching jobs that are selected by id.
--- index: that of {jobs} for ids; batch_operation_items primary key
+-- index: the indexes of {jobs} for ids; batch_operation_items primary key
 -- bound: the ids given
 -- params: id (operation), ids (the page), left (items that may still be listed; null: any number),
---         and those of the filter
+--         and the parameters of the filter
 -- Jobs that were added before don't count towards the limit.
 WITH matched AS MATERIALIZED (
     SELECT j.id, j.lane_id, j.lane_seq, j.slot
@@ -158,11 +159,11 @@ SELECT count(*) AS listed, (SELECT count(*) FROM matched p WHERE NOT {confirmed}
 
 -- name: scan_lanes
 -- Adds a page of matching jobs in lanes. A page goes on in the next lane until it is full.
--- index: lanes primary key; that of the walk; ready_tombstones (lane_id, first_seq)
+-- index: lanes primary key; the indexes of the walk; ready_tombstones (lane_id, first_seq)
 -- bound: `lanes` lanes and `rows` rows
 -- params: id (operation); lane, after_txid and after (where the page begins); queues and priority
 --         (null: any); bound (greatest job id); left (items that may still be listed; null: any
---         number); those of the walk, and those of the filter
+--         number); the parameters of the walk, and the parameters of the filter
 -- Tombstones are read once per lane, because a probe per row would cost more than the row. The
 -- lateral joins keep the order of the lanes, and end when the page is full.
 WITH lanes AS MATERIALIZED (
@@ -222,7 +223,7 @@ SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS l
 
 -- name: scan_places
 -- Adds a page of matching running or ended jobs, by job id.
--- index: that of {places} for id; dlq_entries and batch_operation_items primary keys
+-- index: the indexes of {places} for id; dlq_entries and batch_operation_items primary keys
 -- params: as scan_deferred, without parked_only; letters (see JobSource)
 WITH page AS MATERIALIZED (
     SELECT j.id, j.state = ANY (%(states)s) AND ({filter})

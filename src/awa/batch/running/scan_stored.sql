@@ -55,10 +55,10 @@ SELECT count(*) AS walked, max(job_id) AS last_id, (SELECT by_lanes FROM way),
 -- name: scan_stored
 -- Lists the given jobs that match, in any place. Also returns the other jobs with an older copy
 -- in the ring that matches.
--- index: primary keys; those of {lane_rows}
+-- index: primary keys; the indexes of {lane_rows}
 -- bound: the rows of the given jobs
 -- params: id (operation), ids, bound (greatest job id), states (eligible ones), left (items that
---         may still be listed; null: any number), and those of the filter
+--         may still be listed; null: any number), and the parameters of the filter
 WITH lookup AS MATERIALIZED (
     SELECT %(ids)b::bigint[] AS ids
 ), in_any_state AS MATERIALIZED (
@@ -91,7 +91,7 @@ SELECT (SELECT count(*) FROM listed) AS listed,
 
 -- name: lane_rows
 -- Returns the rows in lanes of the jobs in `lookup`, with the columns that filters read.
--- index: those of awa.lane_states_of
+-- index: the indexes of awa.lane_states_of
 SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
        coalesce(r.run_at, r.created_at) AS run_at, r.args, r.metadata,

@@ -208,7 +208,7 @@ async def scan(
     commit = [] if cursor is None else _commit()
     await run.together(conn, [(run.statement("running/account_scan"), progress), *commit])
     if cursor is None:
-        pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than those of the scan
+        pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than the scan's rows
         await context.set_state(conn, operation, OperationState.RUNNING)
 
 

@@ -8,7 +8,7 @@ SELECT %(id)s, unnest(%(values)b::text[])
 
 -- name: unmatched_ids
 -- Records the given ids that aren't items of an operation.
--- index: batch_operation_items primary key, that of awa.job_places
+-- index: batch_operation_items primary key, the indexes of awa.job_places
 -- bound: the ids given
 -- params: id, ids
 WITH others AS MATERIALIZED (
@@ -24,11 +24,11 @@ SELECT %(id)s, u.id::text, u.id IN (SELECT j.id FROM awa.job_places j
 
 
 -- name: unmatched_page
--- Removes the values of the items in a range of job ids, and marks those of other matching jobs.
--- Returns whether any value was left before that.
--- index: that of awa.job_places; primary keys
+-- Removes the values of the items in a range of job ids, and marks the values of other matching
+-- jobs. Returns whether any value was left before that.
+-- index: the indexes of awa.job_places; primary keys
 -- bound: the items and the suspects of the range
--- params: id, from_id, below_id, suspects (ids), and those of the filter
+-- params: id, from_id, below_id, suspects (ids), and the parameters of the filter
 -- An item counts even if its job has stopped matching the rest of the filter since.
 WITH job_values AS MATERIALIZED (
     SELECT {key} AS value, bool_or(j.is_item) AS has_item

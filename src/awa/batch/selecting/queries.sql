@@ -11,10 +11,11 @@ SELECT secret, clock_timestamp() AS now FROM awa.plan_secret
 -- name: preview_counts
 -- Counts the eligible jobs, and those that need no change, in total and by queue, kind, state and
 -- priority.
--- index: that of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to walk
+-- index: the indexes of {jobs}: awa.waiting_jobs to find jobs by their ids, awa.waiting_backlog to
+--        walk
 --         through all
 -- bound: the backlog
--- params: those of the filter and of the kind
+-- params: the parameters of the filter and of the kind
 SELECT CASE WHEN grouping(g.queue) = 0 THEN 'queue' WHEN grouping(g.kind) = 0 THEN 'kind'
             WHEN grouping(g.state) = 0 THEN 'state' WHEN grouping(g.priority) = 0 THEN 'priority'
             ELSE 'all' END AS dimension,
@@ -46,9 +47,9 @@ CASE j.state WHEN 'available' THEN j.run_at ELSE coalesce(j.finalized_at, j.read
 
 -- name: sample
 -- Returns the first eligible jobs by id, with their arguments.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the backlog; returns `limit` rows
--- params: limit, and those of the filter
+-- params: limit, and the parameters of the filter
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args
   FROM (SELECT j.id, j.kind, j.queue, j.state, j.priority, j.args FROM {jobs} j WHERE {filter}
          ORDER BY j.id LIMIT %(limit)s) k
@@ -58,7 +59,7 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 -- name: sample_edited
 -- As sample, with the arguments after an edit: null if it can't be applied, as to a workflow that
 -- has started.
--- params: those of sample and {new_args}
+-- params: the parameters of sample and {new_args}
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
        unless_large(k.new_args, 64) AS new_args
   FROM (SELECT j.*, CASE WHEN j.metadata ? '_awa_awaits' OR (j.metadata ? '_awa_workflow') IS TRUE

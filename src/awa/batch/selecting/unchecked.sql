@@ -11,15 +11,15 @@ awa.args_are_unchecked(j.args, awa.json_predicate({path}), %(f_parses_large)s)
 
 -- name: count_unchecked
 -- Counts the eligible jobs whose arguments the filter can't evaluate.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: as selecting/preview_counts
--- params: those of the filter
+-- params: the parameters of the filter
 SELECT count(*) AS jobs FROM {jobs} j WHERE {unchecked}
 
 
 -- name: or_note_unchecked
 -- Selects jobs `j` like {filter}, and notes the eligible ones that are {unchecked}.
--- params: id (operation), f_eligible (states), and those of the filter
+-- params: id (operation), f_eligible (states), and the parameters of the filter
 CASE WHEN {filter} THEN true
      WHEN j.state = ANY (%(f_eligible)s::text[]) AND {unchecked}
      THEN awa.note_unchecked(%(id)s, j.id) ELSE false END

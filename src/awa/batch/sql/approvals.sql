@@ -6,7 +6,7 @@
 --   state                not_needed, requested, approved, rejected, expired or withdrawn
 --   requested_by, login  who submitted it, as far as the database can tell
 --   jobs, breakdown      the preview; null until a program has counted the jobs
---   descendants          those of `jobs` that aren't selected, but change with their workflows
+--   descendants          the `jobs` that aren't selected, but change with their workflows
 --   limit                the most jobs that it may list or change
 --   why, expires_at      of a request
 --   answered_by, answered_at, answer  who approved or rejected it, when and why
@@ -31,7 +31,7 @@ $$;
 -- Returns why the policy requires an approval, or null. A kind that it names covers all operations
 -- with that effect. An undo also counts as the operations that it undoes, because undoing an undo
 -- repeats the first change.
--- params: those of the operation, and the number of its jobs (null: unknown)
+-- params: the parameters of the operation, and the number of its jobs (null: unknown)
 CREATE OR REPLACE FUNCTION awa.approval_reason(p_op_kind text, p_spec jsonb, p_undo_of uuid,
                                                p_jobs bigint) RETURNS text
 LANGUAGE sql STABLE AS $$
@@ -243,7 +243,7 @@ END $$;
 
 -- Approves another person's request. If its jobs were never counted, there is no confirmed set of
 -- jobs, so the limit allows 10 % more jobs than were approved, and at least ten more.
--- params: the operation; a reason; the number of jobs to approve, which must be that of the
+-- params: the operation; a reason; the number of jobs to approve, which must match the
 --         preview, if there is one; the actor, if a trusted role calls it
 CREATE OR REPLACE FUNCTION awa.approve_batch_operation(
     id uuid, reason text DEFAULT NULL, jobs bigint DEFAULT NULL, actor text DEFAULT NULL)

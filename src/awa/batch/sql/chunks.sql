@@ -1,5 +1,5 @@
 -- Takes the next pending items of an operation and locks their jobs.
--- index: batch_operation_items primary key; those of awa.lock_jobs_set
+-- index: batch_operation_items primary key; the indexes of awa.lock_jobs_set
 -- bound: reads up to p_walk items, and takes up to p_rows of them
 -- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
 --         ends a pass
@@ -94,7 +94,7 @@ BEGIN
 END $$;
 
 -- Returns a started cancel or erase operation that hasn't reached this job yet.
--- index: that of the active batch_operations; batch_operation_items primary key
+-- index: the indexes of the active batch_operations; batch_operation_items primary key
 -- bound: one item for each active operation
 CREATE OR REPLACE FUNCTION awa.removal_of(p_job bigint) RETURNS uuid
 LANGUAGE plpgsql STABLE

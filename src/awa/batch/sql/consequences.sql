@@ -1,7 +1,7 @@
 -- Functions for the conditions in batch/consequences. They only predict, and lock nothing.
 
 -- Returns the unique key that a job has to take for a change, or null if it needs no new one.
--- index: those of awa.stored_keys
+-- index: the indexes of awa.stored_keys
 -- params: the job; its state, queue, kind and arguments now, and then after the change
 CREATE OR REPLACE FUNCTION awa.wanted_key(
     p_id bigint, p_state text, p_queue text, p_kind text, p_args json,
@@ -60,7 +60,7 @@ LANGUAGE sql IMMUTABLE
                 WHEN p_at > '9999-12-30Z' THEN '9999-12-30Z' ELSE p_at END;
 
 -- Returns the reason that awa.closed_steps would give for an ended child, or null.
--- index: both of workflow_steps; finished_jobs primary key; those of awa.gone_jobs
+-- index: both of workflow_steps; finished_jobs primary key; the indexes of awa.gone_jobs
 CREATE OR REPLACE FUNCTION awa.closed_step_of(p_id bigint) RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE

@@ -45,7 +45,7 @@ LANGUAGE sql STABLE
 
 -- Returns the jobs in a range of ids that the filter field `anywhere` may select. Only programs
 -- before schema version 41 call it.
--- index: that of awa.jobs_that_may_mention; each table's index on job_id or workflow_id
+-- index: the indexes of awa.jobs_that_may_mention; each table's index on job_id or workflow_id
 -- bound: the range
 CREATE OR REPLACE FUNCTION awa.jobs_to_search(p_value text, p_from bigint, p_below bigint)
 RETURNS SETOF bigint

@@ -19,7 +19,7 @@ LANGUAGE sql STABLE
 
 -- Locks the jobs that are kept in place of these duplicates, and returns for each duplicate its
 -- kept job and why it must not be cancelled, or null.
--- index: batch_operation_items primary key; those of awa.lock_waiting_set and awa.job_places
+-- index: batch_operation_items primary key; the indexes of awa.lock_waiting_set and awa.job_places
 -- bound: the given jobs
 -- params: the operation; its `per`; the result of awa.lock_waiting in this transaction
 -- The lock keeps others from cancelling or editing a kept job until its duplicates are cancelled. A
@@ -67,7 +67,7 @@ END $$;
 
 -- Cancels the locked jobs that are still duplicates of a job that will run or has run.
 -- moves: available | scheduled | retryable -> cancelled
--- index: those of awa.check_duplicates and awa.apply_changes
+-- index: the indexes of awa.check_duplicates and awa.apply_changes
 -- bound: the given rows
 -- params: as awa.check_duplicates
 -- Returns for each job moved, with the kept job in `before`, or the reason why it was skipped.

@@ -208,8 +208,8 @@ BEGIN
 END $$;
 
 -- Changes the arguments of locked jobs, and their keys with them.
--- moves: those of awa.apply_edits
--- index: those of awa.locked_rows and awa.apply_edits
+-- moves: the moves of awa.apply_edits
+-- index: the indexes of awa.locked_rows and awa.apply_edits
 -- bound: the given rows
 -- params: the result of awa.lock_jobs_set in this transaction; the spec of edit_args
 -- Returns the same as awa.apply_edits. Jobs are skipped as noop, not_editable or workflow_started.
@@ -257,8 +257,8 @@ LANGUAGE sql STABLE
                      THEN 'changed_since' END;
 
 -- Restores the values that locked jobs had before an operation edited them.
--- moves: those of awa.apply_edits
--- index: batch_operation_items primary key; those of awa.locked_rows and awa.apply_edits
+-- moves: the moves of awa.apply_edits
+-- index: batch_operation_items primary key; the indexes of awa.locked_rows and awa.apply_edits
 -- bound: the given rows
 -- params: the operation to undo; the result of awa.lock_jobs_set in this transaction
 -- Returns the same as awa.apply_edits. Jobs are skipped as workflow_started, or as

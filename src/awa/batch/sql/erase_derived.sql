@@ -2,7 +2,7 @@
 -- chord's body, and each task of a canvas has copies of the tasks that follow it.
 
 -- Notes the tasks and groups of jobs that are about to be erased.
--- index: celery_jobs primary key; that of awa.job_places
+-- index: celery_jobs primary key; the indexes of awa.job_places
 -- bound: the given jobs
 CREATE OR REPLACE FUNCTION awa.note_erased_tasks(p_operation uuid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
@@ -33,7 +33,7 @@ $$;
 
 -- Erases the copies of erased tasks in a range of job ids. Returns false if a job was locked.
 -- moves: any state -> gone
--- index: that of awa.job_places; those of awa.erase_jobs
+-- index: the indexes of awa.job_places; the indexes of awa.erase_jobs
 -- bound: the range
 -- A waiting join stays while its chord has other parts, because it has to report the failure.
 CREATE OR REPLACE FUNCTION awa.erase_derived(p_operation uuid, p_from bigint, p_below bigint)

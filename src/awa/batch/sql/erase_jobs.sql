@@ -1,6 +1,7 @@
 -- Deletes jobs in any state, with everything that is stored about them.
 -- moves: any state -> gone
--- index: ready_entries (lane_id, lane_seq); primary keys; those of the functions that it calls
+-- index: ready_entries (lane_id, lane_seq); primary keys; the indexes of the functions that it
+--        calls
 -- bound: the given rows
 -- params: the erasure; the result of awa.lock_jobs_set in this transaction (null positions: not in
 --         a lane); the other jobs of the chunk, and which of them the caller has seen running or
@@ -55,7 +56,7 @@ BEGIN
 END $$;
 
 -- Deletes the arguments of these jobs from the reports of unmatched values.
--- index: that of awa.job_places; unmatched_values primary key
+-- index: the indexes of awa.job_places; unmatched_values primary key
 -- bound: the given jobs, for each argument that has a report
 CREATE OR REPLACE FUNCTION awa.erase_unmatched(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
@@ -78,7 +79,7 @@ BEGIN
 END $$;
 
 -- Removes completed jobs from the lanes and from the totals, and returns them.
--- index: those of awa.drop_completed; activity_totals primary key
+-- index: the indexes of awa.drop_completed; activity_totals primary key
 -- bound: the given rows
 -- A total may be too low until the leader has counted the latest completions.
 CREATE OR REPLACE FUNCTION awa.erase_completed(p_ids bigint[]) RETURNS bigint[]
@@ -143,7 +144,7 @@ BEGIN
 END $$;
 
 -- Returns the given ids that belong to no job. It reads all tables in one snapshot.
--- index: those of awa.lane_states_of; primary keys
+-- index: the indexes of awa.lane_states_of; primary keys
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.gone_jobs(p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE
@@ -160,7 +161,7 @@ END $$;
 
 -- Removes what is still stored about jobs that are gone.
 -- index: each table's index on job_id; owed_follow_ups, which is small, has none
--- bound: the given jobs; that of awa.erase_records
+-- bound: the given jobs; the bound of awa.erase_records
 CREATE OR REPLACE FUNCTION awa.erase_traces(p_operation uuid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -187,7 +188,7 @@ END $$;
 
 -- Overwrites the older copies of jobs that an erasure doesn't list, and removes all traces of jobs
 -- that were already deleted.
--- index: those of awa.lane_states_of and awa.erase_traces
+-- index: the indexes of awa.lane_states_of and awa.erase_traces
 -- bound: the given jobs
 CREATE OR REPLACE FUNCTION awa.erase_leftovers(p_operation uuid, p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$

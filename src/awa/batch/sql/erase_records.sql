@@ -24,7 +24,7 @@ LANGUAGE sql IMMUTABLE AS $$
 $$;
 
 -- Returns the texts and numbers of a filter or a spec that awa.erased_values replaces, without
--- those of a stored list.
+-- the values of a stored list.
 CREATE OR REPLACE FUNCTION awa.erasable_values(p_doc jsonb) RETURNS SETOF text
 LANGUAGE sql STABLE AS $$
     SELECT awa.list_key(v)

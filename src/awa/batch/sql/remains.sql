@@ -53,7 +53,7 @@ END $$;
 
 -- Returns the jobs in a range of ids that have one of the values, and the edits that keep such a
 -- value for an undo.
--- index: that of awa.job_places; each table's index on job_id or workflow_id
+-- index: the indexes of awa.job_places; each table's index on job_id or workflow_id
 -- bound: the range
 CREATE OR REPLACE FUNCTION awa.remains_in_jobs(p_values text[], p_from bigint, p_below bigint)
 RETURNS TABLE (place text, name text)
@@ -144,7 +144,7 @@ $$;
 
 -- Returns the records outside of jobs that have a value of an erasure. A name that has such a value
 -- itself is replaced, because the erasure keeps the names.
--- bound: that of awa.stored_texts; a probe for each value and each list in use
+-- bound: the bound of awa.stored_texts; a probe for each value and each list in use
 CREATE OR REPLACE FUNCTION awa.remains_in_records(p_operation uuid)
 RETURNS TABLE (place text, name text)
 LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit = off AS $$
@@ -172,7 +172,7 @@ $$;
 
 -- Returns the existing jobs that reruns have made of some jobs, also through other copies. It stops
 -- at the copies that an erasure (null: none) has removed, whose own copies are found from there.
--- index: batch_operation_items primary key; that of awa.job_places
+-- index: batch_operation_items primary key; the indexes of awa.job_places
 -- bound: the operations; for each rerun, a probe for each of the jobs and their copies
 CREATE OR REPLACE FUNCTION awa.remaining_copies(p_ids bigint[], p_erasure uuid) RETURNS bigint[]
 LANGUAGE plpgsql STABLE

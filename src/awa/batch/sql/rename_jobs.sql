@@ -17,8 +17,8 @@ BEGIN
 END $$;
 
 -- Gives locked jobs another kind, and the unique keys of that kind.
--- moves: those of awa.apply_edits
--- index: those of awa.locked_rows and awa.apply_edits
+-- moves: the moves of awa.apply_edits
+-- index: the indexes of awa.locked_rows and awa.apply_edits
 -- bound: the given rows
 -- params: the result of awa.lock_jobs_set in this transaction; the new kind
 -- Returns the same as awa.apply_edits. Jobs of that kind are skipped as noop.

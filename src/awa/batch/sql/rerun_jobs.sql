@@ -20,7 +20,7 @@ BEGIN
 END $$;
 
 -- Returns the values for a copy of each given completed or failed job, by id. It is inlined.
--- index: those of awa.lane_states_of; finished_jobs and queue_meta primary keys
+-- index: the indexes of awa.lane_states_of; finished_jobs and queue_meta primary keys
 -- params: as awa.rerun_jobs, and the time
 CREATE OR REPLACE FUNCTION awa.planned_copies(
     p_ids bigint[], p_queue text, p_priority int, p_spread_s float8, p_done bigint, p_total bigint,
@@ -94,7 +94,7 @@ END;
 -- Enqueues a copy of each of these jobs that has completed or failed. The caller has locked the
 -- failed jobs. Completed jobs don't change, so they need no lock.
 -- moves: nothing -> available | scheduled
--- index: those of awa.lane_states_of; finished_jobs and unique_keys primary keys
+-- index: the indexes of awa.lane_states_of; finished_jobs and unique_keys primary keys
 -- bound: the given rows
 -- params: job ids in ascending order; the queue and priority of the copies (null: as the job); the
 --         seconds over which awa.spread distributes them from p_start on (null: now), and its other

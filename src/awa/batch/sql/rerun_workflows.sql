@@ -13,14 +13,14 @@ END;
 
 -- As awa.rerun_jobs, and gives each copy the journal of its workflow up to a step. Also returns the
 -- refusals of awa.cut_journal.
--- index: those of awa.rerun_jobs and awa.cut_journal; workflow_values and workflow_signals primary
---        keys
+-- index: the indexes of awa.rerun_jobs and awa.cut_journal; workflow_values and workflow_signals
+--        primary keys
 -- bound: the journals of the given jobs
--- One statement, whose snapshot is older than that of awa.rerun_jobs: if that still finds a job,
--- retention hadn't begun to delete its journal. The jobs of inherited on_cancel are withdrawn. The
--- failures of inherited children become values, through which an erasure finds them. A failed
--- workflow hasn't enqueued the follow-ups of its steps, so its copy does. The copy of a copy gets an
--- entry for each earlier original, whose job ID its kept calls may have.
+-- One statement, whose snapshot is older than the snapshot of awa.rerun_jobs: if that still finds a
+-- job, retention hadn't begun to delete its journal. The jobs of inherited on_cancel are withdrawn.
+-- The failures of inherited children become values, through which an erasure finds them. A failed
+-- workflow hasn't enqueued the follow-ups of its steps, so its copy does. The copy of a copy gets
+-- an entry for each earlier original, whose job ID its kept calls may have.
 CREATE OR REPLACE FUNCTION awa.rerun_workflows(
     p_ids bigint[], p_step text, p_queue text, p_priority int, p_spread_s float8, p_done bigint,
     p_total bigint, p_start timestamptz) RETURNS SETOF awa.change_result

@@ -1,6 +1,6 @@
 -- Gives locked jobs that have a concurrency key another limit, or removes their key.
--- moves: those of awa.apply_edits
--- index: those of awa.locked_rows and awa.apply_edits
+-- moves: the moves of awa.apply_edits
+-- index: the indexes of awa.locked_rows and awa.apply_edits
 -- bound: the given rows
 -- params: the result of awa.lock_waiting in this transaction; the limit (null: no key)
 -- Returns the same as awa.apply_edits. Jobs without a key or with this limit are skipped as noop.

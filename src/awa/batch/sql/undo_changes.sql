@@ -1,7 +1,7 @@
 -- Restores the values that locked jobs had before an operation changed them. Jobs that have changed
 -- since then are skipped.
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
--- index: batch_operation_items primary key, then those of awa.relocate, awa.restore_jobs and
+-- index: batch_operation_items primary key, then the indexes of awa.relocate, awa.restore_jobs and
 --        awa.amend_jobs
 -- bound: the given rows, and one call of awa.relocate or awa.amend_jobs for each distinct value of
 --        `before`
@@ -240,7 +240,7 @@ LANGUAGE sql IMMUTABLE
 
 -- Returns true if a job has the position that an item recorded. A job that was left deferred must
 -- not have run or been deferred again.
--- params: the item's position, attempt and time; then those of the job
+-- params: the item's position, attempt and time; then the same values of the job
 CREATE OR REPLACE FUNCTION awa.is_same_place(
     p_seq bigint, p_attempt smallint, p_at timestamptz,
     p_now_seq bigint, p_now_attempt smallint, p_deferred_at timestamptz) RETURNS boolean
@@ -289,7 +289,7 @@ END;
 
 -- Returns one row: why a job that hasn't ended can't be restored, or null if it can. An undo and
 -- its preview both use it.
--- index: those of awa.earlier_places, only for jobs that seem to have changed
+-- index: the indexes of awa.earlier_places, only for jobs that seem to have changed
 -- params: the operation; the values of its item, with the queue and priority of the item's lane;
 --         then the job's current values
 -- Returns a table, because PostgreSQL doesn't inline a scalar function with a subquery.

@@ -40,10 +40,10 @@ SELECT id FROM submitted
 -- name: confirm_jobs
 -- Stores the matching jobs within a preview's bound as the confirmed jobs of a pending operation.
 -- Returns their counts as selecting/preview_counts does, and how many of them have run since.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: reads {jobs}, and writes a row for each block of ids
 -- params: operation; last_id, last_at and counted_at (null: no bound); needs_failure (whether only
---         jobs that have failed can match); those of the filter and of the kind
+--         jobs that have failed can match); the parameters of the filter and of the kind
 WITH parts AS MATERIALIZED (
     SELECT (j.id > %(last_id)s::bigint AND r.has_run IS NOT TRUE
             OR {since} > %(last_at)s::timestamptz
@@ -113,9 +113,9 @@ UPDATE awa.batch_operations SET previewed = %(jobs)s, previewed_at = %(at)s WHER
 
 -- name: announce_skips
 -- Stores the matching jobs to which a case applies, unless they have an earlier reason.
--- index: that of {jobs}; announced_skips and unique_keys primary keys
+-- index: the indexes of {jobs}; announced_skips and unique_keys primary keys
 -- bound: the matching jobs
--- params: operation, skip (the reason), and those of the filter and of the kind
+-- params: operation, skip (the reason), and the parameters of the filter and of the kind
 WITH judged AS MATERIALIZED (
     SELECT j.id, {condition} AS is_skipped, nullif(n.queue, j.queue) AS new_queue,
            CASE WHEN %(skip)s::text = 'unique_conflict' THEN awa.wanted_key(
@@ -142,9 +142,9 @@ SELECT count(*) AS jobs FROM stored
 
 -- name: announce_unrestorable
 -- Stores the jobs that an undo can't restore now, but perhaps could later.
--- index: that of {jobs}, and of awa.running_jobs
+-- index: the indexes of {jobs}, and of awa.running_jobs
 -- bound: the changed jobs
--- params: operation, and those of {jobs}
+-- params: operation, and the parameters of {jobs}
 WITH stored AS (
     INSERT INTO awa.announced_skips (operation_id, job_id, reason)
     SELECT %(operation)s, j.id, CASE j.why WHEN 'not_waiting' THEN 'claimed' ELSE j.why END

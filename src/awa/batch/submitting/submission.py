@@ -214,8 +214,8 @@ async def _confirm_jobs(
     if subject.op_kind != UNDO:
         fragments = {"has_run": run.statement("submitting/has_run")}
         return await store(jobs, conn, "submitting/confirm_jobs", fragments)
-    # No job can join the items of an ended operation, so only those of a search are stored. That
-    # includes the jobs that can't be restored, which the undo reports as skipped.
+    # No job can join the items of an ended operation, so only the items of a search are stored.
+    # That includes the jobs that can't be restored, which the undo reports as skipped.
     if jobs.among is not None:
         all_jobs = replace(jobs, where=sql.SQL("true"))
         await store(all_jobs, conn, "submitting/confirm_jobs", {"has_run": sql.SQL("false")})

@@ -61,7 +61,7 @@ _KEY_NAMESPACE: Final = UUID("6f1d0c0e-53c1-4b5e-9a57-7d0a3f1b2c46")
 async def submit(
     target: Target, op_kind: str, filter: Any, spec: Any, **options: Unpack[Options]
 ) -> Operation:
-    """Submit an operation to the reachable databases, or to those of its plan, and return it.
+    """Submit an operation to the reachable databases, or to its plan's databases, and return it.
 
     Repeating a request with the same `idempotency_key` returns the existing operation.
 

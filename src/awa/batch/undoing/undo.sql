@@ -1,9 +1,9 @@
 -- name: undo_counts
 -- Counts the jobs that can be undone, in total and by queue, kind, state and priority, and the
 -- others by reason.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the changed jobs, and the backlog if there are many
--- params: those of {jobs}
+-- params: the parameters of {jobs}
 WITH j AS MATERIALIZED (SELECT j.queue, j.kind, j.state, j.priority, j.why FROM {jobs} j)
 SELECT CASE WHEN grouping(j.queue) = 0 THEN 'queue' WHEN grouping(j.kind) = 0 THEN 'kind'
             WHEN grouping(j.state) = 0 THEN 'state' WHEN grouping(j.priority) = 0 THEN 'priority'
@@ -27,9 +27,9 @@ CASE WHEN j.state IN ('failed', 'cancelled')
 
 -- name: undo_gone
 -- Returns why changed jobs no longer wait: running, ended or deleted.
--- index: that of {jobs} and of awa.explain_not_waiting
+-- index: the indexes of {jobs} and of awa.explain_not_waiting
 -- bound: looked_max jobs; the caller sets a short statement timeout
--- params: looked_max, and those of {jobs}
+-- params: looked_max, and the parameters of {jobs}
 SELECT e.reason, count(*) AS jobs
   FROM (SELECT ARRAY(SELECT j.id FROM {jobs} j WHERE j.why = 'not_waiting'
                       LIMIT %(looked_max)s) AS ids) k
@@ -40,9 +40,9 @@ SELECT e.reason, count(*) AS jobs
 
 -- name: undo_sample
 -- Returns the first jobs that can be undone, with their old values.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the changed jobs, and the backlog if there are many; returns `limit` rows
--- params: limit, and those of {jobs}
+-- params: limit, and the parameters of {jobs}
 SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS args,
        awa.shown_before(k.before) AS before
   FROM (SELECT * FROM {jobs} j WHERE j.why IS NULL ORDER BY j.id LIMIT %(limit)s) k
@@ -82,9 +82,9 @@ SELECT r.id, a.changes_jobs
 
 -- name: matching
 -- Returns the ids of the matching jobs that an operation changed and no undo has restored.
--- index: those of {items} and {jobs}
+-- index: the indexes of {items} and {jobs}
 -- bound: the changed jobs, and all stored jobs if there are many
--- params: those of {items} and of the filter
+-- params: the parameters of {items} and of the filter
 SELECT coalesce(range_agg(int8range(j.id, j.id + 1)), int8multirange())::text AS ids
   FROM {jobs} j
  WHERE {is_changed} AND {filter}
@@ -113,9 +113,9 @@ SELECT i.job_id FROM awa.batch_operation_items i
 
 -- name: same_effect
 -- Returns the ordinary operations that would do to some of the jobs what their undo does.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- bound: the changed jobs, and the backlog if there are many
--- params: limit, and those of {jobs}
+-- params: limit, and the parameters of {jobs}
 SELECT e.op_kind, e.spec, range_agg(int8range(j.id, j.id + 1))::text AS ids
   FROM {jobs} j
  CROSS JOIN LATERAL (

@@ -27,7 +27,7 @@ SELECT o.*, awa.fleet_name() AS database, f.databases, f.left_out, b.event_id, e
 
 -- name: begin_notice
 -- Records an attempt to send the oldest notice that is due, and returns its operation. In a fleet,
--- it also returns the name of this database and those of the other parts.
+-- it also returns the name of this database and the names of the other parts.
 -- index: batch_operations (finalized_at), operation_notices primary key
 -- params: age_max_s, retry_s (the wait after the first attempt; it doubles each time)
 WITH started AS (

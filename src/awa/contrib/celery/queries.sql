@@ -35,7 +35,7 @@ UNION ALL
 
 -- name: probes
 -- Returns the positions of the attempts whose failure a breaker would spare.
--- index: those of awa.breakers_of, rule_values primary key
+-- index: the indexes of awa.breakers_of, rule_values primary key
 -- params: lanes, seqs
 SELECT b.lane_seq FROM awa.breakers_of(%(lanes)b::int[], %(seqs)b::bigint[]) b
   JOIN awa.rules r ON r.id = b.rule_id
@@ -52,7 +52,7 @@ SELECT started_by::text, started_attempt FROM awa.celery_jobs WHERE job_id = %(j
 
 -- name: begin_hooks
 -- Records what a task reports before its hooks. Returns no row if its attempt has ended.
--- index: those of awa.running_attempts, celery_jobs primary key
+-- index: the indexes of awa.running_attempts, celery_jobs primary key
 -- params: job_id, position, task_id, state, retry
 INSERT INTO awa.celery_jobs (job_id, task_id, reported, retry)
 SELECT a.job_id, %(task_id)s, %(state)s, %(retry)s::text::json
@@ -257,8 +257,8 @@ UPDATE awa.celery_workers SET totals = %(totals)s::text::json WHERE runtime_id =
 
 
 -- name: workers
--- Returns the workers that respond. Those of an older release have no row in celery_workers, and a
--- new one has none for a moment.
+-- Returns the workers that respond. Workers of an older release have no row in celery_workers, and
+-- a new one has none for a moment.
 -- bound: the live runtimes
 -- params: stale_s
 SELECT r.id, coalesce(w.name, 'celery@' || r.host), r.pid,
@@ -295,7 +295,7 @@ SELECT NULL::uuid, j.id, j.kind, j.queue, j.args::text, j.metadata::text, j.atte
 
 -- name: due_tasks
 -- Returns the due tasks in a range of positions. The newest is at 0, and the oldest at -1.
--- index: those of awa.find_job
+-- index: the indexes of awa.find_job
 -- bound: the due jobs of the queue
 -- params: queue, start, end, limit
 WITH due AS (
@@ -322,7 +322,7 @@ SELECT DISTINCT l.queue FROM awa.lanes l ORDER BY 1 LIMIT %(limit)s
 
 -- name: queue_length
 -- Returns how many jobs of a queue are due, and how many workers serve it.
--- index: those of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
+-- index: the indexes of awa.lane_backlog_of; deferred_jobs (queue, job_id) of parked jobs
 -- bound: the due jobs of the queue
 -- params: queue
 SELECT (SELECT count(*) FROM awa.lane_backlog_of(ARRAY[%(queue)s::text], NULL))

@@ -87,7 +87,7 @@ class DjangoTasks(Tasks):
         connections.close_all()
 
     def published(self) -> list[Task[Any]]:
-        """Return the client's tasks, and those of its backends that have been imported."""
+        """Return the client's tasks, and the tasks of its backends that have been imported."""
         kinds = {task.kind for task in self}
         return [*self, *(calls.published(self._backends, kinds) if self._backends else ())]
 

@@ -265,7 +265,7 @@ def _lost_setting(original: object, read: object, place: str) -> Iterator[Change
 def losses(original: Any, converted: Any, place: str = "") -> Iterator[Change]:
     """Yield what is lost when a value is converted to its annotated type.
 
-    The conversion itself, such as that of "7" to 7, is what the annotation asks for.
+    The conversion itself, such as from "7" to 7, is what the annotation asks for.
     """
     if original is converted:
         return

@@ -249,7 +249,7 @@ class Signature:
 
     @cached_property
     def stored_names(self) -> frozenset[str]:
-        """The names that the arguments of a job may have, including those of aliases."""
+        """The names that the arguments of a job may have, including the names of aliases."""
         notes = (n for hint in self._hints.values() for n in getattr(hint, "__metadata__", ()))
         aliases = filter(None, (getattr(note, "serialization_alias", None) for note in notes))
         return frozenset([*self._fields, *aliases])

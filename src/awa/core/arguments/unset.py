@@ -231,7 +231,7 @@ def read_without(
     write: Callable[[A], bytes],
     forbidden: Container[str] = (),
 ) -> A:
-    """Read JSON without those of the keys whose defaults have the stored value.
+    """Read JSON without the keys whose defaults have the stored value.
 
     The others were computed, such as a new id, or edited, or a deploy has changed their default.
     A `forbidden` key that `write` leaves out is never read, because its value may vary.

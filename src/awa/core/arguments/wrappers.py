@@ -109,7 +109,7 @@ def _stand_in(signature: Signature) -> Callable[..., None]:
 
 def _add_wrapper(wrappers: Wrapping, layer: Any) -> None:
     wrapper = layer if type(layer) is FunctionType else _call_method(layer)
-    if wrapper is None:  # written in C, like that of `functools.cache`
+    if wrapper is None:  # written in C, like the wrapper of `functools.cache`
         wrappers.sees_shape = True
         return
     outer, inner = signature_of(wrapper, follow_wrapped=False), wrappers.signature

@@ -32,7 +32,7 @@ _BLOCKING: Final = {
 
 
 def is_format_1(applied: Mapping[str, str], storage: Storage) -> bool:
-    """Return whether these migrations, with their checksums, are those of format 1.
+    """Return whether these migrations, with their checksums, belong to format 1.
 
     Raises SchemaNotMigrated for a variant that was never released.
     """

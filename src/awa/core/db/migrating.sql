@@ -118,7 +118,7 @@ SELECT EXISTS (SELECT FROM awa.schema_migrations m
 
 -- name: next_index_step
 -- Returns the command that brings an index closer to being valid, or null if it is. A partitioned
--- table gets an empty index, which becomes valid when those of all partitions are attached.
+-- table gets an empty index, which becomes valid when the indexes of all partitions are attached.
 -- params: kind (INDEX or UNIQUE INDEX), name, table, definition (what follows the table)
 SELECT CASE
            WHEN own.indisvalid THEN NULL

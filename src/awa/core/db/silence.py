@@ -1,4 +1,4 @@
-"""Find connections that stay open but no longer deliver anything, such as those of a hung proxy.
+"""Find connections that stay open but no longer deliver anything, for example behind a hung proxy.
 
 The proxy still acknowledges TCP keepalives. A time limit would also end statements that are only
 slow, and leave them running on the server. So a new connection asks the server about them. The

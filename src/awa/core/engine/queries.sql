@@ -15,7 +15,7 @@ SELECT set_config('statement_timeout', %(statement_ms)s::text, true),
 
 -- name: lock_holders
 -- Returns the sessions of other programs that hold advisory locks of Awa.
--- bound: that of awa.foreign_locks; returns five
+-- bound: the bound of awa.foreign_locks; returns five
 SELECT f.pid, a.usename AS role, a.application_name AS application,
        array_agg(DISTINCT f.class) AS classes,
        coalesce('SELECT pg_terminate_backend(' || f.pid::text || ')',
@@ -88,8 +88,8 @@ SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.
 -- bound: max_jobs
 -- params: queue, max_jobs, runtime_id, deadline_s (null: none)
 -- args stays text, because the handler's own decoder parses it. Times are seconds since 1970. The
--- claim doesn't wait for the disk: after a crash it is repeated, like that of a dead worker. It
--- must be a transaction of its own. The setting is in an argument, which saves planning a join.
+-- claim doesn't wait for the disk: after a crash it is repeated, like the claim of a dead worker.
+-- It must be a transaction of its own. The setting is in an argument, which saves planning a join.
 SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, attempt,
        max_attempts, tags, metadata,
        errors, date_part('epoch', run_at), date_part('epoch', created_at),

@@ -36,7 +36,8 @@ async def routed(
 ) -> Route | None:
     """Return the route of a key, if this database with Citus is a coordinator that is set up.
 
-    `names` are those of the fleet's databases. Raises Conflict if the setup doesn't match `table`.
+    `names` are the names of the fleet's databases. Raises Conflict if the setup doesn't match
+    `table`.
     """
     (route,) = await run.rows(conn, "fleet/citus_route")
     if route["groupid"] != 0 or not route["key_type"]:

@@ -14,7 +14,7 @@ SELECT g.groupid,
 
 
 -- name: citus_colocation
--- Returns the colocation group by which the coordinator passes on jobs, and that of a table.
+-- Returns the colocation group by which the coordinator passes on jobs, and the group of a table.
 -- params: table
 SELECT (SELECT max(o.colocationid) FROM pg_catalog.pg_dist_object o
          WHERE o.classid = 'pg_catalog.pg_proc'::regclass

@@ -75,7 +75,7 @@ class Gathered(Generic[T]):
         return is_fleet(self.results)
 
     def merged(self, merge: Callable[[Gathered[T]], Any]) -> T:
-        """Return the result of a single database as it is, and `merge` those of a fleet."""
+        """Return the result of a single database as it is, and `merge` the results of a fleet."""
         return cast("T", merge(self)) if self.is_fleet else self.results[SOLE]
 
     def ignoring(self, ignore: Errors) -> Gathered[T]:

@@ -61,7 +61,7 @@ async def identity(conn: Connection) -> Row:
 
 
 async def members(conn: Connection) -> dict[int, str]:
-    """Return the names by node number, including those of databases that have left the fleet."""
+    """Return the names by node number, including databases that have left the fleet."""
     return {row["node"]: row["name"] for row in await run.rows(conn, "awa.fleet_names")}
 
 
@@ -234,7 +234,7 @@ def duplicate(numbers: Numbers) -> Conflict | None:
 
 
 def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
-    """Describe why jobs may get the wrong database or id. `names` are those of the whole fleet."""
+    """Describe why jobs may get the wrong database or id. `names` covers the whole fleet."""
     numbers = {name: identity["node"] for name, identity in identities.items()}
     problems = [
         f"The database {name} hasn't joined the fleet, so its job ids aren't unique. "

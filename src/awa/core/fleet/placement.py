@@ -203,7 +203,7 @@ class Placement:
         return bool(self._nodes)
 
     def _own_probes(self) -> dict[str, asyncio.Task[Gathered[None]]]:
-        """Return the probes of the running event loop, and forget those of closed ones."""
+        """Return the probes of the running event loop, and forget the probes of closed ones."""
         for loop in list(self._probes):
             if loop.is_closed():
                 self._probes.pop(loop, None)

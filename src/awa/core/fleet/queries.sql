@@ -30,8 +30,8 @@ SELECT EXISTS (SELECT FROM pg_catalog.pg_dist_partition) AS found
 
 
 -- name: citus_shards
--- Returns the key's shard and its node: that of the given table, otherwise that of the schema with
--- the key's name, otherwise one for each group of co-located tables.
+-- Returns the key's shard and its node: the shard of the given table, otherwise the shard of the
+-- schema with the key's name, otherwise one for each group of co-located tables.
 -- params: key, table (null: any)
 -- The view citus_shards would connect to every node to measure the shards.
 WITH of_schema AS (

@@ -30,7 +30,7 @@ _HEAD_BYTES: Final = 6
 _UNDECODED: Final = re.compile(r"[\udc80-\udcff]")
 _GZIP: Final = b"\x1f\x8b"
 _ZIP: Final = b"PK\x03\x04"
-# The mark of UTF-32-LE starts with that of UTF-16-LE.
+# The mark of UTF-32-LE starts with the mark of UTF-16-LE.
 _MARKED: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be", "utf-8")
 _OTHER_FORMATS: Final = {
     _ZIP: "a zip archive or a spreadsheet",

@@ -78,7 +78,7 @@ def _is_primitive(task: object) -> bool:
 
 
 def primitive_of(coroutine: Any, future: object) -> Hashable | None:
-    """Return the line in which a coroutine waits for other branches: that of a lock, a semaphore,
+    """Return the line in which a coroutine waits for other branches: at a lock, a semaphore,
     an event, a condition, a queue or a bare future. Each line is woken in order.
 
     Returns None for a wait that time or I/O ends.

@@ -145,7 +145,7 @@ def _parts(value: Any, home: str) -> Iterable[object]:
 
 
 def _named_by(function: FunctionType) -> Iterator[object]:
-    """Yield the globals that a function names, also those of the modules that it names."""
+    """Yield the globals that a function names, also the globals of the modules that it names."""
     names = _names_in(function.__code__)
     scopes, seen = [function.__globals__, sys.modules], set()
     for scope in scopes:

@@ -226,7 +226,8 @@ class JobFilter(BaseModel):
         args_contains: The arguments contain this JSON, such as `{"customer": "acme"}`.
         args_match: The arguments satisfy this SQL/JSON path predicate, such as `$.amount > 100`.
         args_in: An argument has one of these values: `{"path": "order.id", "values": [7, 8]}`.
-        near_matches: Whether to "accept" or "ignore" values that almost match those of `args_in`.
+        near_matches: Whether to "accept" or "ignore" values that almost match the values of
+            `args_in`.
         large_args: With "include", conditions on arguments also check arguments above 1 MiB (256
             KiB compressed). By default, those jobs are left out.
         anywhere: This value occurs as a whole word in an argument, result or error, ignoring case.

@@ -8,9 +8,9 @@ SELECT ARRAY(SELECT v.value FROM awa.list_values v WHERE v.list = %(name)s
 
 -- name: listed_keys
 -- Returns the keys of the matching jobs, each with one of its jobs.
--- index: that of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the ids of the filter
--- params: those of the filter. {key} is the text that the list is compared with.
+-- params: the parameters of the filter. {key} is the text that the list is compared with.
 SELECT {key} AS value, max(j.id) AS job_id FROM awa.job_places j WHERE {filter} GROUP BY 1
 
 

@@ -1,7 +1,7 @@
 -- name: operations
 -- Returns the first operations that a whole or short id can mean. `is_purged` and `is_active` also
 -- cover their continuations.
--- index: those of awa.operation_chain
+-- index: the indexes of awa.operation_chain
 -- bound: ten operations
 -- params: name
 SELECT n.id::text AS id, chain IS NULL AS is_purged,

@@ -1,9 +1,9 @@
 -- name: count_backlog
 -- Counts matching available jobs, among looked_max of them.
--- index: those of awa.lane_backlog_of and awa.parked_backlog_of
+-- index: the indexes of awa.lane_backlog_of and awa.parked_backlog_of
 -- bound: looked_max rows in lanes, and as many parked ones
--- params: looked_max, lane_queues and lane_priority (null: all), and those of the filter. {rows} is
---         the part of the filter that depends only on the job's row, with the alias j.
+-- params: looked_max, lane_queues and lane_priority (null: all), and the parameters of the filter.
+--         {rows} is the part of the filter that depends only on the job's row, with the alias j.
 -- Narrow rows, and a count for each place, save a third of the time.
 SELECT sum(k.jobs)::bigint AS jobs, sum(k.looked)::bigint AS looked
   FROM (SELECT count(*) FILTER (WHERE b.hit) AS jobs, count(*) AS looked
@@ -42,9 +42,9 @@ SELECT count(*) FILTER (WHERE k.hit = 'failed') AS failed,
 
 -- name: count_ids
 -- Counts matching jobs by state, among those selected by id.
--- index: that of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: the ids given
--- params: those of the filter, {predicate} over alias j
+-- params: the parameters of the filter, {predicate} over alias j
 SELECT j.state, count(*) AS jobs FROM awa.job_places j WHERE {predicate} GROUP BY j.state
 
 
@@ -73,9 +73,10 @@ SELECT t.name, greatest(sum(t.jobs), 0)::bigint AS jobs  -- see awa.erase_comple
 
 -- name: list_jobs
 -- Returns a page of jobs, newest first, from the places that can hold them.
--- index: those of the places
+-- index: the indexes of the places
 -- bound: max_rows
--- params: max_rows and those of the places; {places} are pages of query/places, joined by UNION ALL
+-- params: max_rows and the parameters of the places; {places} are pages of query/places, joined by
+--         UNION ALL
 -- Reads a page of each place, then merges them. A filter by state leaves out places,
 -- so that a search for failed jobs doesn't read millions of completed ones.
 SELECT {columns}
@@ -109,8 +110,8 @@ r.job_id AS id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt, r.
 -- index: lane_claims (lane_id, claim_no), ready_entries (lane_id, lane_seq)
 -- bound: one probe per lane, and the jobs claimed at later positions because they were moved or
 --        retried
--- params: those of the filter. {places} is the part that depends only on the lane, with the alias
---         j.
+-- params: the parameters of the filter. {places} is the part that depends only on the lane, with
+--         the alias j.
 -- A job's position is at least its id, because it gets a higher one whenever it moves or is
 -- retried. So few jobs with ids above the highest passed position were claimed.
 WITH lane_cursors AS MATERIALIZED (
@@ -165,14 +166,15 @@ SELECT max(p.newest) AS newest, max(p.least) AS least
 -- name: page_down_to_waiting
 -- Returns the newest matching jobs, down to the oldest waiting one. Starts from the waiting jobs
 -- instead of walking through ids.
--- index: those of awa.lane_backlog_of and awa.lane_passed; ready_entries (lane_id, lane_seq), and
---         those of the places
+-- index: the indexes of awa.lane_backlog_of and awa.lane_passed; ready_entries (lane_id, lane_seq),
+--        and
+--         the indexes of the places
 -- bound: reads up to jobs + 1 waiting jobs and passed_max + 1 claimed ones. If there are more,
 --        there is no page, and `to_id` is null.
 -- params: before_id, max_rows, jobs, passed_max, lane_queues and lane_priority (null: all lanes),
---         and those of the filter, for the alias j: {predicate} is the whole filter, {places} the
---         part that depends only on the lane, and {raw} the part that depends only on the job's row
---         in the lane.
+--         and the parameters of the filter, for the alias j: {predicate} is the whole filter,
+--         {places} the part that depends only on the lane, and {raw} the part that depends only on
+--         the job's row in the lane.
 -- Each row has `to_id`, the lowest id that the search has covered, and `waiting`, the
 -- number of matching jobs in lanes. One row with a null id if none matches. Useful where operations
 -- moved jobs often, so that each id has many rows. Claimed jobs are before their lane's cursor, and
@@ -244,7 +246,7 @@ SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
 -- awa.deferred_places or awa.finished_places. {predicate} is a compiled filter for the alias j.
 -- index: ready_entries (job_id), or the primary key of deferred_jobs or finished_jobs, backwards
 -- bound: max_rows, and what the filter leaves out between them
--- params: before_id, from_id (the least), max_rows, and those of the filter
+-- params: before_id, from_id (the least), max_rows, and the parameters of the filter
 (SELECT j.* FROM {place} j
   WHERE j.id < %(before_id)s::bigint AND j.id >= %(from_id)s::bigint AND {predicate}
   ORDER BY j.id DESC LIMIT %(max_rows)s)
@@ -254,7 +256,7 @@ SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
 -- As query/places, for some ids. {predicate} is a compiled filter for the alias j.
 -- index: ready_entries (job_id), or the primary key of deferred_jobs or finished_jobs
 -- bound: the ids given
--- params: suspects, and those of the filter
+-- params: suspects, and the parameters of the filter
 (SELECT j.* FROM {place} j WHERE j.id = ANY (%(suspects)b::bigint[]) AND {predicate} OFFSET 0)
 
 
@@ -262,7 +264,7 @@ SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
 -- Matching running jobs. {predicate} is a compiled filter for the alias j.
 -- index: as awa.open_attempts, then ready_entries (job_id)
 -- bound: the open attempts of all workers
--- params: before_id, max_rows, and those of the filter
+-- params: before_id, max_rows, and the parameters of the filter
 (SELECT j.* FROM awa.lane_places j
   WHERE j.id = ANY (ARRAY(
             SELECT r.job_id
@@ -279,12 +281,12 @@ SELECT d.to_id, (SELECT f.waiting FROM page_ids f) AS waiting, {columns}
 -- name: waiting_page
 -- Returns the newest matching available jobs by reading all of them, the number read (`looked`),
 -- and the number that match (`waiting`).
--- index: that of awa.available_backlog_of; the page's rows by ready_entries (job_id) and
+-- index: the indexes of awa.available_backlog_of; the page's rows by ready_entries (job_id) and
 --         deferred_jobs primary key
 -- bound: reads up to jobs + 1 rows. If `looked` is greater than jobs, some were not read, and the
 --        page must not be used.
--- params: before_id, max_rows, jobs, lane_queues and lane_priority (null: all lanes), and those of
---         the filter: {predicate} over alias j
+-- params: before_id, max_rows, jobs, lane_queues and lane_priority (null: all lanes), and the
+--         parameters of the filter: {predicate} over alias j
 WITH waiting_jobs AS MATERIALIZED (
     SELECT count(*) AS looked, coalesce(array_agg(j.id) FILTER (WHERE j.hit), '{{}}') AS ids
       FROM (SELECT j.id, {predicate} AS hit

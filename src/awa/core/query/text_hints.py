@@ -17,7 +17,7 @@ PATTERN_MAX_CHARS: Final = 100
 
 _ESCAPED: Final = r'\x00-\x1f"\\/%'
 # `anywhere` reads %40 as @, and \n as a space. The lower case of these letters depends on the
-# locale or on their neighbours, or is also that of a letter outside of ASCII.
+# locale or on their neighbours, or is shared with a letter outside of ASCII.
 _LOOSELY_READ: Final = r" @IiKk\u03a3\u03c2\u03c3\u0307"
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 _ANY_ESCAPE: Final = r"\\u"

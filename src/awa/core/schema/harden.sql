@@ -1,5 +1,5 @@
--- Runs after all functions and views, so that its rules also hold for those of later versions. See
--- docs/internals/deployment.md#database-roles.
+-- Runs after all functions and views, so that its rules also hold for the functions and views of
+-- later versions. See docs/internals/deployment.md#database-roles.
 
 -- Gives a role the rights of a producer, viewer, operator or runtime, and takes all its other
 -- rights in the schema away. `awa migrate` repeats this for new objects.

@@ -78,7 +78,7 @@ class Debouncing:
 
     @property
     def concurrency(self) -> Concurrency:
-        """The concurrency key, from which the database derives that of an edited job."""
+        """The concurrency key, from which the database derives the key of an edited job."""
         if not isinstance(self.key, str):
             return Concurrency(self.key)
         return Concurrency(f"debounce:{self.kind}:{self.key}")

@@ -182,7 +182,7 @@ class Gauge:
             self._readings.setdefault(_database(), {})[values] = value, monotonic()
 
     def set_combined(self, value: float, combine: Callable[[Iterable[float]], float]) -> None:
-        """Set the value. In a fleet, combine it with those of the other databases."""
+        """Set the value. In a fleet, combine it with the values of the other databases."""
         if member := MEMBER_GAUGES.get(None):
             database, gauges = member
             values = gauges.setdefault(self.name, {})

@@ -145,7 +145,7 @@ END $$;
 -- Enqueues the job of a schedule. The job's metadata contains the name of the schedule and the tick
 -- (null: triggered by hand). Returns the id and outcome, as awa.enqueue_many does.
 -- moves: nothing -> available
--- index: those of awa.enqueue_many
+-- index: the indexes of awa.enqueue_many
 CREATE OR REPLACE FUNCTION awa.enqueue_scheduled(
     p_schedule awa.cron_jobs, p_tick timestamptz, OUT job_id bigint, OUT outcome text)
 LANGUAGE plpgsql VOLATILE AS $$

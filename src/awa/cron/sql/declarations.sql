@@ -129,7 +129,7 @@ END $$;
 
 -- Deletes a dynamic schedule, or a retired one with its declarations. Returns whether it did.
 -- index: cron_jobs and cron_declarations primary keys
--- params: name; actor and reason (null: those of the transaction)
+-- params: name; actor and reason (null: the settings of the transaction)
 CREATE OR REPLACE FUNCTION awa.remove_schedule(p_name text, p_actor text, p_reason text)
 RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$

@@ -155,8 +155,8 @@ DROP FUNCTION IF EXISTS awa.change_schedules(text, text, text, text, text, text,
 -- number. If they don't have the checksum of their preview, it changes none and returns null.
 -- index: seq scan of cron_jobs
 -- bound: the selected schedules; waits up to 10 s for each one that a transaction is changing
--- params: those of awa.schedule_outcome; to resume, a JSON object with the next tick of each
---         awa.times_key; actor and reason (null: those of the transaction)
+-- params: the parameters of awa.schedule_outcome; to resume, a JSON object with the next tick of
+--         each awa.times_key; actor and reason (null: the settings of the transaction)
 -- The leader skips the locked schedules until the commit, and runs the others meanwhile.
 CREATE OR REPLACE FUNCTION awa.change_schedules(
     p_action text, p_kind text, p_search text, p_to_kind text, p_to_queue text, p_nexts text,

@@ -24,9 +24,9 @@ END $$;
 
 -- As awa.retry_dead_letters, for jobs that the caller has locked.
 -- moves: failed -> available | scheduled
--- index: dlq_entries primary key; those of awa.locked_jobs and awa.revive_jobs
+-- index: dlq_entries primary key; the indexes of awa.locked_jobs and awa.revive_jobs
 -- bound: the given rows
--- params: also those of awa.spread, which distributes the jobs from p_run_at on
+-- params: also the parameters of awa.spread, which distributes the jobs from p_run_at on
 -- Returns the same as awa.revive_jobs, or filter_drift for jobs that aren't dead letters.
 CREATE OR REPLACE FUNCTION awa.retry_letters(
     p_ids bigint[], p_queue text, p_priority int, p_run_at timestamptz,
@@ -68,7 +68,7 @@ END $$;
 
 -- Makes locked failed jobs dead letters.
 -- moves: failed -> failed
--- index: dlq_entries primary key; those of awa.locked_jobs and awa.apply_changes
+-- index: dlq_entries primary key; the indexes of awa.locked_jobs and awa.apply_changes
 -- bound: the given rows
 -- Returns moved, or filter_drift for jobs that are dead letters or in another state.
 CREATE OR REPLACE FUNCTION awa.make_letters(p_ids bigint[], p_reason text)

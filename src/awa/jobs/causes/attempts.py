@@ -155,7 +155,7 @@ def attempts_of(
 ) -> Iterator[Attempt]:
     """Yield the attempts that were drawn from a database, without their hidden values.
 
-    Findings name only the traits of failures, so `secrets` are those of the failed jobs.
+    Findings name only the traits of failures, so `secrets` are the secrets of the failed jobs.
     """
     mask = _CachingMask(mask.names, mask.renamed, shows_positional=mask.shows_positional)
 

@@ -13,7 +13,7 @@ AND ({failure} ->> 'at')::timestamptz <@ tstzrange(%(since)s::timestamptz, %(unt
 
 
 -- name: failure
--- The last error of a job, or the one before it if the job was then cancelled. Those of attempts
+-- The last error of a job, or the one before it if the job was then cancelled. Errors of attempts
 -- that a breaker has spared are left out.
 -- params: not_failures (the kinds of errors that aren't failed attempts)
 CASE WHEN j.errors @? '$[*].spared'

@@ -1,8 +1,9 @@
 """Find the traits that failed attempts have more often than comparable successful ones.
 
-An attempt is only compared with those of its own kind, queue and database, so that a tenant isn't
-blamed for using a kind that fails for everybody. The test is Fisher's exact test over these strata,
-with Bonferroni's correction. docs/internals/monitoring.md#causes-of-failures has the reasons.
+An attempt is only compared with attempts of its own kind, queue and database, so that a tenant
+isn't blamed for using a kind that fails for everybody. The test is Fisher's exact test over these
+strata, with Bonferroni's correction. docs/internals/monitoring.md#causes-of-failures has the
+reasons.
 
 A set of attempts is an integer with one bit for each of them.
 """

@@ -1,8 +1,8 @@
 -- name: groups
 -- Returns the number of matching jobs for each value. See core/query/finding/matches.py.
--- bound: that of {matches}; returns groups_max + 1 rows, whose values have short_chars each
---        once those of larger groups have max_bytes in all
--- params: groups_max, short_chars, max_bytes, and those of {matches}
+-- bound: the bound of {matches}; returns groups_max + 1 rows, whose values have short_chars each
+--        once the values of larger groups have max_bytes in all
+-- params: groups_max, short_chars, max_bytes, and the parameters of {matches}
 -- Jobs are first grouped by a cheap `key`, so that {values} is evaluated once for each key. A long
 -- value is an array of its digest, its start, and whether that is cut off. `job_id` is one of the
 -- jobs with a tag or an argument.
@@ -35,7 +35,7 @@ SELECT CASE WHEN s.fits OR jsonb_typeof(s.value) <> 'array' THEN s.value
 -- name: attempts
 -- Returns a random choice of the {matches} whose attempt ended in a period, with what they may have
 -- in common. `jobs` is the number of all in the period. Without any, there is one row with no id.
--- bound: that of {matches}; returns rows_max rows, with args_max_bytes of arguments
+-- bound: the bound of {matches}; returns rows_max rows, with args_max_bytes of arguments
 -- params: since, until (null: open), rows_max, args_max_bytes, one_args_max_bytes, block_ids (of
 --         sampled jobs, only one in so many ids is kept), kinds, queues and quotas (null: any kind;
 --         otherwise the rows are divided among these pairs in these proportions), are_successes

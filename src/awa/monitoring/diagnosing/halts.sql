@@ -1,7 +1,7 @@
 -- name: blocked_keys
 -- Returns the sequential keys that stand still, grouped by the reason and the cause of their first
 -- job, with the oldest such job and the number of jobs behind them. Large groups come first.
--- index: those of awa.key_blockers; deferred_jobs_sequential
+-- index: the indexes of awa.key_blockers; deferred_jobs_sequential
 -- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
 -- params: max_rows, keys_max, count_max, ids_max; failures_min and wait_s, after which a retried job
 --         counts

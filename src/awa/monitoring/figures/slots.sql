@@ -1,6 +1,6 @@
 -- name: busy_slots
 -- Returns the running jobs by queue, without those that workers have claimed ahead.
--- index: those of awa.running_jobs
+-- index: the indexes of awa.running_jobs
 -- bound: max_rows
 -- params: max_rows
 SELECT k.queue, sum(k.jobs)::bigint AS jobs
@@ -13,7 +13,8 @@ SELECT k.queue, sum(k.jobs)::bigint AS jobs
 -- name: limited_jobs
 -- Returns the waiting jobs that limit rules cover, by queue, rule and value: those that are held,
 -- those among the `examined` first jobs of the queue's lanes, and the value's running jobs.
--- index: those of awa.waiting_positions, awa.rule_verdicts and awa.running_under; deferred_jobs_held
+-- index: the indexes of awa.waiting_positions, awa.rule_verdicts and awa.running_under;
+--        deferred_jobs_held
 -- bound: lane_rows jobs of each lane, and max_rows held jobs of each rule; nothing without limits
 -- params: lane_rows, max_rows
 WITH limits AS MATERIALIZED (

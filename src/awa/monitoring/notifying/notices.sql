@@ -190,7 +190,7 @@ SELECT e.details, totals.* FROM awa.events e
 -- one that failed, one that is held and, if the rule only observes, one that waits; for a rule one
 -- that it holds; for a queue its first jobs. Each rule and value also has a row with the filter.
 -- index: rule_failures (rule_id, value_key, at), deferred_jobs_held, deferred_jobs_held_by_value,
---        those of awa.find_job and awa.lane_backlog
+--        the indexes of awa.find_job and awa.lane_backlog
 -- bound: two jobs for each value in force, examined_max for each rule that observes, and tagged_max
 --        for each queue
 -- params: rules, queues, examined_max, tagged_max

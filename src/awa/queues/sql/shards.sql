@@ -1,6 +1,6 @@
 -- Returns whether the number of shards of a queue can be changed without splitting the jobs of an
 -- ordering key. If so, no job can be enqueued until the transaction ends.
--- index: those of awa.lane_backlog_of; ready_entries (job_id) and (lane_id, txid, lane_seq)
+-- index: the indexes of awa.lane_backlog_of; ready_entries (job_id) and (lane_id, txid, lane_seq)
 -- bound: the queue's backlog; under the lock only its deferred jobs and the rows written meanwhile
 CREATE OR REPLACE FUNCTION awa.may_change_shards(p_queue text) RETURNS boolean
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '500ms' SET jit = off AS $$

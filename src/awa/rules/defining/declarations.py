@@ -1,4 +1,4 @@
-"""Rules that a program declares in its code. Those of live workers are in force."""
+"""Rules that a program declares in its code. The rules of live workers are in force."""
 
 import json
 from collections.abc import Iterable

@@ -104,7 +104,7 @@ class Limit(Admitting):
 
 
 class Fair(Admitting):
-    """Other jobs pass those of a tenant that floods the queue. No slot stays idle."""
+    """Other jobs pass the jobs of a tenant that floods the queue. No slot stays idle."""
 
     name: ClassVar[str] = "fair"
     title = "Fair"

@@ -2,7 +2,7 @@
 -- whose jobs have left the lane.
 -- moves: available -> available (held, or in another lane) | cancelled; scheduled | retryable ->
 --        the same | cancelled
--- index: those of awa.match_rules, awa.hold_jobs and awa.change_by_rule
+-- index: the indexes of awa.match_rules, awa.hold_jobs and awa.change_by_rule
 -- bound: the given jobs
 -- params: a lane and positions in it; ids of deferred jobs; the number of the claim that will take
 --         the remaining positions (null: this is a sweep, which starts no job)
@@ -71,7 +71,7 @@ BEGIN
 END $$;
 
 -- Groups the result of awa.match_rules by rule, in the order in which the rules are applied.
--- index: those of awa.match_rules
+-- index: the indexes of awa.match_rules
 -- bound: the given jobs, times the enforced rules
 CREATE OR REPLACE FUNCTION awa.jobs_by_rule(p_lane int, p_seqs int8multirange, p_deferred bigint[])
 RETURNS TABLE (rank int, rule_id uuid, action text, is_sure boolean, wins boolean, ids bigint[],
@@ -156,7 +156,7 @@ END $$;
 
 -- Changes locked jobs as a rule says, and records their old values. Jobs that can't be changed
 -- now are held instead, and the next sweep tries again.
--- moves: those of awa.apply_action
+-- moves: the moves of awa.apply_action
 -- bound: the given rows
 -- params: as awa.hold_jobs
 -- The lock keeps awa.close_rule from copying the changes before this transaction has ended.

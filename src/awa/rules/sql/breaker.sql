@@ -12,7 +12,7 @@
 -- A closed value keeps its row for a while, so that the failures from before don't count again.
 
 -- Runs one step of a breaker, and returns whether it has opened for a value.
--- index: rule_tallies (rule_id, is_merged, at), those of awa.breaker_verdicts and
+-- index: rule_tallies (rule_id, is_merged, at), the indexes of awa.breaker_verdicts and
 --        awa.lock_next_wave
 -- bound: the new tallies; the values that have new attempts or are due, for at most 0.2 s
 CREATE OR REPLACE FUNCTION awa.watch_breaker(p_rule awa.rules) RETURNS boolean
@@ -278,7 +278,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 
 -- Locks jobs that sleep in a backoff because of an outage, makes them due, and returns them.
--- index: that of awa.failures_of_outage, deferred_jobs primary key
+-- index: the indexes of awa.failures_of_outage, deferred_jobs primary key
 -- bound: the value's failures of the outage, and those that awa.forget_evidence has left before it
 -- These jobs keep their due time:
 --  * those whose task has chosen it, or an operator;

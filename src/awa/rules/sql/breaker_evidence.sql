@@ -2,7 +2,7 @@
 -- ends the attempts, so they cover workers of every release. They only insert rows, and never wait.
 
 -- Returns the active breakers that match the jobs at these positions, with each job's value.
--- index: those of awa.rule_verdicts
+-- index: the indexes of awa.rule_verdicts
 CREATE OR REPLACE FUNCTION awa.breakers_of(p_lanes int[], p_seqs bigint[])
 RETURNS TABLE (rule_id uuid, lane_seq bigint, job_id bigint, value text, value_key bigint)
 LANGUAGE plpgsql VOLATILE AS $$
@@ -66,7 +66,7 @@ LANGUAGE sql IMMUTABLE RETURN CASE
 -- Counts the attempts that awa.finish is about to end, and returns how it should end them, and the
 -- failures for awa.note_failures. A retry under an open breaker becomes a snooze, which uses no
 -- attempt. A Celery task then keeps its number of retries.
--- index: those of awa.own_positions and awa.breakers_of; rule_values primary key
+-- index: the indexes of awa.own_positions and awa.breakers_of; rule_values primary key
 -- bound: the given rows
 -- params: as awa.finish
 -- Two kinds of failures count as undecided. One is a failed probe, which says nothing about the

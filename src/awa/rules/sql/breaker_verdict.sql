@@ -54,7 +54,7 @@ $$;
 
 -- Judges closed and recovering values by their attempts since their last change of state. Returns
 -- whether the breaker opens, whether `failure_rate` is reached, and when each was last healthy.
--- index: rule_tallies (rule_id, is_merged, at), those of awa.describe_failures and
+-- index: rule_tallies (rule_id, is_merged, at), the indexes of awa.describe_failures and
 --        awa.open_attempts
 -- bound: the given keys; the rule's tallies, if enough jobs have failed
 -- A failure that requests a retry time may come from a quota. It counts only if a job is about to
@@ -117,7 +117,7 @@ BEGIN
 END $$;
 
 -- Returns the open attempts that a breaker matches.
--- index: those of awa.open_attempts and awa.breakers_of
+-- index: the indexes of awa.open_attempts and awa.breakers_of
 CREATE OR REPLACE FUNCTION awa.running_under_breaker(p_rule uuid)
 RETURNS TABLE (value_key bigint, lane_seq bigint, job_id bigint)
 LANGUAGE sql VOLATILE AS $$

@@ -64,7 +64,7 @@ CREATE OR REPLACE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules
 
 -- Opens the other breakers of an app for the jobs that its changed breakers no longer cover, and
 -- hands over their failures, so that they are woken after the outage.
--- index: deferred_jobs_held_by_value, those of awa.failures_of_outage and awa.rule_verdicts
+-- index: deferred_jobs_held_by_value, the indexes of awa.failures_of_outage and awa.rule_verdicts
 -- bound: 5,000 held jobs of each open value and its failures; 50,000 jobs of a rule
 -- params: rules that a deploy has changed or ended in this transaction
 CREATE OR REPLACE FUNCTION awa.hand_over_outages(p_rules uuid[]) RETURNS void

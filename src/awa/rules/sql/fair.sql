@@ -3,7 +3,7 @@
 
 -- Returns a sample of the jobs that have waited in a queue for a while: the first and the last of
 -- each lane whose first job is older than a second.
--- index: those of awa.waiting_positions
+-- index: the indexes of awa.waiting_positions
 -- bound: 1,000 rows of each lane
 CREATE OR REPLACE FUNCTION awa.sample_backlog(p_queues text[])
 RETURNS TABLE (queue text, lane_id int, seqs int8multirange)
@@ -34,7 +34,7 @@ END $$;
 -- Returns the values that take more than their share of a queue: at least ten of their jobs wait,
 -- and they have over a tenth of the backlog or of the slots, or twenty times the jobs of another
 -- value that waits. The last two count only after a while, so that a short burst can pass a flood.
--- index: those of awa.sample_backlog, awa.open_attempts and awa.rule_verdicts
+-- index: the indexes of awa.sample_backlog, awa.open_attempts and awa.rule_verdicts
 -- bound: the sample, and the running jobs
 -- Very short attempts are left out, because workers claim them far ahead.
 CREATE OR REPLACE FUNCTION awa.noisy_values(p_rule uuid, p_queues text[])
@@ -89,7 +89,7 @@ END $$;
 
 -- Puts a fair rule in force for the noisy values, and returns whether there is a new one. A value
 -- is calm again when it has had no backlog for some seconds.
--- bound: that of awa.noisy_values; at most 100 values are in force
+-- bound: the bound of awa.noisy_values; at most 100 values are in force
 -- A new value starts with the lowest running time among the other values. Starting at zero would
 -- favour it until it had caught up.
 CREATE OR REPLACE FUNCTION awa.watch_fairness(p_rule awa.rules) RETURNS boolean
@@ -126,7 +126,7 @@ END $$;
 -- Gives the free slots of a claim to held jobs, and returns whether it has released any. Each slot
 -- goes to the value with the fewest running jobs, and among those to the one that has run least.
 -- moves: available (held) -> available
--- index: deferred_jobs_held_by_value, those of awa.running_by_value and awa.admit_jobs
+-- index: deferred_jobs_held_by_value, the indexes of awa.running_by_value and awa.admit_jobs
 -- bound: p_room jobs of each value
 -- params: the rule; the others as for awa.release_for_claim
 -- If the jobs that a value got earlier in this claim haven't started, another rule has held them,

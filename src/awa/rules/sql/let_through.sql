@@ -26,7 +26,7 @@ END $$;
 
 -- Releases deferred jobs, locked by the caller, and records that a rule has let them through.
 -- moves: available (held) | scheduled | retryable -> available
--- index: deferred_jobs and rule_jobs primary keys, those of awa.release_jobs
+-- index: deferred_jobs and rule_jobs primary keys, the indexes of awa.release_jobs
 -- bound: the given rows
 -- params: the rule; job ids; whether they go to the turn lane
 CREATE OR REPLACE FUNCTION awa.admit_jobs(p_rule uuid, p_ids bigint[], p_ahead boolean) RETURNS void

@@ -243,7 +243,7 @@ END $$;
 
 -- Returns a row for each job and each enforced rule that applies to it or can't be evaluated for
 -- it.
--- index: those of awa.rule_verdicts; rule_values and rule_jobs primary keys
+-- index: the indexes of awa.rule_verdicts; rule_values and rule_jobs primary keys
 -- bound: the given jobs, times the enforced rules
 -- params: a lane and positions in it; ids of deferred jobs. `wins` marks what applies to a job now:
 --         cancel, else hold, else the oldest change, else all rules that admit jobs. Only a hold

@@ -1,6 +1,6 @@
 -- Deletes the records of jobs that an active rule no longer needs, and keeps their counts. Returns
 -- how many it has deleted, and the job id after which to continue (null: the end was reached).
--- index: rule_jobs and deferred_jobs primary keys, those of awa.job_places
+-- index: rule_jobs and deferred_jobs primary keys, the indexes of awa.job_places
 -- bound: p_limit records
 -- params: the rule; the last job id of the previous page; limit; how long and how many records of
 --         completed jobs are kept, to be shown with the rule

@@ -8,7 +8,7 @@ DROP FUNCTION IF EXISTS awa.count_starts(uuid, int, int8multirange, bigint);
 
 -- Returns how many more jobs of each value may start under a limit. The caller locks the rule if it
 -- starts them.
--- index: rule_attempts primary key, rule_starts_by_value, those of awa.own_positions
+-- index: rule_attempts primary key, rule_starts_by_value, the indexes of awa.own_positions
 -- bound: the rule's running jobs, and two probes for each value
 -- params: the rule, its spec, distinct keys (null: the limit has no `per`)
 CREATE OR REPLACE FUNCTION awa.rooms_in_limit(p_rule uuid, p_spec jsonb, p_keys bigint[])
@@ -90,7 +90,7 @@ END $$;
 -- Returns which of the jobs that match a limit are not to be held. For a claim, these are the jobs
 -- that there is room for, and the rule stays locked. A sweep leaves the jobs that were let through,
 -- and with `per` also the values that have no held job.
--- index: rule_jobs primary key, those of awa.is_holding and awa.rooms_in_limit
+-- index: rule_jobs primary key, the indexes of awa.is_holding and awa.rooms_in_limit
 -- bound: the given jobs
 -- params: as awa.apply_rules, with the matching jobs in order, their keys and their values
 -- A new job doesn't pass jobs of its queue and value that the rule holds. A claim never waits for
@@ -193,7 +193,7 @@ $$;
 -- Puts jobs of a queue that limits hold back into lanes, as far as there is room. Returns the
 -- seconds until another claim is worthwhile, or null if no limit holds a job of this queue.
 -- moves: available (held) -> available
--- index: those of awa.held_keys, awa.rooms_in_limit and awa.admit_jobs
+-- index: the indexes of awa.held_keys, awa.rooms_in_limit and awa.admit_jobs
 -- bound: p_limit jobs and 100 values for each limit
 -- With `per`, they go to the turn lane. At the end of a long backlog, each value would get no more
 -- than its limit for each pass through that backlog.

@@ -207,7 +207,7 @@ CREATE OR REPLACE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, 
     ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 
 -- Returns the open attempts that a rule applies to, of one runtime or (null) of all that are alive.
--- index: those of awa.open_attempts and awa.match_rules
+-- index: the indexes of awa.open_attempts and awa.match_rules
 -- bound: the running jobs
 DROP FUNCTION IF EXISTS awa.attempts_under;
 CREATE OR REPLACE FUNCTION awa.attempts_under(p_rule uuid, p_runtime uuid)
@@ -320,7 +320,7 @@ BEGIN
 END $$;
 
 -- Turns the changes of an ended rule into a completed batch operation with the rule's id, so that
--- they are reported and undone like those of any operation.
+-- they are reported and undone like the changes of any operation.
 -- index: rules and rule_jobs primary keys
 -- bound: the jobs that the rule has changed
 -- The lock waits for the claims that are still changing jobs: see awa.change_by_rule.

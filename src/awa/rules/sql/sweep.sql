@@ -3,7 +3,7 @@
 
 -- Applies the rules to the next waiting jobs of a lane. Returns how many rows it has read, and the
 -- position at which to continue.
--- index: those of awa.waiting_positions, awa.lock_waiting_set and awa.apply_rules
+-- index: the indexes of awa.waiting_positions, awa.lock_waiting_set and awa.apply_rules
 -- bound: p_limit rows
 -- params: lane, first position, limit
 CREATE OR REPLACE FUNCTION awa.sweep_lane(p_lane int, p_from bigint, p_limit int,
@@ -89,7 +89,7 @@ BEGIN
 END $$;
 
 -- Releases the given jobs if they no longer match the rule that holds them.
--- index: deferred_jobs primary key, those of awa.rule_verdicts
+-- index: deferred_jobs primary key, the indexes of awa.rule_verdicts
 -- bound: the given jobs
 CREATE OR REPLACE FUNCTION awa.release_unmatched(p_rules uuid[], p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
@@ -109,7 +109,7 @@ END $$;
 -- Continues the sweep, and returns how many rows it has read. After a full pass, it checks only new
 -- jobs. The next pass begins when there is a new rule or value, or after twenty times the duration
 -- of the last pass. It also runs the watcher, which a leader of the previous release wouldn't call.
--- index: those of awa.watch_rules, awa.sweep_lane and awa.sweep_deferred
+-- index: the indexes of awa.watch_rules, awa.sweep_lane and awa.sweep_deferred
 -- bound: p_limit rows, and one probe for each used lane with a rule
 CREATE OR REPLACE FUNCTION awa.sweep_rules(p_limit int) RETURNS int
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
@@ -173,7 +173,7 @@ END $$;
 -- Puts held jobs, locked by the caller, at the end of their lanes, in the order in which they were
 -- due. Jobs with a concurrency key wait for a permit again.
 -- moves: available (held) -> available
--- index: those of awa.make_ready
+-- index: the indexes of awa.make_ready
 -- bound: the given rows
 -- params: job ids; whether those without a concurrency key go to the turn lane
 DROP FUNCTION IF EXISTS awa.release_jobs(bigint[]);

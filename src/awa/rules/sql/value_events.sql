@@ -7,7 +7,8 @@ LANGUAGE sql STABLE
 
 -- Counts the outcomes of the jobs that a breaker held for a value, or that failed during its
 -- outage. `delayed` counts the jobs that have completed or still can.
--- index: rule_jobs, deferred_jobs and batch_operation_items primary keys, those of awa.job_places
+-- index: rule_jobs, deferred_jobs and batch_operation_items primary keys, the indexes of
+--        awa.job_places
 -- bound: the jobs of the rule, and the value's failures
 -- A waiting job that no worker would start any more counts as expired. Completed jobs lose their
 -- rows after a while, so a job without a row has completed, unless an operation has deleted it.

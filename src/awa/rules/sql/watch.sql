@@ -3,7 +3,7 @@
 
 -- Runs one step for each rule that has values, and returns whether claims have to hold another
 -- value now. The caller has locked awa.rule_sweep, so there is only one watcher.
--- index: those of awa.watch_breaker, awa.watch_fairness and awa.held_keys
+-- index: the indexes of awa.watch_breaker, awa.watch_fairness and awa.held_keys
 -- bound: as these functions, for each active rule
 CREATE OR REPLACE FUNCTION awa.watch_rules() RETURNS boolean
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$

@@ -2,7 +2,7 @@
 -- docs/internals/workers.md#crashing-kinds.
 
 -- Returns the crash of a runtime that is gone. No row if it ran no job, or was shutting down.
--- index: those of awa.open_attempts, ready_entries (lane_id, lane_seq)
+-- index: the indexes of awa.open_attempts, ready_entries (lane_id, lane_seq)
 -- bound: the runtime's open attempts
 CREATE OR REPLACE FUNCTION awa.crash_of(r awa.runtimes) RETURNS SETOF awa.crashes
 LANGUAGE sql VOLATILE AS $$
@@ -45,7 +45,7 @@ BEGIN
 END $$;
 
 -- Returns the kinds that may have caused a crash in the last ten minutes, for each release.
--- index: crashes_by_time, runtimes primary key, those of awa.crash_of
+-- index: crashes_by_time, runtimes primary key, the indexes of awa.crash_of
 -- bound: the newest 2,000 crashes of the last hour
 -- params: runtimes that the caller knows to be gone, although they still count as alive
 -- A kind is proven to crash once a process crashes while running only that kind. Earlier crashes

@@ -3,7 +3,7 @@ CREATE OR REPLACE FUNCTION awa.set_reason(p_reason text) RETURNS text
 LANGUAGE sql VOLATILE RETURN set_config('awa.reason', p_reason, true);
 
 -- Appends an event to the timeline, and deletes some that are older than a year. Without an actor
--- or a reason, those of the transaction apply.
+-- or a reason, the settings of the transaction apply.
 -- index: events (at, id) and primary key
 CREATE OR REPLACE FUNCTION awa.add_event(p_action text, p_subject text, p_queues text[],
                                          p_details jsonb, p_actor text, p_reason text) RETURNS void

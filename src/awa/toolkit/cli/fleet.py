@@ -89,8 +89,8 @@ class PartOutput(Output):
 def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None:
     """Raise one error for all databases in which a command failed.
 
-    The rule is that of `Gathered.check`. The output is written already, so the error says which
-    databases it covers.
+    The rule is the same as in `Gathered.check`. The output is written already, so the error says
+    which databases it covers.
     """
     succeeded = [name for name in names if name not in errors]
     failed = Gathered(dict.fromkeys(succeeded), dict(errors)).ignoring(NotFound).errors

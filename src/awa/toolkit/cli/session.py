@@ -335,9 +335,9 @@ def _as_role(*, is_viewer: bool) -> AbstractContextManager[None]:
 
 
 async def _check_schema(conn: Connection) -> bool:
-    """Check the schema, unless the role can't read its version, like that of a producer.
+    """Check the schema, unless the role can't read its version, like the role of a producer.
 
-    Returns whether the role is that of a viewer.
+    Returns whether the role is a viewer.
     """
     try:
         await check_schema(conn)

@@ -275,7 +275,7 @@ def fragment(request: Request, template: str, **variables: Any) -> str:
 
 @cache
 def environment() -> Environment:
-    """Load shared templates by their path, and those of a feature as `feature/name.html`."""
+    """Load shared templates by their path, and a feature's templates as `feature/name.html`."""
     features = {path.parent.name: FileSystemLoader(path) for path in _PACKAGE.glob("*/templates")}
     shared = FileSystemLoader(Path(__file__).with_name("templates"))
     jinja = Environment(

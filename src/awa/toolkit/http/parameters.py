@@ -13,7 +13,7 @@ from pydantic import BaseModel
 
 
 def query_names(route: APIRoute) -> list[str]:
-    """Return the names of a route's query parameters, including those of its dependencies."""
+    """Return the names of the query parameters of a route and of its dependencies."""
     functions = [route.endpoint, *(depends.dependency for depends in route.dependencies)]
     names = [name for function in functions if function for name in _query_names(function)]
     return [name for name in names if name not in route.param_convertors]

@@ -90,7 +90,7 @@ class TokenTable:
         for token in self.tokens:
             if hmac.compare_digest(token.digest, digest):
                 matching = token
-        # A listed hash may be that of a short token, or of an unset variable.
+        # A listed hash may be the hash of a short token, or of an unset variable.
         if matching is None or len(presented.strip()) < TOKEN_MIN_CHARS:
             raise Unauthorized(
                 "the API token is unknown",

@@ -275,7 +275,7 @@ class Step(Call[T_co]):
             return
         problem, unreached = "has other arguments than when it ran", replay.unreached
         series = self.key.rpartition("#")[0]
-        if self.name in replay.workflow.removed:  # the entry may be that of the removed call
+        if self.name in replay.workflow.removed:  # the entry may belong to the removed call
             replay.differs(self.key, f"{problem}, and `removed` names it", DROP_ONE)
         elif (series, self._digest) in unreached.displaced or unreached.has_call(
             series, self._digest

@@ -22,7 +22,7 @@ def is_replaying() -> bool:
     """
     if (replay := CURRENT_REPLAY.get()) is None:
         return False
-    # A task that the body has started, such as that of a pool, inherits its context.
+    # A task that the body has started, such as a task of a pool, inherits its context.
     if running_loop() is None or asyncio.current_task() is not replay.branches.task:
         return False
     is_unreal = replay.host is None or replay.is_dry_run

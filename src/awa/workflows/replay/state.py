@@ -140,7 +140,7 @@ class Replay:
         self.given_up: list[Entry] = []
         self.up_to_losers: list[str] = []  # new entries before a wait; see `cancelled_children`
         self.unreached = Unreached(journal.entries.values(), workflow.removed)
-        self.may_have_losers = False  # also those of earlier replays
+        self.may_have_losers = False  # also losers of earlier replays
         self.has_added = self.has_on_cancel = self.has_enqueued = self.has_losers = False
         self.awaited_steps: dict[str, None] = {}
         self.awaited_signals: dict[str, None] = {}

@@ -1,8 +1,8 @@
 -- Reads the inboxes of workflows, and wakes those that can continue. Returns how many inboxes it
 -- has dealt with. It waits for no lock.
 -- moves: scheduled -> available
--- index: both of workflow_inbox; deferred_jobs primary key; those of awa.can_continue
--- bound: the given workflows, or those of the oldest p_limit unread rows
+-- index: both of workflow_inbox; deferred_jobs primary key; the indexes of awa.can_continue
+-- bound: the given workflows, or the workflows of the oldest p_limit unread rows
 -- params: the workflows of a worker that has ended attempts, or null for the leader; limit; the
 --         time (null: now)
 -- No wake-up is lost: each event commits with an unread row, which is deleted only before a check
@@ -93,7 +93,7 @@ END $$;
 
 -- Returns whether all children of an awaited step have ended, or an awaited signal has arrived.
 -- While a workflow waits for the losing children of `awa.first` to stop, nothing else wakes it.
--- index: workflow_steps (workflow_id, key), workflow_inbox (workflow_id, step_id); those of
+-- index: workflow_steps (workflow_id, key), workflow_inbox (workflow_id, step_id); the indexes of
 --        awa.failed_children and awa.unreceived_signals; workflow_chores (workflow_id, step_id)
 -- bound: the awaited steps and their failures
 -- params: the workflow, its metadata _awa_awaits (which any program can write), the time

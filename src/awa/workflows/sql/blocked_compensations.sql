@@ -1,7 +1,7 @@
 -- Returns whether an ended workflow still has work in progress: descendants that are being
 -- cancelled, or a running step of the workflow or a descendant.
 -- index: workflow_chores (workflow_id, step_id); workflow_steps (workflow_id, key); runtimes
---        primary key; those of awa.descendants
+--        primary key; the indexes of awa.descendants
 -- bound: the entries of the workflow and its descendants
 CREATE OR REPLACE FUNCTION awa.is_winding_down(p_workflow bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
@@ -22,7 +22,7 @@ $$;
 
 -- Postpones the compensation of workflows that still have work in progress, so that a refund can't
 -- run before its charge. Returns the chores that can run now. The caller locks the chores.
--- index: workflow_chores primary key; those of awa.is_winding_down
+-- index: workflow_chores primary key; the indexes of awa.is_winding_down
 -- bound: the entries of these workflows and their descendants
 CREATE OR REPLACE FUNCTION awa.postpone_blocked_compensations(p_chores bigint[]) RETURNS bigint[]
 LANGUAGE sql VOLATILE AS $$

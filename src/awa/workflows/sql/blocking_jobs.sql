@@ -7,7 +7,7 @@
 --   signal     it is a workflow that waits for a signal
 --   callback   it waits for a callback
 -- index: workflow_inbox (workflow_id, step_id), deferred_jobs primary key,
---        finished_jobs_failed_children; those of awa.open_steps and awa.lane_states_of
+--        finished_jobs_failed_children; the indexes of awa.open_steps and awa.lane_states_of
 -- bound: p_max_steps open steps, their deferred children, and the last 1,000 children of each
 CREATE OR REPLACE FUNCTION awa.blocking_jobs(p_workflow bigint, p_max_steps int)
 RETURNS TABLE (job_id bigint, kind text, queue text, reason text)

@@ -1,8 +1,8 @@
 -- Processes a batch of due chores, which are the leader's pending tasks for workflows. Returns how
 -- many chores and children it has processed. It never waits for a lock.
--- moves: those of awa.cancel_children and awa.revive_children
+-- moves: the moves of awa.cancel_children and awa.revive_children
 -- index: both of workflow_chores
--- bound: p_limit chores, p_limit children, and that of awa.delete_journals
+-- bound: p_limit chores, p_limit children, and the bound of awa.delete_journals
 -- params: limit; the leader's AWA_WORKFLOW_UNDO_MINUTES in seconds; the time (null: now)
 CREATE OR REPLACE FUNCTION awa.do_workflow_chores(p_limit int, p_undo_s float8, p_now timestamptz)
 RETURNS int
@@ -60,7 +60,7 @@ END $$;
 
 -- Cancels, restores, retries or awaits the next children of these locked chores. Returns how many
 -- children it has dealt with.
--- index: the primary keys of workflow_chores and deferred_jobs; those of awa.lane_states_of
+-- index: the primary keys of workflow_chores and deferred_jobs; the indexes of awa.lane_states_of
 -- bound: p_limit children
 -- Children that are running or locked stay in their chore for another pass, after a wait.
 CREATE OR REPLACE FUNCTION awa.do_child_chores(p_chores bigint[], p_limit int) RETURNS int
@@ -163,7 +163,7 @@ END $$;
 -- Cancels the waiting children of workflows that are cancelled or gone. Returns the children to
 -- examine again: a running one may snooze or fail, and so begin to wait.
 -- moves: available | scheduled | retryable | waiting_external -> cancelled
--- index: finished_jobs primary key; those of awa.lock_waiting_set and awa.cancel_many
+-- index: finished_jobs primary key; the indexes of awa.lock_waiting_set and awa.cancel_many
 -- bound: the given rows
 -- params: arrays of equal length: workflow, child
 -- The lock on a workflow delays its undo, which has to see the children that are cancelled here.
@@ -215,7 +215,7 @@ END $$;
 -- Restores the children that were cancelled with their workflow. For a retry, the other failed and
 -- cancelled children run again, except dead letters. Returns the children to examine again.
 -- moves: failed | cancelled -> available | scheduled | retryable | waiting_external
--- index: primary keys; those of awa.pending_in_operations and awa.restore_jobs
+-- index: primary keys; the indexes of awa.pending_in_operations and awa.restore_jobs
 -- bound: the given rows
 -- params: arrays of equal length: chore, child
 -- A child that an operation has selected is left to that operation, and counts as waiting
@@ -274,7 +274,7 @@ END $$;
 
 -- Restores locked children, and records retried children so that the retry can be undone. Returns
 -- the children that another transaction has blocked.
--- index: those of awa.restore_jobs
+-- index: the indexes of awa.restore_jobs
 -- params: arrays of equal length: child, its changes, the time of its own children, and its
 --         workflow if that was retried
 CREATE OR REPLACE FUNCTION awa.restore_children(

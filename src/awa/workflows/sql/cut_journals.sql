@@ -161,7 +161,8 @@ END $$;
 
 -- Returns why a failed workflow can't be rerun from a step, or null. A failure cancels no children,
 -- so descendants at any depth may still be open.
--- index: workflow_inbox (workflow_id, step_id); those of awa.descendants and awa.failed_children
+-- index: workflow_inbox (workflow_id, step_id); the indexes of awa.descendants and
+--        awa.failed_children
 -- bound: the journals and failed children of the workflow and its descendants
 CREATE OR REPLACE FUNCTION awa.refusal_of_failed(p_workflow bigint) RETURNS text
 LANGUAGE plpgsql STABLE

@@ -24,7 +24,7 @@ END $$;
 
 -- Asks the leader to delete the journals of jobs that are being deleted. awa.find_orphans handles
 -- the signals of jobs without a journal.
--- index: those of awa.with_journal
+-- index: the indexes of awa.with_journal
 CREATE OR REPLACE FUNCTION awa.forget_workflows(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
@@ -68,7 +68,7 @@ BEGIN
 END $$;
 
 -- Deletes a part of the journals of these locked chores. Returns the number of rows.
--- index: both of workflow_chores; those of awa.delete_journals
+-- index: both of workflow_chores; the indexes of awa.delete_journals
 -- bound: p_limit rows of each table
 -- It waits until the children are cancelled or have ended, so that none adds its result later,
 -- and until the jobs of awa.on_cancel are enqueued.
@@ -98,7 +98,7 @@ END $$;
 -- Asks the leader to delete the records of jobs that no longer exist: signals sent to a job that
 -- wasn't a workflow, and journals of jobs that the previous release deleted. Returns the last id
 -- that it has examined, or 0 at the end.
--- index: each table's index on workflow_id; those of awa.gone_jobs
+-- index: each table's index on workflow_id; the indexes of awa.gone_jobs
 -- bound: p_limit ids after p_after
 CREATE OR REPLACE FUNCTION awa.find_orphans(p_after bigint, p_limit int) RETURNS bigint
 LANGUAGE plpgsql VOLATILE
@@ -126,7 +126,7 @@ BEGIN
 END $$;
 
 -- Erases the journals of these jobs, and the results and errors that their own workflows keep.
--- index: workflow_values (job_id); those of awa.delete_journals
+-- index: workflow_values (job_id); the indexes of awa.delete_journals
 -- bound: the journals of the given jobs
 -- A result without a value stops the replay that needs it.
 CREATE OR REPLACE FUNCTION awa.erase_journals(p_ids bigint[]) RETURNS void

@@ -80,7 +80,7 @@ BEGIN ATOMIC
 END;
 
 -- Asks the leader to cancel the children of these jobs, and to enqueue their awa.on_cancel jobs.
--- index: those of awa.with_journal, awa.open_steps and awa.cancel_jobs_of
+-- index: the indexes of awa.with_journal, awa.open_steps and awa.cancel_jobs_of
 CREATE OR REPLACE FUNCTION awa.abandon_children(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$

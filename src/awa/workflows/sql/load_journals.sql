@@ -1,4 +1,4 @@
--- Returns all that the replays of these workflows need, from one snapshot. `type` is that of an
+-- Returns all that the replays of these workflows need, from one snapshot. `type` is the type of an
 -- entry, or one of these:
 --   open       step `id` has children that haven't ended
 --   stopping   step `id` was given up, and its children can still have an effect; with the id 0,
@@ -9,7 +9,7 @@
 --              says whether it was skipped
 --   too_large  the results of children have `number` bytes, and are left out
 -- For an entry, `number` is its digest and `time_s` its wake_at.
--- index: the primary keys of workflow_values and workflow_signals; those of awa.can_continue
+-- index: the primary keys of workflow_values and workflow_signals; the indexes of awa.can_continue
 -- bound: the entries and signals of each workflow, and p_max_bytes of results
 -- params: the workflows, the limit of each, the time (null: now)
 CREATE OR REPLACE FUNCTION awa.journal_rows(p_ids bigint[], p_max_bytes bigint[],

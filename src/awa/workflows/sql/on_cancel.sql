@@ -10,7 +10,7 @@ LANGUAGE sql STABLE
 -- Enqueues the jobs of awa.on_cancel for these locked chores, unless the workflow has been revived.
 -- Returns how many workflows it has dealt with.
 -- moves: nothing -> available | scheduled
--- index: the primary keys of workflow_chores and finished_jobs; those of awa.cancel_jobs_of
+-- index: the primary keys of workflow_chores and finished_jobs; the indexes of awa.cancel_jobs_of
 -- bound: the entries of the workflows
 -- The lock on a workflow delays its retry or undo, which then sees the new entries.
 CREATE OR REPLACE FUNCTION awa.compensate_workflows(p_chores bigint[]) RETURNS int
@@ -51,7 +51,8 @@ END $$;
 -- Cancels the waiting children that lost an `awa.first`, and asks the running ones to stop. Returns
 -- the children to check again, because they or their descendants can still have an effect.
 -- moves: available | scheduled | retryable | waiting_external -> cancelled
--- index: those of awa.lock_waiting_set, awa.cancel_many, awa.with_journal and awa.is_winding_down
+-- index: the indexes of awa.lock_waiting_set, awa.cancel_many, awa.with_journal and
+--        awa.is_winding_down
 -- bound: the given rows, and the entries of their descendants
 -- The worker ends a running child's attempt, because only it knows when the handler has stopped.
 CREATE OR REPLACE FUNCTION awa.cancel_losing_children(p_ids bigint[]) RETURNS bigint[]
@@ -77,7 +78,7 @@ BEGIN
 END $$;
 
 -- Counts the jobs of awa.on_cancel that cancelling these workflows and their descendants enqueues.
--- index: workflow_steps (workflow_id, key); those of awa.descendants and awa.cancel_jobs_of
+-- index: workflow_steps (workflow_id, key); the indexes of awa.descendants and awa.cancel_jobs_of
 -- bound: the entries of these workflows and their descendants
 CREATE OR REPLACE FUNCTION awa.count_cancel_jobs(p_workflows bigint[]) RETURNS bigint
 LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$

@@ -1,7 +1,7 @@
 -- Adds entries to the journals of running workflows, together with their children. Returns the
 -- numbers of the attempts that the caller no longer owned, whose entries aren't added.
 -- moves: nothing -> available | scheduled
--- index: those of awa.own_positions and awa.add_children; workflow_steps (workflow_id, key)
+-- index: the indexes of awa.own_positions and awa.add_children; workflow_steps (workflow_id, key)
 -- bound: the given rows
 -- params: runtime; arrays with the job, lane, claim_no and lane_seq of each attempt; the entries as
 --         objects, in which `attempt` is a subscript of these arrays, and their values; then the
@@ -96,7 +96,7 @@ END $$;
 
 -- Inserts children, and returns an object with the ids of each step's children as a multirange.
 -- moves: nothing -> available | scheduled
--- index: those of awa.insert_jobs
+-- index: the indexes of awa.insert_jobs
 -- bound: the given rows; the caller splits it at 10,000 jobs
 -- params: the step (0: skip this child) and the arguments of each child; the distinct options, as
 --         for awa.enqueue_many; the number of each child's options

@@ -20,7 +20,7 @@ END $$;
 
 -- Locks the workflows of these steps, and returns the steps whose children must not run again now:
 -- workflow_continued, workflow_cancelled, workflow_gone, or locked (try again).
--- index: both of workflow_steps; those of awa.lock_jobs_set and awa.pending_in_operations
+-- index: both of workflow_steps; the indexes of awa.lock_jobs_set and awa.pending_in_operations
 -- bound: the given steps, and the failed workflows above them
 -- A running workflow may have read the failure and be about to handle it. One that is locked here
 -- reads its journal only after this transaction.
@@ -71,7 +71,7 @@ END $$;
 
 -- Returns the ended jobs that must not run again: workflow_compensated for a workflow, and the
 -- result of awa.closed_steps for a child, whose workflow is the holder.
--- index: those of awa.compensated, awa.closed_steps and awa.await_descendants
+-- index: the indexes of awa.compensated, awa.closed_steps and awa.await_descendants
 -- bound: the given rows
 -- params: the workflows among the revived jobs; the changes of awa.revive_jobs
 CREATE OR REPLACE FUNCTION awa.refuse_families(p_workflows bigint[], p_changes awa.job_change[])
@@ -131,7 +131,7 @@ END $$;
 
 -- Asks the leader to retry the children of retried workflows, starting at children_at (null: now).
 -- For a workflow whose cancellation was undone, the leader restores the children instead.
--- index: those of awa.open_steps; both of finished_jobs for children
+-- index: the indexes of awa.open_steps; both of finished_jobs for children
 -- bound: the given rows
 -- params: workflows that had ended; the changes that awa.revive_jobs has applied
 CREATE OR REPLACE FUNCTION awa.resume_workflows(p_workflows bigint[], p_changes awa.job_change[])

@@ -3,7 +3,7 @@
 
 -- Announces that this transaction sends a signal. Returns null, or the reason why the workflow
 -- accepts no signals: its state, missing, or ending.
--- index: both of workflow_signal_gates; those of awa.running_attempts and awa.find_job
+-- index: both of workflow_signal_gates; the indexes of awa.running_attempts and awa.find_job
 -- bound: one job
 -- An uncommitted row makes conflicting inserts wait even if it is deleted again. A sender whose
 -- snapshot is older than the end of the workflow gets a serialization failure.
@@ -39,8 +39,8 @@ END $$;
 -- Waits for the transactions that are sending these signals to a running workflow, and returns the
 -- signals that the workflow hasn't seen. Raises lock_not_available if such a transaction stays
 -- open.
--- index: both of workflow_signal_gates; those of awa.running_attempts and awa.kept_signals
--- bound: that of awa.kept_signals, and the lock_timeout for each open transaction
+-- index: both of workflow_signal_gates; the indexes of awa.running_attempts and awa.kept_signals
+-- bound: the bound of awa.kept_signals, and the lock_timeout for each open transaction
 -- params: the workflow and the position of its attempt; the names; the ids that it knows; null, or
 --         a time if the workflow is about to end
 -- Unless an unknown signal was sent by that time, later senders are refused from now on.

@@ -36,7 +36,7 @@ DROP FUNCTION IF EXISTS awa.signal(bigint, text, json, text),
 -- state of an ended job, ending, or full. Until the caller commits, the workflow doesn't give up
 -- waiting for this name. For a known name and idempotency key, it returns the id of the first
 -- signal, even after the job's end.
--- index: those of awa.find_job and awa.pass_signal_gate; workflow_signals primary key
+-- index: the indexes of awa.find_job and awa.pass_signal_gate; workflow_signals primary key
 -- bound: 10,000 signals of the job
 CREATE OR REPLACE FUNCTION awa.send_signal(
     p_job_id bigint, p_name text, p_payload json, p_by text, p_idempotency_key text DEFAULT NULL,
@@ -105,7 +105,7 @@ $$;
 
 -- Sends a signal to a workflow in the caller's transaction, and returns the signal's id. Fails if
 -- there is no such job, or if it has ended.
--- index: those of awa.send_signal
+-- index: the indexes of awa.send_signal
 CREATE OR REPLACE FUNCTION awa.signal(
     job_id bigint, name text, payload json DEFAULT 'null', sent_by text DEFAULT NULL,
     idempotency_key text DEFAULT NULL) RETURNS bigint

@@ -1,6 +1,6 @@
 -- Undoes the retry of the children of locked workflows, before the workflows' own retry is undone.
 -- Returns the workflows for which it is too late.
--- index: those of awa.with_journal and awa.take_back_children; finished_jobs primary key
+-- index: the indexes of awa.with_journal and awa.take_back_children; finished_jobs primary key
 -- bound: the given rows
 -- params: the ids and old values of awa.restore_jobs
 CREATE OR REPLACE FUNCTION awa.take_back_retries(p_ids bigint[], p_befores jsonb[]) RETURNS bigint[]
@@ -21,7 +21,7 @@ END $$;
 -- Returns the workflows for which it is too late, because a descendant has started or was changed.
 -- moves: available | scheduled | retryable | waiting_external -> failed | cancelled
 -- index: the primary keys of revived_children and deferred_jobs; workflow_chores (workflow_id,
---        step_id); those of awa.lock_waiting_set and awa.restore_jobs
+--        step_id); the indexes of awa.lock_waiting_set and awa.restore_jobs
 -- bound: the revived descendants
 CREATE OR REPLACE FUNCTION awa.take_back_children(p_workflows bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$

@@ -42,7 +42,7 @@ def is_same(original: Any, read: Any) -> bool:
 
 
 def classes_of(value: Any) -> str:
-    """Return the name of a value's class, and those of the classes in it that JSON lacks."""
+    """Return the name of a value's class, and the names of the classes in it that JSON lacks."""
     if isinstance(value, datetime) and (zone := zone_of(value)):
         return f"{type(value).__name__} {zone}"
     name = type(value).__name__
@@ -67,6 +67,6 @@ def _inner_names(value: Any) -> Iterator[str]:
 def in_zone(value: Any, classes: str) -> Any:
     """Give a time the zone that `classes_of` has noted."""
     if isinstance(value, datetime) and value.tzinfo is not None:
-        with suppress(ValueError, ZoneInfoNotFoundError):  # the classes are those of another value
+        with suppress(ValueError, ZoneInfoNotFoundError):  # the classes belong to another value
             return value.astimezone(ZoneInfo(classes.partition(" ")[2]))
     return value

@@ -75,7 +75,7 @@ def step_function(function: Callable[..., Any], workflow: Workflow) -> StepFunct
 def _identity(function: Any, own_module: str | None) -> str:
     """Return the qualified name, with digests of a partial's arguments and of a lambda's code.
 
-    The module is left out if it is that of the workflow, which may run as `__main__`.
+    The module is left out if it is the module of the workflow, which may run as `__main__`.
     """
     inner = unwrapped(function)
     owner = getattr(inner, "__self__", None)

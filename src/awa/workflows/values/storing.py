@@ -259,7 +259,7 @@ class Reader:
         return restore(value, details)
 
     def _read_sent(self, text: str | bytes, classes: str, omitted: Keys | None) -> Any:
-        """Return a payload with those of the sender's classes that this type has too."""
+        """Return a payload with the sender's classes that this type has too."""
         common, problems = set(classes.split()) & self.annotation.names, []
         for keys in readable_keys(omitted, text, self.adapter.validate_json) if omitted else [None]:
             try:

@@ -1,9 +1,9 @@
 -- Returns the seconds until bulk operations and each non-periodic maintenance task next have work
 -- (null: nothing is known), and the periodic maintenance tasks that would find nothing now. This is
 -- a function because planning its query takes much longer than running it.
--- index: deferred_jobs (run_at, job_id) and those of parked jobs, callbacks (expires_at), cron_jobs
---        (next_fire_at), the partial indexes of active operations, workflow_inbox and cron_ticks;
---        workflow_chores (due_at); runtimes_unsettled; rules (ended_at), rules_unclosed
+-- index: deferred_jobs (run_at, job_id) and the indexes of parked jobs, callbacks (expires_at),
+--        cron_jobs (next_fire_at), the partial indexes of active operations, workflow_inbox and
+--        cron_ticks; workflow_chores (due_at); runtimes_unsettled; rules (ended_at), rules_unclosed
 -- bound: the active operations and the unsettled runtimes
 -- params: stale_after_s (see awa.rescue), has_deadline (one passes before the next check),
 --         keep_rules_s, undo_s (see awa.workflow_undo_s)

@@ -1,6 +1,6 @@
 -- name: has_work
 -- Returns whether a job of these queues is due, or is running under this runtime's supervisor.
--- index: those of awa.lane_waiting and awa.open_attempts; deferred_jobs (run_at, job_id)
+-- index: the indexes of awa.lane_waiting and awa.open_attempts; deferred_jobs (run_at, job_id)
 -- bound: the first such job; the due jobs of other queues
 -- params: queues, runtime, maintains (whether the supervisor runs maintenance)
 -- One snapshot, because jobs move between these places. Jobs that only the leader can start count

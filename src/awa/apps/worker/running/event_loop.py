@@ -64,7 +64,7 @@ async def _with_executor(main: Coroutine[Any, Any, T]) -> T:
 
 def watch_threads(loop: Any) -> None:
     """Give a loop its executor. Steps also learn of their calls in other pools of threads, such as
-    that of Django's `sync_to_async`.
+    the pool of Django's `sync_to_async`.
     """
     loop.set_default_executor(HandlerExecutor())
     run_unwatched = loop.run_in_executor

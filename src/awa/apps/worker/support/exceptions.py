@@ -94,7 +94,7 @@ def _is_cancelled() -> bool:
 
 
 def without_worker(problem: BaseException, *modules: str) -> BaseException:
-    """Remove the worker's frames, and those of `modules`, from the beginning of the traceback.
+    """Remove the worker's frames, and the frames of `modules`, from the beginning of the traceback.
 
     They tell the reader nothing, and they would keep the attempt in memory.
     """

@@ -84,7 +84,7 @@ END $$;
 
 -- Returns the states of tasks that have one. A failure doesn't count while a job that caused it is
 -- retried, unless that job has just reported it to its hooks. If a job has ended without its task,
--- the value is null and the error is that of the job.
+-- the value is null and the error comes from the job.
 -- index: celery_results, celery_parts, celery_jobs and finished_jobs primary keys,
 --        celery_jobs (task_id), celery_chords (error_job_id); awa.find_job
 -- bound: the given rows, and the parts of their failed chords
@@ -217,7 +217,8 @@ END $$;
 -- Keeps tasks from starting, and cancels their jobs. Workers discard the jobs that this misses,
 -- because they are claimed, locked or not published yet. Returns the task ids of claimed jobs.
 -- moves: available | scheduled | retryable -> cancelled; with p_terminate also running -> cancelled
--- index: celery_revoked primary key, celery_jobs (task_id); those of the functions that it calls
+-- index: celery_revoked primary key, celery_jobs (task_id); the indexes of the functions that it
+--        calls
 -- bound: the given rows
 -- params: task ids or stamps; whether to stop running tasks; whether a worker must hear of each
 --         cancelled job, and not only of running ones and those in groups

@@ -58,7 +58,7 @@ class PublishedOptions:
         return list(self._warnings.values())
 
     async def add_to(self, conn: Connection, jobs: Sequence[JobByName]) -> list[NewJob]:
-        """Return the jobs with the options of their tasks, except those that they have `given`."""
+        """Return the jobs with the options of their tasks, except for their `explicit_options`."""
         if kinds := {job.options["kind"] for job in jobs} - self._by_kind.keys():
             self._by_kind |= {kind: {} for kind in kinds}
             if await run.value(conn, "inserting/has_published_options"):

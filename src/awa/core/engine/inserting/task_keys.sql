@@ -19,7 +19,7 @@ SELECT to_regproc('awa.enqueue_defaults') IS NOT NULL
 
 
 -- name: declare_tasks
--- Stores the tasks of a runtime. Those of new kinds are in force at once.
+-- Stores the tasks of a runtime. Tasks of new kinds are in force at once.
 -- index: task_declarations, task_keys and runtimes primary keys
 -- params: runtime, version, keys (as for publish_keys)
 WITH declared AS (

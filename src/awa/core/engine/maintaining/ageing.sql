@@ -1,7 +1,7 @@
 -- name: age_next_lanes
 -- Ages the lanes after a given lane. Returns how many it examined, the last one, and how many
 -- changed.
--- index: lanes primary key, and those of awa.age_lanes
+-- index: lanes primary key, and the indexes of awa.age_lanes
 -- bound: lanes_max lanes
 -- params: after (a lane id), lanes_max, step_s, now
 SELECT p.lanes, p.last_lane,

@@ -22,7 +22,7 @@ SELECT g.current_slot AS slot, k.* FROM awa.ring g CROSS JOIN (
 -- Returns by queue the number of jobs that entered lanes since a position, or that have an earlier
 -- position and were committed after the snapshot `seen`. Each row has this statement's snapshot.
 -- index: ready_entries (lane_id, lane_seq) and (lane_id, txid, lane_seq)
--- bound: the jobs that arrived since, and those of `recent` earlier transactions; two probes per
+-- bound: the jobs that arrived since, and the jobs of `recent` earlier transactions; two probes per
 --        used lane and partition, and one more for each older transaction that has ended since
 -- params: after_position, upto_position, seen (null: unknown), recent
 -- Counts new jobs, and those that have just become due or been admitted by their concurrency key.

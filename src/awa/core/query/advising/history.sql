@@ -1,6 +1,6 @@
 -- name: history
 -- Returns when the oldest jobs ended: completed ones, those with `keep`, and failed ones.
--- index: finished_jobs_completed, finished_jobs_failed_at; those of awa.lanes_completed_since
+-- index: finished_jobs_completed, finished_jobs_failed_at; the indexes of awa.lanes_completed_since
 -- bound: one row of each; for `keep`, the 1,000 oldest ended jobs and the 1,000 that expire first
 SELECT least(awa.lanes_completed_since(),
              (SELECT f.finalized_at FROM awa.finished_jobs f

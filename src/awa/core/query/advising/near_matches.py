@@ -2,7 +2,7 @@
 
 A near match is a job's value that has the same letters and digits as a value without a job. The
 filter field `near_matches` decides about them. It is settled before a filter is used or stored:
-accepted values are replaced by those of the jobs, so every later comparison is exact.
+accepted values are replaced by the values of the jobs, so every later comparison is exact.
 
 A list is never refused because a search has run out of time before it reached the job of a value.
 """

@@ -19,7 +19,7 @@ SELECT n.name
 
 
 -- name: unknown_queues
--- Returns those of the names that no setting, job or worker has.
+-- Returns the given names that no setting, job or worker has.
 -- index: queue_meta primary key; lanes, deferred_jobs and finished_jobs (queue, …)
 -- params: names
 SELECT n.name FROM unnest(%(names)s::text[]) n(name)
@@ -66,7 +66,7 @@ SELECT t.name, max(j.job_id) AS job_id
 
 
 -- name: unknown_kinds
--- Returns those of the names that no job has.
+-- Returns the given names that no job has.
 -- bound: the whole store, because kinds have no index; the caller sets a time limit
 -- params: names
 SELECT unnest(%(names)s::text[]) AS name
@@ -94,7 +94,7 @@ SELECT a.args FROM (SELECT DISTINCT ON (k.kind, k.size) k.args::text
 
 
 -- name: unknown_ids
--- Returns those of the ids that no job has.
+-- Returns the given ids that no job has.
 -- index: ready_entries (job_id), primary keys
 -- bound: one look-up per id
 -- params: ids
@@ -123,7 +123,7 @@ SELECT coalesce(m.paused, false) AS paused, m.paused_by,
 
 
 -- name: unused_tags
--- Returns those of the tags that no matching job has.
+-- Returns the given tags that no matching job has.
 -- bound: the whole store for each such tag; the caller sets a time limit
 -- params: tags
 SELECT t.tag FROM unnest(%(tags)s::text[]) t(tag)

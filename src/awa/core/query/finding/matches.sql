@@ -6,10 +6,10 @@ SELECT {columns}, 1::float8 AS weight FROM {place} j WHERE {predicate}
 
 -- name: sampled_matches
 -- As finding/every_match, from samples. weight is the number of jobs that a row stands for.
--- index: those of awa.job_sample, awa.completed_sample and awa.running_jobs
+-- index: the indexes of awa.job_sample, awa.completed_sample and awa.running_jobs
 -- bound: about `sample` rows for each state, and the running jobs
 -- params: states (those to sample, without running and completed), with_running, with_completed,
---         sample, lane_queues, lane_priority, and those of the filter
+--         sample, lane_queues, lane_priority, and the parameters of the filter
 SELECT {columns}, j.weight FROM ({sampled_jobs}) j WHERE {predicate}
 UNION ALL
 SELECT {columns}, j.weight FROM ({sampled_completed}) j

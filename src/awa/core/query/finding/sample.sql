@@ -1,9 +1,9 @@
 -- name: estimate
 -- Returns estimated numbers of jobs: all of them (`population`), those that match (`jobs`), and the
 -- matching rows of the sample (`hits`). lane_id is null outside the lanes.
--- index: those of awa.job_sample
+-- index: the indexes of awa.job_sample
 -- bound: `sample` rows for each state
--- params: states, sample, and those of query/count_backlog
+-- params: states, sample, and the parameters of query/count_backlog
 SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exact,
        sum(k.weight)::bigint AS population, count(*) FILTER (WHERE k.hit) AS hits,
        coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
@@ -15,9 +15,9 @@ SELECT k.state, k.queue, k.priority, k.kind, k.lane_id, bool_and(k.exact) AS exa
 -- name: estimate_completed
 -- Returns the number of matching completed jobs, the matching rows of the sample (`hits`), the
 -- number of all completed jobs (`stored`), and whether all were read.
--- index: those of awa.completed_sample; finished_jobs (finalized_at) of completed jobs
+-- index: the indexes of awa.completed_sample; finished_jobs (finalized_at) of completed jobs
 -- bound: about `sample` rows in lanes, and as many in finished_jobs
--- params: sample, and those of query/count_backlog
+-- params: sample, and the parameters of query/count_backlog
 SELECT coalesce(sum(k.weight) FILTER (WHERE k.hit), 0)::bigint AS jobs,
        count(*) FILTER (WHERE k.hit AND k.weight IS NOT NULL) AS hits,
        coalesce(sum(k.weight), 0)::bigint AS stored,
@@ -75,7 +75,7 @@ SELECT k.*, 'completed' AS state, NULL::uuid AS runtime_id,
 -- name: causes
 -- Returns jobs whose last attempt failed, by cause, queue, kind and state. Dead letters have the
 -- state `dead`. Available jobs are retryable ones that have become due.
--- index: those of awa.job_sample; then one look-up by id for each error
+-- index: the indexes of awa.job_sample; then one look-up by id for each error
 -- bound: `sample` rows for each state, of which about errors_max errors are read
 -- params: queues and kind (null: all), sample, errors_max
 -- Each combination of queue, kind and state gets the same share of errors_max, so that a large

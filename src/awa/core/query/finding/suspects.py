@@ -146,7 +146,7 @@ async def with_ids(
 
 
 def tables_of(job_filter: JobFilter) -> list[str]:
-    """Return those of `EVERYWHERE` that can hold the jobs of a filter."""
+    """Return the places in `EVERYWHERE` that can hold the jobs of a filter."""
     states = [job_filter.state] if job_filter.state else job_filter.states or list(JobState)
     places = {"lanes" if at == "running" else at for state in states for at in PLACES[state]}
     return [place for place in EVERYWHERE if place in places]

@@ -1,8 +1,8 @@
 -- name: suspects_in_range
 -- Returns the highest ids in a range whose rows pass a {prefilter}, in descending order.
--- index: those of awa.stored_jobs
+-- index: the indexes of awa.stored_jobs
 -- bound: the range
--- params: from_id, before_id, places, max_rows (null: all), and those of the prefilter
+-- params: from_id, before_id, places, max_rows (null: all), and the parameters of the prefilter
 SELECT ARRAY(SELECT j.id FROM awa.stored_jobs j
               WHERE j.id >= %(from_id)s::bigint AND j.id < %(before_id)s::bigint
                 AND j.place = ANY (%(places)s::text[]) AND {prefilter}
@@ -14,7 +14,7 @@ SELECT ARRAY(SELECT j.id FROM awa.stored_jobs j
 -- estimate of all rows in the ring.
 -- index: ready_entries (lane_id, lane_seq), if the filter selects {lanes}
 -- bound: the whole store; the caller limits the time
--- params: by_lanes, places, max_rows, and those of the prefilter
+-- params: by_lanes, places, max_rows, and the parameters of the prefilter
 SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS ids,
        count(*) AS suspects,
        (SELECT sum(greatest(c.reltuples, 0)) FROM pg_partition_tree('awa.ready_entries') p
@@ -28,7 +28,7 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 -- name: few_suspects
 -- Looks up the suspects in {jobs}.
--- index: that of {jobs}
+-- index: the indexes of {jobs}
 -- params: suspects (a multirange)
 (SELECT * FROM {jobs} s
   WHERE s.id = ANY (ARRAY(SELECT generate_series(lower(g), upper(g) - 1)
@@ -43,7 +43,7 @@ SELECT coalesce(range_agg(int8range(k.id, k.id + 1)), int8multirange())::text AS
 
 -- name: operation_suspects
 -- Returns the jobs of an operation from {by_id} if it {is_small}, and otherwise from {by_walk}.
--- index: that of {by_id}; batch_operation_items primary key
+-- index: the indexes of {by_id}; batch_operation_items primary key
 -- bound: a multiple of the operation's items
 -- params: f_operation_id
 ((SELECT * FROM {by_id} s

@@ -57,7 +57,7 @@ class Secrets:
 
 
 async def secrets_of(conn: Connection, job_ids: Iterable[int], mask: Mask | None = None) -> Secrets:
-    """Read the secrets of jobs. `mask` defaults to that of the surrounding `masking` block."""
+    """Read the secrets of jobs. `mask` defaults to the mask of the surrounding `masking` block."""
     mask = mask or hidden_in_output.get()
     ids = sorted(set(job_ids)) if mask.names else []
     by_job: dict[int, list[str]] = {}

@@ -1,6 +1,6 @@
 -- name: values_of_jobs
 -- Returns the fields of jobs that can have hidden values, the smallest jobs first.
--- index: those of awa.job_places
+-- index: the indexes of awa.job_places
 -- bound: one look-up per id; returns max_bytes
 -- params: ids, max_bytes
 SELECT s.id, s.args, s.metadata, s.progress
@@ -18,7 +18,7 @@ SELECT s.id, s.args, s.metadata, s.progress
 -- rule, or else a recent one with that value. Null if there is none.
 -- index: rule_failures (rule_id, value_key, at), deferred_jobs_held_by_value
 -- bound: the newest max_rows of each table for each distinct `per`, and only if they are needed
--- params: rules, pers, values, keys (null: that of the value), max_rows, max_chars (of a value)
+-- params: rules, pers, values, keys (null: the key of the value), max_rows, max_chars (of a value)
 WITH recent AS MATERIALIZED (
     SELECT p.per, left(v.value, %(max_chars)s) AS value, max(j.job_id) AS job_id
       FROM ((SELECT e.job_id, e.kind, e.tags, e.args FROM awa.ready_entries e

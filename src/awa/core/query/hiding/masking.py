@@ -184,7 +184,7 @@ class Mask:
         return self.hides(str(name))
 
     def hides_result(self, job: Mapping[str, Any]) -> bool:
-        """Return whether a job's result is hidden, because its task's name is that of a secret."""
+        """Return whether a job's result is hidden, because its task is named like a secret."""
         args, names = job.get("args"), [job.get("kind")]
         if isinstance(args, dict) and "it" in args and isinstance(args.get("task"), dict):
             names.append(args["task"].get("task"))

@@ -27,7 +27,7 @@ _DEPTH_MAX: Final = 20
 def shown(document: T, mask: Mask | None = None) -> T:
     """Return a document without the hidden values of its records, or itself if it has none.
 
-    `mask` defaults to that of the surrounding `masking` block.
+    `mask` defaults to the mask of the surrounding `masking` block.
     """
     mask = mask or hidden_in_output.get()
     return cast("T", _part(document, mask, _DEPTH_MAX)) if mask.names else document

@@ -52,7 +52,7 @@ def masked_spec(spec: Any, mask: Mask | None = None) -> Any:
         return mask.value(spec)[0]
     if "tags" in spec:
         spec = spec | {"tags": mask.urls(spec["tags"])}
-    if "payload" in spec:  # the name of a signal counts as that of a field
+    if "payload" in spec:  # the name of a signal counts as the name of a field
         is_hidden = mask.hides(str(spec.get("name")))
         spec = spec | {"payload": MASKED if is_hidden else mask.value(spec["payload"])[0]}
     return spec | {"set": mask.value(spec["set"])[0]} if "set" in spec else spec

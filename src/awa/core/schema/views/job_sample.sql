@@ -3,7 +3,7 @@
 
 -- Returns position ranges that sample about p_rows waiting jobs from these lanes. Each range has a
 -- weight: the number of jobs that one sampled job represents. A short lane is returned whole.
--- index: those of awa.lane_stretches; ready_entries (lane_id, lane_seq)
+-- index: the indexes of awa.lane_stretches; ready_entries (lane_id, lane_seq)
 -- bound: p_rows rows, but at least a hundredth of that for each lane
 -- All lanes draw positions from one sequence, so a lane has gaps of any size. A long lane is cut
 -- into pieces, and each piece is narrowed to its first and last row. The first rows of a piece are
@@ -103,7 +103,7 @@ END;
 
 -- Returns a sample of the jobs in some states, of some queues and one priority (null: all). weight
 -- is the number of jobs that a row stands for. Running and completed jobs are not supported.
--- index: those of awa.lane_windows; deferred_jobs (state, queue), finished_jobs (queue)
+-- index: the indexes of awa.lane_windows; deferred_jobs (state, queue), finished_jobs (queue)
 -- bound: about p_rows rows for each state
 -- Where an index finds at most p_rows jobs, all of them are returned. Otherwise pages are sampled.
 CREATE OR REPLACE FUNCTION awa.job_sample(

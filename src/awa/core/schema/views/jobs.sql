@@ -1,5 +1,5 @@
 -- Deferred jobs: scheduled, retryable, waiting for a callback, or parked until their concurrency
--- key has a free permit (available). The columns are those of awa.jobs.
+-- key has a free permit (available). The columns are the same as in awa.jobs.
 
 CREATE OR REPLACE VIEW awa.deferred_places (
     id, kind, queue, state, priority, attempt, max_attempts, args, tags, metadata, errors, run_at,
@@ -34,7 +34,7 @@ SELECT * FROM awa.lane_jobs UNION ALL SELECT * FROM awa.deferred_places
 UNION ALL SELECT * FROM awa.finished_places;
 
 -- The same jobs, for Awa's own searches by id, which run without sequential scans and JIT.
--- index: those of awa.lane_places; primary keys
+-- index: the indexes of awa.lane_places; primary keys
 -- bound: the ids given
 CREATE OR REPLACE VIEW awa.job_places AS
 SELECT * FROM awa.lane_places UNION ALL SELECT * FROM awa.deferred_places

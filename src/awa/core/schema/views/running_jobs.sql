@@ -1,4 +1,4 @@
--- Running jobs, found through their runtimes instead of the lanes. The columns are those of
+-- Running jobs, found through their runtimes instead of the lanes. The columns are the same as in
 -- awa.jobs.
 -- index: lane_claims (runtime_id, claimed_at), attempts (runtime_id), attempt_closures
 --        (lane_id, claim_no), then ready_entries (lane_id, lane_seq)
@@ -26,7 +26,7 @@ SELECT r.job_id AS id, r.kind, l.queue, 'running' AS state, l.priority,
 -- The sequential jobs that their keys wait for because of a failure. `reason` is halted, retried,
 -- or handler if the attempt has ended a minute ago and its handler hasn't. A job that has failed
 -- three times also counts while it runs, so that its key doesn't seem to recover at each attempt.
--- index: finished_jobs_halting, deferred_jobs_with_turn; those of awa.running_jobs
+-- index: finished_jobs_halting, deferred_jobs_with_turn; the indexes of awa.running_jobs
 CREATE OR REPLACE VIEW awa.key_blockers AS
 SELECT 'halted' AS reason, f.concurrency_key AS key, f.job_id, f.kind, f.queue,
        f.attempt::int AS failures, f.finalized_at AS since, f.errors

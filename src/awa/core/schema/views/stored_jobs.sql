@@ -38,7 +38,7 @@ SELECT 'finished', f.job_id, f.kind, f.queue, f.priority, f.state, f.attempt, f.
 
 -- Returns the ids of the jobs that completed in a period. For a statement that reads all jobs, this
 -- is much faster than a look-up for each.
--- bound: that of awa.lane_jobs_completed_in, and the completed jobs in finished_jobs
+-- bound: the bound of awa.lane_jobs_completed_in, and the completed jobs in finished_jobs
 CREATE OR REPLACE FUNCTION awa.completed_in_period(p_period tstzrange) RETURNS int8multirange
 LANGUAGE sql STABLE SET jit = off AS $$
     SELECT awa.lane_jobs_completed_in(p_period)

@@ -1,6 +1,6 @@
 -- Available, scheduled and retryable jobs with their places, and the columns of awa.jobs. For
 -- Awa's own searches by id, which run without sequential scans and JIT.
--- index: those of awa.lane_waiting; deferred_jobs primary key
+-- index: the indexes of awa.lane_waiting; deferred_jobs primary key
 -- bound: the backlog, without history
 CREATE OR REPLACE VIEW awa.waiting_places AS
 SELECT * FROM awa.lane_waiting
@@ -8,7 +8,7 @@ UNION ALL
 SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state <> 'waiting_external';
 
 -- The same jobs, for any condition and any settings.
--- index: those of awa.lane_available; deferred_jobs primary key
+-- index: the indexes of awa.lane_available; deferred_jobs primary key
 -- bound: the backlog, without history
 CREATE OR REPLACE VIEW awa.waiting_jobs AS
 SELECT * FROM awa.lane_available

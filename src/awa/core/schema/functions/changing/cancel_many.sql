@@ -1,6 +1,6 @@
 -- Cancels locked waiting jobs. Every result is moved.
 -- moves: available | scheduled | retryable | waiting_external -> cancelled
--- index: those of awa.locked_jobs and awa.apply_changes
+-- index: the indexes of awa.locked_jobs and awa.apply_changes
 -- bound: the given rows
 -- params: as awa.cancel_waiting
 -- Most jobs are in a lane, have never run and have no key. Copying them directly is much faster.

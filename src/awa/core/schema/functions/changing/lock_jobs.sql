@@ -1,5 +1,5 @@
 -- As awa.lock_waiting_set, but with p_ended also locks ended jobs.
--- index: finished_jobs primary key; those of awa.lock_waiting_set
+-- index: finished_jobs primary key; the indexes of awa.lock_waiting_set
 -- bound: the given rows; rows locked by others are left out
 -- Ended jobs come first: one that is retried in between is then found in its lane.
 CREATE OR REPLACE FUNCTION awa.lock_jobs_set(

@@ -1,6 +1,6 @@
 -- Locks the waiting jobs of a set (available, scheduled, retryable, waiting_external) and returns
 -- those that still wait. The caller then changes them with awa.relocate or awa.cancel_waiting.
--- index: that of awa.lock_waiting_set; lanes and deferred_jobs primary keys
+-- index: the indexes of awa.lock_waiting_set; lanes and deferred_jobs primary keys
 -- bound: the given rows
 -- params: job ids, and where each was last seen (arrays of equal length; null: found by id)
 CREATE OR REPLACE FUNCTION awa.lock_waiting(
@@ -28,7 +28,7 @@ END $$;
 
 -- As awa.lock_waiting, but returns arrays: the locked waiting jobs (null positions: deferred) and
 -- the remaining ids.
--- index: ready_entries (lane_id, lane_seq) by hint; those of awa.lock_waiting_by_id otherwise
+-- index: ready_entries (lane_id, lane_seq) by hint; the indexes of awa.lock_waiting_by_id otherwise
 -- bound: the given rows; rows locked by others are left out
 -- Claim heads and tombstones are read in a new statement after the row locks, because the snapshot
 -- that found the rows doesn't show a claim or move that was committed during the wait.

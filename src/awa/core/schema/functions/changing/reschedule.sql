@@ -1,6 +1,6 @@
 -- Gives locked waiting jobs another due time. Jobs that are due then are available at once.
 -- moves: available -> scheduled; scheduled | retryable -> the same | available
--- index: those of awa.locked_jobs and awa.apply_changes
+-- index: the indexes of awa.locked_jobs and awa.apply_changes
 -- bound: the given rows
 -- params: the result of awa.lock_waiting in this transaction (null positions: deferred); the new
 --         time, or the seconds by which it changes (for overdue jobs: from p_start on); the seconds

@@ -1,6 +1,6 @@
 -- Gives locked jobs the values that they had before a change of their state.
 -- moves: available | scheduled | retryable | waiting_external | failed | cancelled -> any of them
--- index: those of awa.locked_jobs, awa.take_back_children and awa.revive_jobs
+-- index: the indexes of awa.locked_jobs, awa.take_back_children and awa.revive_jobs
 -- bound: the given rows
 -- params: the result of awa.lock_jobs_set in this transaction; for each job its `before`, and
 --         optionally when its children are retried, if it is a workflow

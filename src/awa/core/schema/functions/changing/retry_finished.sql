@@ -44,7 +44,7 @@ END $$;
 
 -- Retries locked jobs of a bulk operation.
 -- moves: failed | cancelled | retryable -> available | scheduled; available -> scheduled
--- index: dlq_entries primary key; those of awa.locked_jobs and awa.revive_jobs
+-- index: dlq_entries primary key; the indexes of awa.locked_jobs and awa.revive_jobs
 -- bound: the given rows
 -- params: the result of awa.lock_jobs_set in this transaction (null positions: not in a lane); the
 --         new maximum number of attempts (null: unchanged); the seconds over which awa.spread

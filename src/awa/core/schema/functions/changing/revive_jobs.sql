@@ -1,6 +1,6 @@
 -- As awa.apply_changes, for changes after which ended jobs wait again.
 -- moves: failed | cancelled -> available | scheduled | retryable | waiting_external
--- index: those of the functions that it calls
+-- index: the indexes of the functions that it calls
 -- bound: the given rows
 -- Returns for each job moved, or the result of awa.refuse_families or awa.refuse_duplicates.
 CREATE OR REPLACE FUNCTION awa.revive_jobs(p_changes awa.job_change[])
@@ -43,7 +43,7 @@ LANGUAGE sql IMMUTABLE
 
 -- Takes the unique keys that ended jobs need to wait again. Returns the jobs that can't have
 -- theirs: unique_conflict with the holder, or locked if an open transaction holds the key.
--- index: that of awa.take_keys
+-- index: the indexes of awa.take_keys
 -- A job that halts its concurrency key goes on without the unique key if the holder waits behind
 -- it. Otherwise, each would wait for the other.
 CREATE OR REPLACE FUNCTION awa.refuse_duplicates(p_changes awa.job_change[])

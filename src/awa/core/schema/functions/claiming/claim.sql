@@ -1,6 +1,6 @@
 -- Claims up to p_limit jobs of a queue for a runtime, in order of priority.
 -- moves: available -> running
--- index: those of awa.claim_lane
+-- index: the indexes of awa.claim_lane
 -- bound: p_limit jobs; lanes that another worker is claiming from are skipped
 -- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null)
 -- If the lanes have too few jobs, rules may release held jobs in the same call.

@@ -1,6 +1,6 @@
 -- Returns the queues in which a claim would find something, and claims nothing. A worker checks all
 -- its sleeping queues with one call, in case a notification was lost.
--- index: those of awa.claim
+-- index: the indexes of awa.claim
 -- bound: one claim of one job for each queue
 -- params: queues, runtime (registered and alive)
 -- Only a claim knows about late commits, limits and rules. One that finds something is rolled back.

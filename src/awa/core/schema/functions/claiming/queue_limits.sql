@@ -1,5 +1,5 @@
 -- Returns how many jobs of a limited queue may be claimed now. Called only for queues with a limit.
--- index: queue_meta primary key, lanes (queue, ...), then those of awa.count_running and
+-- index: queue_meta primary key, lanes (queue, ...), then the indexes of awa.count_running and
 --        awa.started_since
 -- bound: running jobs, claims since each runtime's open_since, and a binary search in each lane
 -- params: queue and wanted number. Returns the allowed number and, if it is lower, the reason

@@ -92,7 +92,7 @@ END $$;
 
 -- Records that the handlers of these attempts have stopped, and admits the next job of their keys.
 -- moves: available (parked) -> available
--- index: finished_jobs and deferred_jobs primary keys; those of awa.admit
+-- index: finished_jobs and deferred_jobs primary keys; the indexes of awa.admit
 -- If a job was deleted meanwhile, awa.admit_waiting finds its key.
 CREATE OR REPLACE FUNCTION awa.release_turns(p_runtime uuid, p_seqs bigint[]) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$

@@ -1,7 +1,7 @@
 -- Applies the responses of callbacks to their waiting jobs, and returns the new state of each job.
 -- moves: waiting_external -> completed | failed | retryable | available; nothing -> available |
 --        scheduled
--- index: callbacks and deferred_jobs primary keys; those of awa.insert_kept_follow_ups
+-- index: callbacks and deferred_jobs primary keys; the indexes of awa.insert_kept_follow_ups
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; locked and resolved callbacks,
 --         whose jobs are locked or not visible to others

@@ -80,9 +80,10 @@ END $$;
 
 -- Completes the attempts that awa.complete can't end itself: their jobs have a unique key, a
 -- concurrency key or a workflow. Returns the positions that the caller still owned.
--- index: those of awa.finish_with_outcomes
+-- index: the indexes of awa.finish_with_outcomes
 -- bound: the given rows
--- params: those of awa.complete, the positions that it has ended, and the slot of the locked claims
+-- params: the parameters of awa.complete, the positions that it has ended, and the slot of the
+--         locked claims
 DROP FUNCTION IF EXISTS awa.complete_keyed(uuid, int[], bigint[], bigint[], int8multirange);
 CREATE OR REPLACE FUNCTION awa.complete_keyed(
     p_runtime uuid, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[], p_ended int8multirange,

@@ -128,7 +128,7 @@ BEGIN
 END $$;
 
 -- Stores the jobs that wait for a retry, a time or a callback.
--- index: those of awa.claimed_row and awa.saved_values
+-- index: the indexes of awa.claimed_row and awa.saved_values
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.store_deferred(
     p_ended awa.ended_attempt[], p_slot smallint, p_runtime uuid, p_at timestamptz) RETURNS void

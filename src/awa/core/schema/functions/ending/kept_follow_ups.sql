@@ -1,6 +1,6 @@
 -- Inserts the follow-ups of jobs that waited for callbacks and have ended; returns how many.
 -- moves: nothing -> available | scheduled
--- index: callbacks primary key; those of awa.enqueue_many
+-- index: callbacks primary key; the indexes of awa.enqueue_many
 -- bound: what the callbacks keep
 -- params: arrays of equal length: callbacks that were resolved in this transaction, and the state
 --         that each job ended in

@@ -3,8 +3,8 @@
 -- job, which a concurrency key keeps waiting. See docs/internals/tasks.md#debouncing.
 
 -- Adds a debounced job, or replaces the waiting one. Returns the same columns as awa.enqueue_many.
--- moves: nothing -> scheduled; those of awa.replace_holder and awa.cancel_superseded
--- index: those of the functions that it calls
+-- moves: nothing -> scheduled; the moves of awa.replace_holder and awa.cancel_superseded
+-- index: the indexes of the functions that it calls
 -- bound: one job, 1,000 tries; waits for open transactions that have called with the same key
 -- params: arguments and options, which have been checked
 CREATE OR REPLACE FUNCTION awa.enqueue_debounced(
@@ -51,8 +51,8 @@ LANGUAGE sql IMMUTABLE
 
 -- Gives the holder of a key the arguments of a call, and returns true. Returns false if the caller
 -- has to look for the holder again: it was locked, has lost the key, or takes no more calls.
--- moves: those of awa.replace_holder
--- index: those of awa.lock_waiting_by_id and awa.find_job, primary keys
+-- moves: the moves of awa.replace_holder
+-- index: the indexes of awa.lock_waiting_by_id and awa.find_job, primary keys
 -- bound: one job
 -- params: as awa.replace_holder
 CREATE OR REPLACE FUNCTION awa.replace_debounced(
@@ -116,7 +116,7 @@ LANGUAGE sql STABLE
        AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = p_queue AND m.paused);
 
 -- Keeps awa.older_debounced_jobs in step with jobs that change their state.
--- moves: those of awa.cancel_superseded
+-- moves: the moves of awa.cancel_superseded
 -- index: older_debounced_jobs primary key and (key)
 -- bound: the given rows
 -- params: as awa.follow_keys

@@ -2,7 +2,7 @@
 -- moves: nothing -> available | scheduled
 -- index: appends to ready_entries or deferred_jobs; a unique job also uses the primary key of
 --        unique_keys
--- bound: one row; takes no lock that outlives the statement, except that of a unique key
+-- bound: one row; takes no lock that outlives the statement, except the lock of a unique key
 -- params: see awa.job_options; run_at null: now; unique_opts null: not unique
 -- A duplicate of a unique job returns the id of the job that holds the key if on_conflict is ignore
 -- or replace, and fails with unique_violation if it is reject. awa.enqueue_many returns the outcome

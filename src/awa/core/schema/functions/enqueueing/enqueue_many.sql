@@ -1,8 +1,8 @@
 -- Adds jobs in the caller's transaction, each with its own options; returns what happened to each,
 -- in the order given.
 -- moves: nothing -> available | scheduled
--- index: appends to ready_entries and deferred_jobs; then those of awa.admit, and the primary key
---        of unique_keys
+-- index: appends to ready_entries and deferred_jobs; then the indexes of awa.admit, and the primary
+--        key of unique_keys
 -- bound: the given rows; the caller splits it at 10,000 jobs
 -- params: the arguments of each job, and an array with an object for each job (see
 --         awa.job_options); what an object leaves out has its default
@@ -52,7 +52,7 @@ DROP FUNCTION IF EXISTS
 
 -- Writes new jobs whose ids are known, and wakes idle workers.
 -- moves: nothing -> available | scheduled
--- index: appends to ready_entries and deferred_jobs, then those of awa.admit
+-- index: appends to ready_entries and deferred_jobs, then the indexes of awa.admit
 -- bound: the given rows
 -- params: the transaction's id, taken before the ids were drawn; the time of the call; ids;
 --         uniqueness options (null: not unique); arguments and options, checked; the steps of

@@ -1,6 +1,6 @@
 -- Adds one job, unless it is a duplicate. Returns the same columns as awa.enqueue_many.
 -- moves: nothing -> available | scheduled
--- index: unique_keys primary key, those of awa.admit_new and awa.insert_jobs
+-- index: unique_keys primary key, the indexes of awa.admit_new and awa.insert_jobs
 -- bound: one row; waits for transactions that are about to take or release the key, as any unique
 --        index does
 -- params: arguments and options, which have been checked

@@ -1,6 +1,6 @@
 -- Adds jobs for awa.enqueue_many if some are unique, but none replaces a duplicate.
 -- moves: nothing -> available | scheduled
--- index: unique_keys primary key, those of awa.insert_jobs
+-- index: unique_keys primary key, the indexes of awa.insert_jobs
 -- bound: the given rows
 -- params: arguments and options, which have been checked
 -- Two jobs with the same key in one set behave like two inserts. Keys are taken in ascending order,
@@ -65,7 +65,7 @@ BEGIN
 END $$;
 
 -- Gives each free key to the first job of a set that wants it. Returns the keys and their holders.
--- index: those of awa.settle_keys
+-- index: the indexes of awa.settle_keys
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.take_keys_of_set(
     p_ids bigint[], p_recipes bytea[], p_keys bytea[], p_states text[],
@@ -114,7 +114,7 @@ END $$;
 
 -- Adds jobs one by one, because a job may replace an earlier one of the same set. If one conflicts,
 -- none is added.
--- index: those of awa.enqueue_one
+-- index: the indexes of awa.enqueue_one
 -- bound: the given rows
 -- params: as awa.enqueue_unique
 -- Debounced jobs wait for each other, so they come last, in the order of their keys.

@@ -5,7 +5,7 @@ DROP FUNCTION IF EXISTS awa.replace_holder(xid8, bigint, bytea, json, int, times
 -- Gives the job that holds a unique key the arguments and options of its duplicate, if that job is
 -- still waiting to start.
 -- moves: available | scheduled | retryable -> available | scheduled
--- index: those of awa.lock_waiting_by_id, unique_keys primary key
+-- index: the indexes of awa.lock_waiting_by_id, unique_keys primary key
 -- bound: one job
 -- params: the transaction id; the holder and its key; the duplicate's arguments and options.
 --         Returns replaced, conflict (the job is running, has begun work that it will continue, or
@@ -131,7 +131,7 @@ END $$;
 
 -- Inserts the new row of a job that the caller has taken out of its lane.
 -- moves: available -> available | scheduled
--- index: those of awa.release_places and awa.admit
+-- index: the indexes of awa.release_places and awa.admit
 -- bound: one job
 -- The job keeps the permit of its concurrency key only if it stays available with the same key.
 CREATE OR REPLACE FUNCTION awa.replace_ready(p_txid xid8, p_old awa.deferred_jobs,

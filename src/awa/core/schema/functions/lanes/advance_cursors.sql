@@ -1,7 +1,7 @@
 -- Moves lane cursors past jobs that were moved away or cancelled, in queues without claims (paused,
 -- or without workers). Otherwise every reader would walk over them again. Returns how many lanes
 -- changed.
--- index: that of awa.lane_heads; ready_entries (lane_id, lane_seq), ready_tombstones
+-- index: the indexes of awa.lane_heads; ready_entries (lane_id, lane_seq), ready_tombstones
 --        (lane_id, first_seq)
 -- bound: p_lanes_max lanes, one call of awa.advance_cursor each
 CREATE OR REPLACE FUNCTION awa.advance_cursors(p_lanes_max int) RETURNS int

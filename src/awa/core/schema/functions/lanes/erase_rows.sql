@@ -1,7 +1,7 @@
 -- Hides completed jobs in the lanes, and returns them with the slot whose totals count them. Also
 -- returns the given jobs that completed with a row in finished_jobs.
 -- moves: completed -> gone
--- index: those of awa.lane_states_of
+-- index: the indexes of awa.lane_states_of
 -- bound: the given rows and their closures
 -- The closures then say `recorded`, as for a job whose own row has expired. The rows stay, because
 -- awa.live_count compares their number with the number of closures and tombstones.

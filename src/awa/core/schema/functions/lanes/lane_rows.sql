@@ -36,7 +36,7 @@ SELECT r.lane_id, r.lane_seq, r.slot, r.txid, r.job_id FROM awa.ready_entries r;
 
 -- Reads the next unclaimed rows of a lane, including pending and late rows. Returns their number,
 -- the position at which to continue, and the positions of the waiting jobs among them.
--- index: ready_entries (lane_id, lane_seq), those of awa.lane_spans and awa.pass_tombstones
+-- index: ready_entries (lane_id, lane_seq), the indexes of awa.lane_spans and awa.pass_tombstones
 -- bound: p_limit rows
 CREATE OR REPLACE FUNCTION awa.waiting_positions(
     p_lane int, p_from bigint, p_limit int, OUT walked int, OUT next_seq bigint,

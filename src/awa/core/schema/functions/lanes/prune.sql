@@ -38,7 +38,7 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 
 -- Moves some waiting jobs out of a slot that has too many to be retired. Returns more or live.
--- index: those of awa.lane_stretches; ready_entries (lane_id, lane_seq)
+-- index: the indexes of awa.lane_stretches; ready_entries (lane_id, lane_seq)
 -- bound: the claims and closures of two slots; under the lock, the lanes and p_carry_limit rows
 -- A backlog that keeps growing gets into every slot, which would end retention for all queues. It
 -- is only moved if no other slot is free or about to be, and if as many attempts have ended here
@@ -77,7 +77,7 @@ END $$;
 
 -- Step 1: copies live rows and retires the slot. Live rows are counted before the lock, which is
 -- then held only for newer ones. Rows that were tombstoned or closed by then stay that way, so only
--- the live ones and those of later transactions need to be checked again.
+-- the live ones and the rows of later transactions need to be checked again.
 CREATE OR REPLACE FUNCTION awa.retire_slot(p_slot int, p_keep_from timestamptz, p_carry_limit int)
     RETURNS text
 LANGUAGE plpgsql VOLATILE AS $$

@@ -1,4 +1,4 @@
--- Advisory locks need no rights, so any role can take those of Awa. See
+-- Advisory locks need no rights, so any role can take the locks of Awa. See
 -- docs/internals/storage.md#foreign-locks.
 
 -- Takes the lock of a lane or a limited queue until the transaction ends, and returns whether it

@@ -37,9 +37,9 @@ CREATE OR REPLACE FUNCTION awa.is_dense(p_first bigint, p_last bigint, p_wanted 
 RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN p_last - p_first < 16 * p_wanted;
 
--- As awa.ranges_of, but positions that lie close together share a range, such as those of one
--- tenant among a few. Keep only its rows with `wanted IS NULL OR lane_seq <@ wanted`.
--- The ranges of different lanes and slots may overlap.
+-- As awa.ranges_of, but positions that lie close together share a range, such as the positions of
+-- one tenant among a few. Keep only its rows with `wanted IS NULL OR lane_seq <@ wanted`. The
+-- ranges of different lanes and slots may overlap.
 CREATE OR REPLACE FUNCTION awa.spans_of(p_lanes int[], p_seqs bigint[], p_slots smallint[])
 RETURNS TABLE (slot smallint, lane_id int, first_seq bigint, last_seq bigint, wanted int8multirange)
 LANGUAGE plpgsql IMMUTABLE AS $$

@@ -25,7 +25,7 @@ END $$;
 -- Puts deferred jobs, locked by the caller, at the end of their lanes. Jobs with a concurrency key
 -- wait until the key has a free permit.
 -- moves: scheduled | retryable -> available
--- index: deferred_jobs primary key, then those of awa.admit
+-- index: deferred_jobs primary key, then the indexes of awa.admit
 -- bound: the given rows
 -- params: the transaction id, taken before any position is drawn; job ids; whether the others go
 --         to the turn lane (see awa.turn_lane)

@@ -35,7 +35,7 @@ LANGUAGE sql IMMUTABLE
 
 -- Returns one row with the runtime of a job's last attempt. It is null if the job has had no
 -- attempt, or if only earlier attempts are still recorded.
--- index: finished_jobs primary key; those of awa.job_claims
+-- index: finished_jobs primary key; the indexes of awa.job_claims
 -- bound: the places of one job
 -- params: columns of awa.jobs
 -- It returns a table, so that the planner inlines it. A call for each job would take far longer.
@@ -62,7 +62,7 @@ LANGUAGE sql STABLE COST 1000
 
 -- Returns the ids of the completed jobs whose last attempt ran in a release. For a statement that
 -- reads all jobs, this is much faster than a look-up for each.
--- bound: that of awa.lane_jobs_completed_by, and the completed jobs in finished_jobs
+-- bound: the bound of awa.lane_jobs_completed_by, and the completed jobs in finished_jobs
 CREATE OR REPLACE FUNCTION awa.completed_in_release(p_release text) RETURNS int8multirange
 LANGUAGE sql STABLE SET jit = off AS $$
     WITH own AS MATERIALIZED (SELECT t.id FROM awa.known_runtimes t WHERE t.release = p_release)

@@ -108,7 +108,7 @@ BEGIN
 END $$;
 
 -- Returns the attempts that awa.rescue_attempts has to end, as arrays of equal length.
--- index: those of awa.open_attempts
+-- index: the indexes of awa.open_attempts
 -- bound: p_limit attempts
 CREATE OR REPLACE FUNCTION awa.lost_attempts(
     p_limit int, p_now timestamptz, p_by_deadline boolean, OUT lanes int[], OUT nos bigint[],

@@ -31,7 +31,7 @@ BEGIN
 END $$;
 
 -- Returns the code of one position in awa.state_map.
--- index: those of awa.attempt_at
+-- index: the indexes of awa.attempt_at
 -- bound: one claim and its closures
 -- Each call reads awa.ring, so that the session's statistics of that table count the calls.
 CREATE OR REPLACE FUNCTION awa.state_at(p_slot smallint, p_seq bigint) RETURNS bigint

@@ -1,6 +1,6 @@
 -- Returns the waiting jobs in lanes of some queues and one priority (null: all), in any order. Made
 -- for reading many jobs; use awa.waiting_places to find single ones.
--- index: those of awa.lane_stretches; ready_entries (lane_id, lane_seq)
+-- index: the indexes of awa.lane_stretches; ready_entries (lane_id, lane_seq)
 -- bound: the backlog, without history
 -- OFFSET 0 keeps the planner from reading a lane's history instead: 100,000 rows take 40 ms, not
 -- 330 ms. Written in SQL and without settings, so that the planner can inline it.

@@ -2,7 +2,7 @@
 -- docs/internals/storage.md#the-jobs-view. Waiting and claimed jobs are separate parts, so that a
 -- condition on the state removes one of them from the plan.
 
--- index: those of awa.lane_spans; ready_entries (lane_id, lane_seq) or (job_id)
+-- index: the indexes of awa.lane_spans; ready_entries (lane_id, lane_seq) or (job_id)
 -- bound: the backlog, without history
 -- ORDER BY a constant keeps the planner from joining the lane's history. Unlike OFFSET 0, it lets
 -- the reader's conditions reach the table.
@@ -26,7 +26,7 @@ SELECT r.job_id AS id, r.kind, l.queue, 'available' AS state, l.priority, r.atte
         ORDER BY l.lane_id) r;
 
 -- The rows of the lanes, with their codes in awa.state_map.
--- index: ready_entries (job_id) or (lane_id, lane_seq); those of awa.attempt_at
+-- index: ready_entries (job_id) or (lane_id, lane_seq); the indexes of awa.attempt_at
 -- bound: the ring, without a condition on id
 -- The first rows that meet the reader's conditions are looked up one by one. When that has cost a
 -- fraction of reading all claims, the others are looked up in a map. Both give the same jobs.
@@ -43,7 +43,7 @@ SELECT e.job_id, e.kind, l.queue, l.priority, e.attempt, e.max_attempts, e.args,
   FROM awa.ready_entries e JOIN awa.lanes l ON l.lane_id = e.lane_id;
 
 -- Running and completed jobs.
--- index: those of awa.lane_states; attempts primary key
+-- index: the indexes of awa.lane_states; attempts primary key
 -- bound: as awa.lane_states
 -- The join with the two states lets the planner see that no other state can match. ORDER BY keeps
 -- it from calling awa.attempt_at once for each column. If no such column is read, it isn't called.

@@ -1,7 +1,7 @@
 -- Returns the ranges of positions that no claim has taken: past the cursor, pending or late. Every
 -- row from first_seq to below past_seq waits, unless it has a tombstone. An unused lane has no
 -- range.
--- index: those of awa.used_lanes, awa.lane_heads and awa.late_rows
+-- index: the indexes of awa.used_lanes, awa.lane_heads and awa.late_rows
 -- bound: the heads of used lanes, and the late rows
 -- params: lanes (null: all)
 -- The low estimate keeps the planner from compiling the queries of awa.jobs (JIT).

@@ -1,5 +1,5 @@
 -- Returns the ranges of positions in which jobs wait.
--- index: those of awa.lane_spans; ready_tombstones (lane_id, first_seq)
+-- index: the indexes of awa.lane_spans; ready_tombstones (lane_id, first_seq)
 -- bound: the lanes' heads, the tombstones past their cursors, and the late rows
 -- params: lanes (null: all). The ranges don't overlap. Every row from first_seq to below past_seq
 --         waits, except for the positions in `dead` (null: none).

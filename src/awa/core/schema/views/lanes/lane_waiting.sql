@@ -1,4 +1,5 @@
--- The waiting jobs in lanes, for finding some of them by id. The columns are those of awa.jobs.
+-- The waiting jobs in lanes, for finding some of them by id. The columns are the same as in
+-- awa.jobs.
 -- index: ready_entries (lane_id, lane_seq) from the cursor on and for pending positions;
 --        (lane_id, txid, lane_seq) for late ones
 -- bound: the backlog, without history

@@ -2,7 +2,7 @@
 -- once. See docs/internals/search.md.
 
 -- Returns the cursors in an array whose subscript is the lane's id.
--- index: that of awa.lane_heads
+-- index: the indexes of awa.lane_heads
 -- bound: the lanes' heads
 CREATE OR REPLACE FUNCTION awa.lane_cursors() RETURNS bigint[]
 LANGUAGE plpgsql STABLE
@@ -14,7 +14,7 @@ BEGIN
 END $$;
 
 -- Returns the positions below the cursors whose jobs may not have ended: pending, late or running.
--- index: those of awa.lane_spans, awa.open_attempts and awa.all_open_attempts
+-- index: the indexes of awa.lane_spans, awa.open_attempts and awa.all_open_attempts
 -- bound: as theirs
 CREATE OR REPLACE FUNCTION awa.unended_positions() RETURNS int8multirange
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
@@ -58,7 +58,7 @@ END $$;
 
 -- Returns the positions that these runtimes have claimed, and all positions outside of a range.
 -- index: lane_claims gist (seqs) or (runtime_id, claimed_at)
--- bound: the claims of the range, or those of the runtimes
+-- bound: the claims of the range, or the claims of the runtimes
 CREATE OR REPLACE FUNCTION awa.positions_claimed(p_seqs int8range, p_runtimes uuid[])
 RETURNS int8multirange
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_custom_plan SET jit = off AS $$
