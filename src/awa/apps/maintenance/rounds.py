@@ -202,7 +202,11 @@ class Rounds:
 
     def _due(self) -> list[Plan]:
         now_s = time.monotonic()
-        return [p for p in self._plans if p.task is None and p.next_s - p.early_s <= now_s]
+        return [
+            plan
+            for plan in self._plans
+            if plan.running is None and plan.next_s - plan.early_s <= now_s
+        ]
 
     async def _run_alone(self, plan: Plan) -> None:
         """Run a maintenance task in its own transactions until it has nothing to do."""
