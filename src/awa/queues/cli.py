@@ -243,7 +243,7 @@ async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool)
     result = await service.drain(bulk, queue, reason, asked_at)
     remarks.log(result.warnings)
     words = f"Cancelled {quantity(result.changed, 'waiting job')} of the queue {queue}."
-    newer = " Jobs that arrived after the confirmation prompt were kept." if asked_at else ""
+    newer = " Jobs that arrived after the confirmation prompt were left out." if asked_at else ""
     session.out.result({"queue": queue, "cancelled": result.changed}, words + newer)
 
 

@@ -96,7 +96,7 @@ async def drain(request: Request) -> Response:
         return go_to(request, operation_url(request, result.operation["id"]))
     were = "was" if result.changed == 1 else "were"
     jobs = f"{formatting.quantity(result.changed)} of the queue {name} {were}"
-    newer = " Jobs that arrived after the confirmation prompt were kept." if before else ""
+    newer = " Jobs that arrived after the confirmation prompt were left out." if before else ""
     return _return_to_page(
         request, name, f"{jobs} cancelled.{newer} You can undo this under Bulk operations."
     )
