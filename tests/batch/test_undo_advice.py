@@ -65,6 +65,34 @@ async def test_advice_begins_with_the_oldest_part(world, chain, ids, command, un
     assert "bulk undo" not in report
 
 
+async def test_console_leads_through_the_parts_oldest_first(conn, runner, chain, console):
+    def offered(page):
+        links = [link.attributes.get("href", "") for link in page.one("main").all("a")]
+        return [part for part in chain if f"/operations/{part}/undo" in links]
+
+    page = await console.get(f"/operations/{chain[-1]}/undo")
+    for part in chain:
+        assert offered(page) == [part]
+        page = await console.follow(page.link(f"{part}/undo"))
+        assert offered(page) == []
+        await console.submit(page, "/undo")
+        await run_to_end(runner)
+        newest = "SELECT id FROM awa.batch_operations ORDER BY submitted_at DESC"
+        page = await console.get(f"/operations/{await value(conn, newest)}")
+        assert not page.says("Undo this operation")
+    assert offered(page) == []
+    assert await value(conn, "SELECT count(*) FROM awa.jobs WHERE queue = 'slow'") == 0
+
+
+async def test_console_leads_past_parts_whose_jobs_have_run(world, chain, console):
+    await world.finish(await world.claim(4, "slow"))
+    page = await console.get(f"/operations/{chain[-1]}/undo")
+    for part in chain:
+        page = await console.follow(page.one(id="warnings").link(f"{part}/undo"))
+    assert page.says("2 jobs will be")
+    assert not list(page.one(id="warnings").all("a"))
+
+
 async def test_terminal_asks_about_the_oldest_part_first(
     conn, chain, command, answering, monkeypatch
 ):

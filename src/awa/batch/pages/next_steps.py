@@ -7,12 +7,16 @@ from fastapi import Request
 
 from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
+from awa.batch.operation import ACTIVE_OPERATION_STATES
+from awa.batch.previewing.outline import jobs_to_change
 from awa.batch.records.chains import OperationChain
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
+from awa.core.db.run import Row
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
+from awa.core.units.formatting import quantity
 from awa.toolkit.console.context import operation_url, url_for, why_no_changes
 from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.tokens import Role
@@ -31,11 +35,12 @@ def why_not_continue(request: Request, operation: Operation) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class NextStep:
-    """A sentence, with the label and the link of its button if it has one."""
+    """A sentence, with the label, the link and the style of its button if it has one."""
 
     text: str
     label: str | None = None
     href: str | None = None
+    kind: str = "default"
 
 
 def next_step(request: Request, advice: Advice) -> NextStep:
@@ -49,26 +54,104 @@ def next_step(request: Request, advice: Advice) -> NextStep:
             f"Show operation {short(offer.operation_id)}",
             operation_url(request, offer.operation_id),
         )
-    href = url_for(
+    href = _undo_url(request, offer.operation_id, offer.scope)
+    return NextStep(advice.fact, f"{offer.purpose.capitalize()}…", href)
+
+
+def _undo_url(request: Request, operation_id: UUID | str, scope: UndoScope, **query: object) -> str:
+    return url_for(
         request,
         "/operations/{}/undo",
-        offer.operation_id,
-        also_ran=1 if offer.scope.also_ran else None,
-        q=search_text.write(with_named_ids(dict(offer.scope.filter))),
+        operation_id,
+        also_ran=1 if scope.also_ran else None,
+        q=search_text.write(with_named_ids(dict(scope.filter))),
+        **query,
     )
-    return NextStep(advice.fact, f"{offer.purpose.capitalize()}…", href)
+
+
+def after_operation(
+    request: Request, chain: OperationChain, operation: Operation
+) -> list[NextStep]:
+    """Return what an operation has left. After an undo, only the next part gets a button."""
+    left, undone = chain.advice(operation), operation["undo_of"]
+    if undone is None:
+        return [next_step(request, advice) for advice in left]
+    scope = UndoScope.of(operation)
+    others = chain.other_steps(undone, scope, is_whole=True)
+    steps = [next_step(request, advice) for advice in left if advice not in others]
+    if any(advice in others for advice in left):
+        if part := _next_part(chain, undone, scope):
+            number = chain.position(part["id"])
+            text = (
+                f"This change has {len(chain.steps)} parts, which you undo one at a time, oldest "
+                f"first. Next is part {number}, which changed {quantity(part['processed'])}."
+            )
+            href = _undo_url(request, part["id"], scope)
+            steps.append(NextStep(text, f"Undo part {number}…", href, kind="primary"))
+        steps += _active_parts(request, chain, undone, scope)
+    return steps
 
 
 def after_undo(
     request: Request, chain: OperationChain, undone: UUID, preview: Preview
-) -> dict[str, NextStep]:
-    """Return the next step for each warning of an undo's preview that suggests a command."""
+) -> dict[str, list[NextStep]]:
+    """Return the steps that replace each warning of an undo's preview that suggests a command."""
     scope = UndoScope.of(preview)
-    steps = {
-        str(advice): next_step(request, advice)
-        for advice in chain.other_steps(undone, scope, is_whole=True)
-    }
+    about_parts = chain.before_undo(undone, scope, is_whole=True)
+    steps: dict[str, list[NextStep]] = {warning: [] for warning in about_parts}
+    if about_parts:  # they are summed up in the place of the first one
+        steps[about_parts[0]] = [
+            *_order_of_parts(request, chain, undone, preview),
+            *_active_parts(request, chain, undone, scope),
+        ]
     for advice in scope.move_back_advice(preview["spec"], preview["ineligible"], is_whole=True):
         # With `also_ran`, the button would lead to the same preview.
-        steps[str(advice)] = NextStep(advice.fact) if scope.also_ran else next_step(request, advice)
+        step = NextStep(advice.fact) if scope.also_ran else next_step(request, advice)
+        steps[str(advice)] = [step]
     return steps
+
+
+def _order_of_parts(
+    request: Request, chain: OperationChain, undone: UUID, preview: Preview
+) -> list[NextStep]:
+    """Say which part a preview covers, and lead to the part that comes first.
+
+    A part with nothing to restore leads to the next one, which then doesn't lead back.
+    """
+    scope, current = UndoScope.of(preview), chain.position(undone)
+    candidates = chain.steps[current:] if "skip_older" in request.query_params else chain.steps
+    part = _next_part(OperationChain(candidates), undone, scope)
+    covered = f"This undoes only part {current} of {len(chain.steps)}."
+    if part is None:
+        return [NextStep(covered)]
+    other = chain.position(part["id"])
+    if current < other and not jobs_to_change(preview):
+        text = f"Part {current} of {len(chain.steps)} has nothing to restore."
+        href = _undo_url(request, part["id"], scope, skip_older=1)
+        return [NextStep(text, f"Undo part {other}…", href, kind="primary")]
+    if current < other:
+        jobs = quantity(part["processed"])
+        return [NextStep(f"{covered} Afterwards, you can undo part {other}, which changed {jobs}.")]
+    text = (
+        f"{covered} Undo the oldest part first, or newer jobs can run before older ones, even "
+        "with the same sequential key."
+    )
+    href = _undo_url(request, part["id"], scope)
+    return [NextStep(text, f"Undo part {other} first…", href, kind="primary")]
+
+
+def _next_part(chain: OperationChain, undone: UUID, scope: UndoScope) -> Row | None:
+    """Return the oldest other part of a change that has ended and has jobs to restore."""
+    ended = (step for step in chain.to_undo(scope) if step["state"] not in ACTIVE_OPERATION_STATES)
+    return next((step for step in ended if step["id"] != undone), None)
+
+
+def _active_parts(
+    request: Request, chain: OperationChain, undone: UUID, scope: UndoScope
+) -> list[NextStep]:
+    """Return a step for each part that has to be stopped before it can be undone."""
+    return [
+        next_step(request, advice)
+        for advice in chain.other_steps(undone, scope, is_whole=True)
+        if advice.offer and advice.offer.scope is None
+    ]

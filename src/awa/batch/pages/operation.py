@@ -21,7 +21,7 @@ from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Command, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
-from awa.batch.pages.next_steps import next_step, why_not_continue
+from awa.batch.pages.next_steps import after_operation, why_not_continue
 from awa.batch.records import chains
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
@@ -202,7 +202,7 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
         "missed": await misses.sentences(target, operation),
-        "remaining": [next_step(request, advice) for advice in chain.advice(operation)],
+        "remaining": after_operation(request, chain, operation),
         "cannot_continue": why_not_continue(request, operation),
         "follow_up": chain.offer(operation),
         "chain": chain,
@@ -328,7 +328,7 @@ async def cancel(request: Request, operation_id: str) -> Response:
     """Cancel the operation after its current chunk."""
     after = await _change(request, operation_id, state="cancelling")
     at_once = after["state"] == "cancelled"
-    end = "is stopped" if at_once else "will end after its current chunk"
+    end = "was stopped" if at_once else "will end after its current chunk"
     return go(request, "/operations/{}", operation_id, notice=f"The operation {end}.")
 
 

@@ -49,6 +49,10 @@ class OperationChain:
     def _ends_with(self, operation: Operation) -> bool:
         return bool(self.steps) and self.steps[-1]["id"] == operation["id"]
 
+    def position(self, operation_id: UUID) -> int:
+        """Return the number of a step. The oldest is 1."""
+        return [step["id"] for step in self.steps].index(operation_id) + 1
+
     def to_undo(self, scope: UndoScope) -> list[Row]:
         """Return the steps that such an undo hasn't covered, oldest first.
 
