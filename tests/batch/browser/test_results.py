@@ -49,3 +49,12 @@ async def test_results_do_not_wait_for_the_next_poll(site: Site, open_page: Open
     await expect(page.locator("[data-part=since] table")).to_have_count(0)
     await site.work()
     await expect(page.locator("[data-part=since] tr").first).to_contain_text("17")
+
+
+async def test_stopped_operation_is_not_called_finished(site: Site, open_page: OpenPage) -> None:
+    operation = await site.client.move_queue("bulk", filter={"queue": "email"})
+    await site.client.cancel_batch_operation(operation["id"])
+    page = (await open_page(site)).page
+    await visit(page, f"operations/{operation['id']}")
+    await expect(page.locator(".op-page")).to_have_attribute("data-live-state", "done")
+    await expect(page.locator("[data-live-words]")).to_be_empty()

@@ -242,4 +242,4 @@ async def test_page_polls_if_events_are_unavailable(site: Site, open_page: OpenP
     await expect(page.locator("[data-live-words]")).to_contain_text("2 s")
     await site.work()
     await all_accounted_for(page, "40")
-    await expect(page.get_by_text("Finished")).to_be_visible()
+    await expect(page.locator(".op-page")).to_have_attribute("data-live-state", "done")

@@ -196,7 +196,7 @@ class Live {
       live: "Live",
       polling: `Refreshed every ${this.everyMs / 1000} s`,
       away: "No connection to the server. Retrying…",
-      done: "Finished",
+      done: "",
     };
     const note = $("[data-live-words]", this.place);
     if (note && note.textContent !== words[state]) note.textContent = words[state];
