@@ -161,4 +161,5 @@ async def test_growing_queue_is_not_called_keeping_up(world, awa):
     )
     assert title(10, 20) == ("All queues are keeping up", "will be empty in about 10 s")
     assert "keeping up" not in title(0, 0)[0]
+    assert "recorded" in title(0, 0)[1]  # jobs may have started since the last statistics
     assert "a (100 waiting) has no known rate" in (await asyncio.to_thread(awa, "status")).out

@@ -71,7 +71,7 @@ def outlook_words(queue: Mapping[str, Any]) -> str:
         "empty": "has no jobs that could start",
         "failing": "is not shrinking, because most attempts fail",
         "unknown": "has no known rate, because only a maintenance leader measures rates",
-    }.get(queue["trend"], "has started no job in the last minute")
+    }.get(queue["trend"], "has no estimate, because no recent starts are recorded yet")
 
 
 Bound = Literal["exact", "at_least", "about"]
