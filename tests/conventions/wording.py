@@ -193,8 +193,11 @@ def _texts(element: Element) -> Iterator[tuple[str, str]]:
         if isinstance(child, str) or _is_inline(child):
             sentence.append(child)
             continue
-        if text := " ".join(_joined(sentence).split()):
-            yield element.name, text
+        # The job list has one text for selected rows and one for all matches. CSS hides the other.
+        variants = (_joined(sentence, hidden) for hidden in ("data-selected", "data-unselected"))
+        for text in dict.fromkeys(" ".join(variant.split()) for variant in variants):
+            if text:
+                yield element.name, text
         sentence = []
         if child.name not in SILENT:
             yield from _texts(child)
@@ -208,15 +211,15 @@ def _is_inline(element: Element) -> bool:
     return element.name in INLINE and "button" not in element.attributes.get("class", "").split()
 
 
-def _joined(parts: list[Element | str]) -> str:
-    """Join the parts, with a space between adjacent elements."""
+def _joined(parts: list[Element | str], hidden: str) -> str:
+    """Join the parts that lack the attribute `hidden`, with a space between adjacent elements."""
     text, after_element = "", False
     for part in parts:
         if isinstance(part, str):
             text, after_element = text + part, False
-        elif part.name not in SILENT:
+        elif part.name not in SILENT and hidden not in part.attributes:
             text += " " * after_element + (
-                "<time>" if part.name == "time" else _joined(part.children)
+                "<time>" if part.name == "time" else _joined(part.children, hidden)
             )
             after_element = True
     return text

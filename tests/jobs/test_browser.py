@@ -1,5 +1,6 @@
 """Select jobs in the console. The next page gets the selection as a search."""
 
+import re
 from urllib.parse import parse_qs, urlsplit
 
 from playwright.async_api import Page, expect
@@ -39,6 +40,17 @@ async def test_selected_rows_are_changed(site: Site, page: Page) -> None:
     await expect(page.get_by_role("button", name="Cancel 3 selected jobs")).to_be_visible()
     ids = [await boxes.nth(index).get_attribute("value") for index in range(3)]
     assert await _chosen(page) == f"id:{','.join(str(one) for one in ids)}"
+
+
+async def test_name_of_a_button_has_only_its_current_target(site: Site, page: Page) -> None:
+    await site.enqueue(3, queue="email")
+    await visit(page, "jobs?q=queue:email")
+    for target in ("all 3 matches", "1 selected job"):
+        await page.locator(".selection summary").click()
+        for verb in ("Retry", "Move", "Tag", "Change"):
+            name = re.compile(f"^{verb} {target} ?…$")
+            await expect(page.get_by_role("button", name=name)).to_be_visible()
+        await page.locator(".pick input[name=id]").first.press("Space")
 
 
 async def test_selection_extends_from_the_page_to_all_matches(site: Site, page: Page) -> None:
