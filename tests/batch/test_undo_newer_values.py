@@ -55,7 +55,7 @@ async def test_concurrency_key_goes_on_after_an_undo_for_jobs_that_have_become_d
         assert await world.finish(await world.claim()) == {job: "completed"}
 
 
-async def test_migration_frees_the_place_of_a_parked_job(world):
+async def test_migration_frees_the_permit_of_a_parked_job(world):
     _, parked = await world.enqueue_keyed(2)
     stuck = "INSERT INTO awa.concurrency_admissions (key, place, job_id) VALUES ('k', 2, %s)"
     await world.conn.execute(stuck, [parked])

@@ -45,7 +45,7 @@ async def test_second_of_two_concurrent_enqueues_waits_for_its_concurrency_key(
     await settled(stage, first, left=[slow])
 
 
-async def test_open_enqueue_uses_one_place_of_its_key_and_delays_no_other_job(stage: Stage) -> None:
+async def test_open_enqueue_uses_one_permit_of_its_key_and_delays_no_other_job(stage: Stage) -> None:
     slow, quick = await stage.actors(2)
     await quick.conn.execute("SET lock_timeout = '10s'")
     async with slow.conn.transaction():
@@ -60,7 +60,7 @@ async def test_open_enqueue_uses_one_place_of_its_key_and_delays_no_other_job(st
     await settled(stage, quick, left=[first], limit=2)
 
 
-async def test_place_is_free_again_if_the_admission_rolls_back(stage: Stage) -> None:
+async def test_permit_is_free_again_if_the_admission_rolls_back(stage: Stage) -> None:
     first, second = await stage.actors(2)
     async with first.rolled_back():
         await first.enqueue_keyed()
@@ -70,7 +70,7 @@ async def test_place_is_free_again_if_the_admission_rolls_back(stage: Stage) -> 
     await settled(stage, second, left=[job])
 
 
-async def test_job_enqueued_while_a_place_becomes_free_is_admitted(stage: Stage) -> None:
+async def test_job_enqueued_while_a_permit_becomes_free_is_admitted(stage: Stage) -> None:
     """The ending attempt saw no waiting job, and the enqueue saw no free place."""
     worker, producer = await stage.actors(2)
     await worker.enqueue_keyed()
@@ -147,7 +147,7 @@ async def test_promoted_job_waits_for_its_concurrency_key(stage: Stage) -> None:
     await settled(stage, producer, left=[later])
 
 
-async def test_job_promoted_first_gets_the_place_of_its_concurrency_key(stage: Stage) -> None:
+async def test_job_promoted_first_gets_the_permit_of_its_concurrency_key(stage: Stage) -> None:
     leader, producer = await stage.actors(2)
     (later,) = await producer.enqueue_keyed(run_at=await producer.now(later_s=3600))
     soon = await producer.now(later_s=3601)
@@ -160,7 +160,7 @@ async def test_job_promoted_first_gets_the_place_of_its_concurrency_key(stage: S
     await settled(stage, producer, left=enqueueing.result())
 
 
-async def test_cancelled_job_hands_its_place_to_the_next_when_the_cancel_commits(
+async def test_cancelled_job_hands_its_permit_to_the_next_when_the_cancel_commits(
     stage: Stage,
 ) -> None:
     canceller, claimer = await stage.actors(2)
@@ -173,7 +173,7 @@ async def test_cancelled_job_hands_its_place_to_the_next_when_the_cancel_commits
     await settled(stage, claimer, left=[])
 
 
-async def test_place_is_not_handed_to_a_job_that_is_cancelled_too(stage: Stage) -> None:
+async def test_permit_is_not_handed_to_a_job_that_is_cancelled_too(stage: Stage) -> None:
     (actor,) = await stage.actors(1)
     *cancelled, third = await actor.enqueue_keyed(3)
     assert await actor.cancel(cancelled) == cancelled
@@ -182,7 +182,7 @@ async def test_place_is_not_handed_to_a_job_that_is_cancelled_too(stage: Stage) 
     await settled(stage, actor, left=[])
 
 
-async def test_places_do_not_change_if_a_cancel_rolls_back(stage: Stage) -> None:
+async def test_permits_do_not_change_if_a_cancel_rolls_back(stage: Stage) -> None:
     canceller, claimer = await stage.actors(2)
     first, second = await claimer.enqueue_keyed(2)
     async with canceller.rolled_back():
@@ -190,7 +190,7 @@ async def test_places_do_not_change_if_a_cancel_rolls_back(stage: Stage) -> None
     await settled(stage, claimer, left=[first, second])
 
 
-async def test_attempt_keeps_its_place_if_its_end_rolls_back(stage: Stage) -> None:
+async def test_attempt_keeps_its_permit_if_its_end_rolls_back(stage: Stage) -> None:
     worker, other = await stage.actors(2)
     first, second = await worker.enqueue_keyed(2)
     jobs = await worker.claim()
@@ -204,7 +204,7 @@ async def test_attempt_keeps_its_place_if_its_end_rolls_back(stage: Stage) -> No
     await settled(stage, other, left=[second])
 
 
-async def test_rescue_and_finish_of_one_attempt_free_its_place_once(stage: Stage) -> None:
+async def test_rescue_and_finish_of_one_attempt_free_its_permit_once(stage: Stage) -> None:
     worker, leader, other = await stage.actors(3)
     *_, second, third = await worker.enqueue_keyed(3)
     jobs = await worker.claim()
@@ -224,7 +224,7 @@ async def test_jobs_cancelled_in_one_call_do_not_admit_each_other(stage: Stage) 
     await settled(stage, actor, left=ids[3:])
 
 
-async def test_job_handed_back_at_shutdown_keeps_its_place(stage: Stage) -> None:
+async def test_job_handed_back_at_shutdown_keeps_its_permit(stage: Stage) -> None:
     actor = await stage.actor()
     first, second = await actor.enqueue_keyed(2)
     await actor.finish(await actor.claim(), "returned")
@@ -233,7 +233,7 @@ async def test_job_handed_back_at_shutdown_keeps_its_place(stage: Stage) -> None
     await settled(stage, actor, left=[second])
 
 
-async def test_completed_job_hands_its_place_to_the_next(stage: Stage) -> None:
+async def test_completed_job_hands_its_permit_to_the_next(stage: Stage) -> None:
     actor = await stage.actor()
     _first, second = await actor.enqueue_keyed(2)
     (job,) = await actor.claim()
@@ -258,7 +258,7 @@ async def test_job_with_a_lower_limit_waits_until_fewer_jobs_of_its_key_run(stag
 
 
 @pytest.mark.lanes
-async def test_running_job_keeps_its_place_when_its_slot_is_pruned(stage: Stage) -> None:
+async def test_running_job_keeps_its_permit_when_its_slot_is_pruned(stage: Stage) -> None:
     worker, leader = await stage.actors(2)
     _first, second = await worker.enqueue_keyed(2)
     jobs = await worker.claim()
@@ -271,7 +271,7 @@ async def test_running_job_keeps_its_place_when_its_slot_is_pruned(stage: Stage)
     await settled(stage, leader, left=[second])
 
 
-async def test_new_job_leaves_a_free_place_to_a_parked_job(stage: Stage) -> None:
+async def test_new_job_leaves_a_free_permit_to_a_parked_job(stage: Stage) -> None:
     first, second = await stage.actors(2)
     async with first.rolled_back():
         await first.enqueue_keyed()
@@ -280,7 +280,7 @@ async def test_new_job_leaves_a_free_place_to_a_parked_job(stage: Stage) -> None
     assert await second.claim_ids() == parked
 
 
-async def test_new_job_with_a_lower_limit_waits_although_its_place_is_free(stage: Stage) -> None:
+async def test_new_job_with_a_lower_limit_waits_although_its_permit_is_free(stage: Stage) -> None:
     actor = await stage.actor()
     await actor.enqueue_keyed(2, limit=2)
     first, _ = await actor.claim()
@@ -290,7 +290,7 @@ async def test_new_job_with_a_lower_limit_waits_although_its_place_is_free(stage
 
 
 @pytest.mark.lanes
-async def test_jobs_of_two_slots_hand_on_their_places(stage: Stage) -> None:
+async def test_jobs_of_two_slots_hand_on_their_permits(stage: Stage) -> None:
     actor = await stage.actor()
     await actor.enqueue_keyed(limit=2)
     assert await actor.rotate() == "rotated"

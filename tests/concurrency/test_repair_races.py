@@ -134,7 +134,7 @@ async def test_admitted_jobs_obey_a_lower_limit(stage: Stage) -> None:
     await stage.audit()
 
 
-async def test_job_that_is_admitted_after_the_listing_frees_its_place(stage: Stage) -> None:
+async def test_job_that_is_admitted_after_the_listing_frees_its_permit(stage: Stage) -> None:
     async with leading(stage) as leader:
         worker = await stage.actor()
         _, second, third = await worker.enqueue_keyed(3)

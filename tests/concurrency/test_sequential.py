@@ -16,7 +16,7 @@ async def test_late_commit_does_not_interrupt_a_job_that_has_started(stage):
         assert await worker.finish(await worker.claim()) == {job: "completed"}
 
 
-async def test_admission_notices_a_job_that_has_had_the_place_meanwhile(stage):
+async def test_admission_notices_a_job_that_has_had_the_permit_meanwhile(stage):
     slow, worker = await stage.actors(2)
     async with slow.stopped_at("admit.before_lock", slow.enqueue_keyed(**STRICT)):
         (quick,) = await worker.enqueue_keyed(**STRICT)
@@ -69,7 +69,7 @@ async def test_key_waits_until_the_worker_has_seen_the_handler_stop(stage):
     assert await worker.claim_ids() == [second]
 
 
-async def test_admission_notices_a_handler_that_has_had_the_place_meanwhile(stage):
+async def test_admission_notices_a_handler_that_has_had_the_permit_meanwhile(stage):
     slow, worker = await stage.actors(2)
     async with slow.stopped_at("admit.before_lock", slow.enqueue_keyed(**STRICT)):
         await worker.enqueue_keyed(**STRICT)

@@ -164,7 +164,7 @@ class _Part:
             raise
 
     async def _approval_reason(self, request: Submission) -> str | None:
-        """Return why this database's jobs need an approval, counted with those of its fleet."""
+        """Return why this database's jobs need an approval, counted with the jobs of its fleet."""
         fleet = self.fleet
         if not fleet or not any((policies := await each(fleet, approval.policy)).values()):
             return None

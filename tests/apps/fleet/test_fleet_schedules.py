@@ -87,7 +87,7 @@ async def test_doctor_reports_a_schedule_in_two_databases_until_it_is_set_with_i
     assert await duplicates() == []
 
 
-async def test_draining_warns_that_created_schedules_stay(fleet):
+async def test_draining_warns_that_dynamic_schedules_stay(fleet):
     await fleet.set_cron_job("r", "@daily", JOB, database="us")
     (warning,) = await leaving.drain(fleet._databases, "us", preview=True)
     assert "1 dynamic schedule" in warning

@@ -160,7 +160,7 @@ async def test_held_operation_lets_only_the_kept_job_start(conn, runner):
     assert await rules.take_ids(world) == ids[:1]
 
 
-async def test_kept_job_gets_the_place_of_its_cancelled_duplicate(conn, runner):
+async def test_kept_job_gets_the_permit_of_its_cancelled_duplicate(conn, runner):
     world = await World.on(conn)
     ids = await world.enqueue_keyed(3)
     await operate(conn, runner, "dedupe", {"per": "kind", "keep": "newest"}, QUEUE)

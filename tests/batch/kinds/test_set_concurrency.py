@@ -76,7 +76,7 @@ async def test_jobs_of_several_chunks_start_in_order_without_their_key(conn, run
     assert len(await world.claim_ids(300)) == 250
 
 
-async def test_freed_place_goes_to_the_next_job_of_the_key(conn, runner, world):
+async def test_freed_permit_goes_to_the_next_job_of_the_key(conn, runner, world):
     first, second, _ = await world.enqueue_keyed(3)
     await operate(conn, runner, "set_concurrency", NONE, {"ids": [first]})
     assert await world.claim_ids() == [first, second]

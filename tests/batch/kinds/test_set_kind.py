@@ -178,7 +178,7 @@ async def test_preview_names_mixed_kinds_schedules_and_keys_that_cannot_follow(c
     assert "awa cron show nightly" in schedule
 
 
-async def test_preview_counts_created_schedules_and_gives_their_command(conn, client):
+async def test_preview_counts_dynamic_schedules_and_gives_their_command(conn, client):
     await add_jobs(conn, 1)
     for n in range(7):
         await client.set_cron_job(f"r-{n}", "@daily", {}, kind="work")

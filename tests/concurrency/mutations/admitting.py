@@ -16,7 +16,7 @@ MUTATIONS = (
     Mutation(
         "an admission checks the line again after taking the place",
         (Rewrite("claiming/sequential", "IF awa.first_in_line(p_key) = p_first", "IF true"),),
-        order.test_admission_notices_a_job_that_has_had_the_place_meanwhile,
+        order.test_admission_notices_a_job_that_has_had_the_permit_meanwhile,
     ),
     Mutation(
         "a line waits for a handler that outlives its attempt",
@@ -26,7 +26,7 @@ MUTATIONS = (
     Mutation(
         "an admission checks for such a handler again after taking the place",
         (Rewrite("claiming/sequential", " AND awa.awaited_handler(p_key) IS NULL", ""),),
-        order.test_admission_notices_a_handler_that_has_had_the_place_meanwhile,
+        order.test_admission_notices_a_handler_that_has_had_the_permit_meanwhile,
     ),
     Mutation(
         "a line waits only for workers that release it",
@@ -58,7 +58,7 @@ MUTATIONS = (
                 "",
             ),
         ),
-        races.test_open_enqueue_uses_one_place_of_its_key_and_delays_no_other_job,
+        races.test_open_enqueue_uses_one_permit_of_its_key_and_delays_no_other_job,
         database_error=LockNotAvailable,
     ),
     Mutation(
@@ -119,7 +119,7 @@ MUTATIONS = (
     Mutation(
         "retry skips parked jobs",
         (Rewrite("changing/retry_finished", " AND d.state IN ('scheduled', 'retryable')", ""),),
-        races.test_job_promoted_first_gets_the_place_of_its_concurrency_key,
+        races.test_job_promoted_first_gets_the_permit_of_its_concurrency_key,
     ),
     Mutation(
         "a cancel passes on the place of the job",
@@ -130,7 +130,7 @@ MUTATIONS = (
                 "false",
             ),
         ),
-        races.test_cancelled_job_hands_its_place_to_the_next_when_the_cancel_commits,
+        races.test_cancelled_job_hands_its_permit_to_the_next_when_the_cancel_commits,
     ),
     Mutation(
         "places are passed on after the cancelled jobs have been removed",
@@ -138,7 +138,7 @@ MUTATIONS = (
             Rewrite("changing/apply_changes", FOLLOW, ""),
             Rewrite("changing/apply_changes", "IF k.deferred IS", f"{FOLLOW} IF k.deferred IS"),
         ),
-        races.test_place_is_not_handed_to_a_job_that_is_cancelled_too,
+        races.test_permit_is_not_handed_to_a_job_that_is_cancelled_too,
     ),
     Mutation(
         "the end of an attempt passes on the place of the job",
@@ -148,27 +148,27 @@ MUTATIONS = (
     Mutation(
         "a job that is handed back at shutdown keeps its place",
         (Rewrite(FINISH, " AND j.outcome <> 'returned' HAVING", " HAVING"),),
-        races.test_job_handed_back_at_shutdown_keeps_its_place,
+        races.test_job_handed_back_at_shutdown_keeps_its_permit,
     ),
     Mutation(
         "a claim notices new jobs with keys",
         (Rewrite("lanes/claim_lane", "FILTER (WHERE job.is_keyed)", "FILTER (WHERE false)"),),
-        races.test_completed_job_hands_its_place_to_the_next,
+        races.test_completed_job_hands_its_permit_to_the_next,
     ),
     Mutation(
         "a claim records jobs with a concurrency key",
         (Rewrite("lanes/claim_lane", "OR e.concurrency_key IS NOT NULL", ""),),
-        races.test_jobs_of_two_slots_hand_on_their_places,
+        races.test_jobs_of_two_slots_hand_on_their_permits,
     ),
     Mutation(
         "a new job doesn't overtake a parked job",
         (Rewrite(FILE, "OR awa.has_parked(o.concurrency_key)", ""),),
-        races.test_new_job_leaves_a_free_place_to_a_parked_job,
+        races.test_new_job_leaves_a_free_permit_to_a_parked_job,
     ),
     Mutation(
         "a new job counts the places beyond its own limit",
         (Rewrite(FILE, "IF o.concurrency_limit <=", "IF 1000 <="),),
-        races.test_new_job_with_a_lower_limit_waits_although_its_place_is_free,
+        races.test_new_job_with_a_lower_limit_waits_although_its_permit_is_free,
     ),
     Mutation(
         "a new job doesn't overtake a line",
@@ -178,6 +178,6 @@ MUTATIONS = (
     Mutation(
         "a new sequential job is always parked first",
         (Rewrite(FILE, "OR awa.is_sequential(o.concurrency_key, o.metadata)", ""),),
-        order.test_admission_notices_a_job_that_has_had_the_place_meanwhile,
+        order.test_admission_notices_a_job_that_has_had_the_permit_meanwhile,
     ),
 )

@@ -27,7 +27,7 @@ MUTATIONS = (
     Mutation(
         "finish opens the partitions of all its slots",
         (Rewrite("lanes/attempts", "WHEN min(k.slot) = max(k.slot)", "WHEN true"),),
-        test_concurrency_keys.test_jobs_of_two_slots_hand_on_their_places,
+        test_concurrency_keys.test_jobs_of_two_slots_hand_on_their_permits,
     ),
     Mutation(
         "an ended attempt is not ended again",

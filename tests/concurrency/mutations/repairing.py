@@ -57,7 +57,7 @@ MUTATIONS = (
     Mutation(
         "a job that loses its concurrency key frees its place",
         (edits("IF k.leaving IS NOT NULL THEN", "IF false THEN"),),
-        races.test_job_that_is_admitted_after_the_listing_frees_its_place,
+        races.test_job_that_is_admitted_after_the_listing_frees_its_permit,
     ),
     Mutation(
         "an undo doesn't overwrite a newer kind",

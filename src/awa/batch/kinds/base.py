@@ -303,7 +303,8 @@ class Kind(BaseModel):
     def check_filter(cls, job_filter: JobFilter, states: frozenset[JobState] | None = None) -> None:
         """Raise `ValidationError` for a filter that no eligible job can match.
 
-        `states` are those of an operation; without them, any that the kind can change is allowed.
+        `states` are the states of an operation; without them, any that the kind can change is
+        allowed.
         """
         states = states or cls.eligible.union(cls.on_request)
         if (

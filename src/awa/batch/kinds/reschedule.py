@@ -49,7 +49,7 @@ class Reschedule(Kind):
     )
     shift_seconds: Seconds | None = Field(
         default=None,
-        title="Or seconds later than planned",
+        title="Or delay by (seconds)",
         description="Negative for earlier. Jobs that are due already are delayed from now on.",
     )
     spread_seconds: Spread | None = spread_field("Leave it empty to run all jobs at the same time.")

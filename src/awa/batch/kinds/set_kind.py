@@ -77,7 +77,7 @@ class SetKind(EditingKind):
             yield f"No running worker knows the kind {self.kind}, so the jobs will wait.{hint}"
         if jobs := counts["kept_keys"]:
             yield (
-                f"For {number_of_jobs(jobs)}, the unique key stays that of the old kind, because "
+                f"For {number_of_jobs(jobs)}, the unique key still uses the old kind, because "
                 "no worker has described the task's unique options."
             )
         for rule in counts["rules"][:NAMED_MAX_COUNT]:

@@ -46,7 +46,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM awa.leases l
                     WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()) THEN
         RAISE WARNING 'no maintenance leader is running, so the operation waits'
-            USING HINT = 'Start a worker, or awa maintenance run.';
+            USING HINT = 'Start a worker, or run: awa maintenance run';
     END IF;
     IF submitted IS NOT NULL THEN RETURN submitted; END IF;
     SELECT o.id, o.op_kind = op_kind AND o.filter = awa.short_filter(filter) AND o.spec = spec

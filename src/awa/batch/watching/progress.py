@@ -1,6 +1,6 @@
 """Compute the progress, rate and remaining time of an operation, and what it waits for.
 
-The rate is that of the last ten seconds.
+The rate is measured over the last ten seconds.
 """
 
 import time
@@ -154,7 +154,7 @@ def operation_status(
 
 
 def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> OperationStatus:
-    """Return the status of a fleet's operation, given that of each part."""
+    """Return the status of a fleet's operation, given the status of each part."""
     if operation["state"] in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
     active = [part for part in parts.values() if part.active]

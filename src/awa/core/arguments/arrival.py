@@ -358,7 +358,7 @@ def _is_different(original: Any, read: Any) -> bool:
         return False
 
 
-def _masked_secret(original: object, read: Any, place: str) -> Change | None:
+def _masked_secret(original: Any, read: Any, place: str) -> Change | None:
     """Return the change of a pydantic secret that was written as asterisks, or None."""
     if not hasattr(type(original), "get_secret_value"):
         return None

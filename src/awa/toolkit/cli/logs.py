@@ -45,7 +45,7 @@ LogFormatOption = Annotated[
     typer.Option(
         "--log-format",
         help="Format of the log: text, or json for one object per line, which includes --json. "
-        "Default: that of the application, otherwise text.",
+        "Default: the application's format, otherwise text.",
     ),
 ]
 

@@ -178,7 +178,7 @@ async def test_sync_handler_runs_in_a_thread(client: awa.AsyncClient) -> None:
     assert names == ["awa-handler-1"]
 
 
-async def test_error_suggests_async_def_if_a_plain_handler_returns_an_awaitable(
+async def test_error_suggests_async_def_if_a_sync_handler_returns_an_awaitable(
     client: awa.AsyncClient,
 ) -> None:
     runs, loop = Runs(), asyncio.get_running_loop()

@@ -63,7 +63,7 @@ _FIRST: Final = (
         "is",
         "workflow",
         "is:workflow",
-        "that are workflows, or have a tie: is:held, is:child, is:later, …",
+        "that are workflows, or have a dependency: is:held, is:child, is:later, …",
     ),
     Word("-is", "workflow", "-is:workflow", "that aren't workflows, or don't have this tie"),
 )

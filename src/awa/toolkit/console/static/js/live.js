@@ -25,7 +25,7 @@ const isHeld = (part) =>
   (part.contains(document.activeElement) &&
     document.activeElement.matches("input, select, textarea"));
 
-// A button in a table must not become that of another row just before it is pressed.
+// A button in a table must not become the button of another row just before it is pressed.
 const movesButton = (part, fresh) =>
   $$("tr form button:is(:hover, :focus)", part).some(
     (button) => !atPath(pathOf(button.form, part), fresh)?.isEqualNode(button.form),
