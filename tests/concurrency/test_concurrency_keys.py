@@ -45,7 +45,9 @@ async def test_second_of_two_concurrent_enqueues_waits_for_its_concurrency_key(
     await settled(stage, first, left=[slow])
 
 
-async def test_open_enqueue_uses_one_permit_of_its_key_and_delays_no_other_job(stage: Stage) -> None:
+async def test_open_enqueue_uses_one_permit_of_its_key_and_delays_no_other_job(
+    stage: Stage,
+) -> None:
     slow, quick = await stage.actors(2)
     await quick.conn.execute("SET lock_timeout = '10s'")
     async with slow.conn.transaction():

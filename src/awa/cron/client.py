@@ -95,7 +95,7 @@ class CronMethods(ClientBase):
 
         Example:
             >>> client.periodic(
-            ...     "weekday-report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
+            ...     "daily-report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
             ... )
         """
         job_args = args_type if args is _LEFT_OUT else args

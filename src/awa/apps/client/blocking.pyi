@@ -1650,7 +1650,7 @@ class Client:
 
         Example:
             >>> client.periodic(
-            ...     "report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
+            ...     "daily-report", "0 9 * * 1-5", {}, kind="send_report", timezone="Europe/Berlin"
             ... )
         """
     def preview_batch_operation(

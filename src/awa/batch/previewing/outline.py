@@ -131,7 +131,7 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
             yield f"Can't restore {quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
         only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
-        yield next(only, f"Because of their state: {other_states.in_words(ineligible)}.")
+        yield next(only, f"Jobs in other states: {other_states.in_words(ineligible)}.")
     yield from (text for text in preview["warnings"] if text.startswith(NOT_COUNTED))
 
 
