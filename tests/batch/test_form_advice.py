@@ -101,7 +101,7 @@ async def test_buttons_of_the_list_count_the_matches_that_they_change(
 ) -> None:
     async def buttons(q: str) -> list[str]:
         return [
-            element.text
+            element.text.replace("selected jobs", "")  # which CSS hides without a selection
             for element in (await console.get("/jobs", q=q)).all("button", name="op_kind")
         ]
 

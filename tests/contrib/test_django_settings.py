@@ -38,12 +38,14 @@ TASKS = """
 import logging
 from django.conf import settings
 from awa.contrib.django.worker import client
-from awa.core.logs import Log
+
+@client.task
+def failing() -> None:
+    raise ValueError
 
 @client.task
 def in_thread() -> str:
     logging.getLogger("awa.worker").debug("a detail")
-    Log("awa.worker").error("%(advice)s", {"advice": "run: awa job retry 1"})
     return settings.COMMAND
 
 @client.task(executor="process")
@@ -90,10 +92,11 @@ def test_every_process_of_the_worker_has_the_settings_of_its_command(
         jobs = [
             client.insert({}, kind=kind, max_attempts=1) for kind in ("in_thread", "in_process")
         ]
+        failed = client.insert({}, kind="failing", max_attempts=1)
         log = manage("awa_worker", "--burst", "--roles=worker", "--skip-checks", "-v", "3")
         assert [client.result(job, 0) for job in jobs] == ["awa_worker"] * 2
     assert "a detail" in log
-    assert f"run: {Path(sys.executable).name} {tmp_path}/manage.py awa job retry 1" in log
+    assert f": {Path(sys.executable).name} {tmp_path}/manage.py awa job retry {failed.id}" in log
 
 
 LIMITED = """

@@ -97,7 +97,7 @@ async def test_selection_is_described_in_words(console: Visitor, world: World) -
     await world.enqueue(60, queue="email")
     page = await console.get("/jobs", q="queue:email state:available")
     form = page.one("form", action="/jobs/change")
-    assert "all 60 matches" in form.required(role="status").text
+    assert "all 60 matches" in form.one(role="status").text
 
 
 async def test_list_links_to_the_workflows(console: Visitor, world: World) -> None:

@@ -19,7 +19,7 @@ from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from awa.core.engine.observing.metrics import claimed
 from awa.core.telemetry.metrics import read_metrics
-from tests.fixtures.maintenance tasks import maintenance task
+from tests.fixtures.maintenance_tasks import maintenance_task
 
 async def main():
     async with await psycopg.AsyncConnection.connect(sys.argv[1]) as conn:
@@ -27,7 +27,7 @@ async def main():
         await conn.commit()
         settings = "SELECT array_agg(setting ORDER BY name) FROM pg_settings"
         before = await (await conn.execute(settings)).fetchone()
-        await maintenance task("gauges")(conn)
+        await maintenance_task("gauges")(conn)
         assert await (await conn.execute(settings)).fetchone() == before
 
 reader = InMemoryMetricReader()

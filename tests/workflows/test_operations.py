@@ -228,7 +228,7 @@ async def test_waiting_workflow_is_moved_but_neither_rescheduled_nor_edited(shop
     assert [one["new_args"] for one in preview["sample"]] == [None, {"count": 2, "name": ""}]
     operation = await shop.operate("edit_args", where, set={"count": 2})
     assert (operation["processed"], skipped(operation)) == (1, {"workflow_started": 1})
-    with pytest.raises(awa.Conflict, match="a workflow that waits"):
+    with pytest.raises(awa.Conflict, match="a waiting workflow"):
         await reschedule_job(shop.conn, job, later(hours=1))
     with pytest.raises(awa.Conflict, match="a workflow that has started"):
         await edit_job_args(shop.conn, job, {"set": {"count": 1}})

@@ -61,6 +61,7 @@ class ProactorEventLoop(asyncio.SelectorEventLoop): ...
 asyncio.ProactorEventLoop = asyncio.new_event_loop = ProactorEventLoop  # psycopg refuses it
 asyncio.events.new_event_loop = ProactorEventLoop
 asyncio.set_event_loop(None)  # otherwise Python 3.14 would import modules of the real Windows
+__import__("shutil").which = lambda *_, **__: None  # it would call the API of Windows
 sys.platform = "win32"
 
 import awa, awa.testing
