@@ -12,7 +12,8 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 from awa.core.arguments.details import Details
 from awa.core.context import CURRENT_REPLAY
-from awa.core.errors import text_of
+from awa.core.db.errors import is_lost_connection
+from awa.core.errors import Conflict, text_of
 from awa.core.outcome import Decision, TerminalError, decision_in
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import is_async
@@ -422,6 +423,9 @@ class Step(Call[T_co]):
         limit = self._options._max_attempts
         if isinstance(problem, WorkflowError) or decision_in(problem) is not None:
             return False
+        has_tried_to_commit = self.takes_transaction and entry.value is not None
+        if has_tried_to_commit and (isinstance(problem, Conflict) or is_lost_connection(problem)):
+            return False  # the step may have committed; the next attempt reads that in the journal
         self._cause = problem
         if not isinstance(problem, TerminalError):
             if limit is None:

@@ -254,7 +254,7 @@ class DatabaseStore:
     ) -> int | None:
         async with connection(self._pool) as conn, self._transaction(conn) as transaction:
             await call(transaction)
-            return await _record_last(conn, owner, [entry])
+            return await _record_last(conn, owner, [entry], has_writes=True)
 
 
 def _weight(entries: Sequence[Entry]) -> float:
@@ -266,9 +266,13 @@ def _weight(entries: Sequence[Entry]) -> float:
     return max(jobs / CHUNK_JOBS, size / CHUNK_BYTES)
 
 
-async def _record_last(conn: Connection, owner: Owner, entries: Sequence[Entry]) -> int | None:
+async def _record_last(
+    conn: Connection, owner: Owner, entries: Sequence[Entry], *, has_writes: bool = False
+) -> int | None:
     """Record at the end of a long transaction, because it locks the claim until the commit."""
-    return _latest_signal(owner, await record_steps(conn, [(owner, entries)]))
+    return _latest_signal(
+        owner, await record_steps(conn, [(owner, entries)], has_writes=has_writes)
+    )
 
 
 def _latest_signal(owner: Owner, recorded: Recorded) -> int | None:
@@ -276,7 +280,7 @@ def _latest_signal(owner: Owner, recorded: Recorded) -> int | None:
     if recorded.lost and owner in recorded.lost:
         raise Conflict(
             f"this attempt of job {owner.job_id} has already ended and can't record a step",
-            hint="it was cancelled, ran past its deadline, or was rescued",
+            hint="it was cancelled, ran past its deadline, or was rescued or claimed again",
         )
     return recorded.latest_signals.get(owner.job_id)
 
@@ -314,9 +318,12 @@ def _children(jobs: Sequence[NewJob]) -> dict[str, Any]:
 
 
 async def record_steps(
-    conn: Connection, requests: Sequence[tuple[Owner, Sequence[Entry]]]
+    conn: Connection, requests: Sequence[tuple[Owner, Sequence[Entry]]], *, has_writes: bool = False
 ) -> Recorded:
-    """Record the entries of one runtime's attempts."""
+    """Record the entries of one runtime's attempts.
+
+    `has_writes` means that the transaction also contains a step's writes, so its entry must be new.
+    """
     rows, values = [], []
     jobs: list[NewJob] = []
     entry_nos: list[int] = []
@@ -330,6 +337,8 @@ async def record_steps(
             row["function"] = entry.function
             if entry.classes or entry.compensates or entry.notes:
                 row |= {name: getattr(entry, name) for name in _RARE}
+            if has_writes:
+                row["has_writes"] = True
             if entry.branch:
                 row["branch"] = entry.branch
             if entry.type != "step":

@@ -7,6 +7,8 @@
 --         objects, in which `attempt` is a subscript of these arrays, and their values; then the
 --         children as for awa.add_children, with the number of their entry instead of its id
 -- A call can be repeated. An entry that comes with its `id` and `children` must be new.
+-- An entry with `has_writes` commits together with its step's writes. If it exists already, its
+-- attempt is returned too, so that the caller rolls the repeated writes back.
 -- It ignores the lock_timeout of the role, because the worker itself often has the lock of the claim.
 CREATE OR REPLACE FUNCTION awa.record_steps(
     p_runtime uuid, p_ids bigint[], p_lanes int[], p_claim_nos bigint[], p_seqs bigint[],
@@ -32,6 +34,14 @@ BEGIN
           LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
             ON o.claim_no = u.claim_no AND o.own @> u.lane_seq
          WHERE o.own IS NULL);
+    -- Owning the attempt isn't enough. If a crash of the server loses a claim, the same worker can
+    -- claim the job again with the same number, while its first execution is still running.
+    IF p_entries @> '[{"has_writes": true}]' THEN
+        lost := lost || ARRAY(
+            SELECT e.attempt FROM jsonb_to_recordset(p_entries) e(attempt int, key text)
+             WHERE (SELECT true FROM awa.workflow_steps s
+                     WHERE s.workflow_id = p_ids[e.attempt] AND s.key = e.key));
+    END IF;
     step_ids := ARRAY(
         SELECT CASE WHEN e.attempt = ANY (lost) THEN 0
                     ELSE coalesce(e.id, (SELECT 0 FROM awa.workflow_steps s
