@@ -165,10 +165,19 @@ async def test_blocked_worker_without_a_free_connection_stays_alive(
     monkeypatch.setattr("awa.apps.worker.health.watchdog.REPORT_AFTER_S", 0.1)
     reported = threading.Event()
 
-    def wait_for_report():
-        with psycopg.connect(database_url, autocommit=True) as own:
-            while not own.execute("SELECT blocked_by FROM awa.runtimes").fetchone()[0]:
-                assert not reported.wait(0.02)
+    def refuse_connections_until_the_report(own):
+        limit = 0
+        while True:
+            role, count = own.execute(
+                "SELECT max(usename), count(*) FROM pg_stat_activity "
+                "WHERE usename LIKE 'limited%' AND datname = current_database()"
+            ).fetchone()
+            if count > limit:  # a connection that was still opening is only counted later
+                limit = count
+                own.execute(f"ALTER ROLE {role} CONNECTION LIMIT {limit}")
+            if own.execute("SELECT blocked_by FROM awa.runtimes").fetchone()[0]:
+                return role
+            assert not reported.wait(0.02)
 
     with limited_role(database_url, -1) as url:
         client = awa.AsyncClient(url, settings=replace(settings, max_connections=budget))
@@ -176,13 +185,7 @@ async def test_blocked_worker_without_a_free_connection_stays_alive(
         @client.task(dict, kind="blocking")
         async def blocking(job):
             with psycopg.connect(database_url, autocommit=True) as own:
-                role, count = own.execute(
-                    "SELECT usename, count(*) FROM pg_stat_activity WHERE usename LIKE 'limited%' "
-                    "AND datname = current_database() GROUP BY 1"
-                ).fetchone()
-                own.execute(f"ALTER ROLE {role} CONNECTION LIMIT {count}")
-            wait_for_report()
-            with psycopg.connect(database_url, autocommit=True) as own:
+                role = refuse_connections_until_the_report(own)
                 own.execute(f"ALTER ROLE {role} CONNECTION LIMIT -1")
 
         async with client:
