@@ -59,8 +59,9 @@ def moved_files() -> dict[str, str]:
 
 
 def follow_moves(folder: Path, moves: dict[str, str]) -> None:
-    """Rewrite the names of moved modules, so that the old test files can be imported."""
+    """Follow moved modules and renamed internals, so that the old test files can be imported."""
     names = {module_of(old): module_of(new) for old, new in moves.items()}
+    names |= tomllib.loads((ROOT / ACCEPTED).read_text()).get("renamed", {})
 
     def renamed(found: re.Match[str]) -> str:
         old = next((name for name in names if f"{found[0]}.".startswith(f"{name}.")), None)
