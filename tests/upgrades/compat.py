@@ -36,6 +36,7 @@ def main(options: list[str]) -> int:
         (folder / "src").symlink_to(ROOT / "src")
         moves = moved_files()
         follow_moves(folder, {old: new for old, new in moves.items() if old.startswith("src/")})
+        follow_renames(folder)
         shutil.copytree(ROOT / "tests/fixtures", folder / "tests/fixtures", dirs_exist_ok=True)
         for file in ("tests/conftest.py", "tests/upgrades/compat.py", ACCEPTED):
             shutil.copy(ROOT / file, folder / file)
@@ -59,9 +60,8 @@ def moved_files() -> dict[str, str]:
 
 
 def follow_moves(folder: Path, moves: dict[str, str]) -> None:
-    """Follow moved modules and renamed internals, so that the old test files can be imported."""
+    """Rewrite the names of moved modules, so that the old test files can be imported."""
     names = {module_of(old): module_of(new) for old, new in moves.items()}
-    names |= tomllib.loads((ROOT / ACCEPTED).read_text()).get("renamed", {})
 
     def renamed(found: re.Match[str]) -> str:
         old = next((name for name in names if f"{found[0]}.".startswith(f"{name}.")), None)
@@ -80,6 +80,16 @@ def follow_moves(folder: Path, moves: dict[str, str]) -> None:
     for file in folder.glob("tests/**/*.py"):
         text = re.sub(r"\bawa(\.\w+)+", renamed, file.read_text())
         file.write_text(re.sub(r"(?m)^from (awa\.[\w.]+) import ([\w, ]+)$", imports, text))
+
+
+def follow_renames(folder: Path) -> None:
+    """Replace the internal names that ACCEPTED lists as renamed."""
+    renames = tomllib.loads((ROOT / ACCEPTED).read_text()).get("renamed", {})
+    for file in folder.glob("tests/**/*.py"):
+        text = file.read_text()
+        for old, new in renames.items():
+            text = re.sub(rf"\b{re.escape(old)}\b", new, text)
+        file.write_text(text)
 
 
 def module_of(path: str) -> str:
