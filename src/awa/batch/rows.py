@@ -241,7 +241,7 @@ class Event(Result):
 
 
 class Item(Result):
-    """What a bulk operation did to one job.
+    """The result of a bulk operation for one job.
 
     Attributes:
         operation_id: The operation ID.
@@ -264,7 +264,7 @@ class Item(Result):
 
 
 class Hold(Result):
-    """Whether all bulk operations are frozen.
+    """The state of the freeze that stops all bulk operations.
 
     Attributes:
         held: True during a freeze.
@@ -312,7 +312,7 @@ class Estimate(TypedDict):
 
 
 class Consequence(TypedDict):
-    """What an operation means for the jobs that have a tie, such as a hold."""
+    """The effect of an operation on the jobs that have a tie, such as a hold."""
 
     tie: Annotated[str, "the name that the search terms `is:` and `-is:` take"]
     jobs: int

@@ -72,7 +72,7 @@ class Change:
 
     @property
     def subject(self) -> tuple[str | None, ...]:
-        """What a plan token is bound to. Omits `paused_since`, because an age shifts over time."""
+        """The values that a plan token covers. Omits `paused_since`, which shifts over time."""
         return self.action, self.kind, self.search, self.to_kind, self.to_queue
 
 

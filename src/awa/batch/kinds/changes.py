@@ -1,4 +1,4 @@
-"""What an operation kind changes. The runner uses it to decide which operations may overtake."""
+"""The columns and states that a kind changes, which decide whether operations may overtake."""
 
 from collections.abc import Iterable
 from typing import Final

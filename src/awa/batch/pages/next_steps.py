@@ -1,4 +1,4 @@
-"""What a visitor can do next with an operation: the permission, and buttons for advice."""
+"""The next steps on an operation's page: the visitor's permission, and buttons for advice."""
 
 from dataclasses import dataclass
 from uuid import UUID

@@ -63,7 +63,7 @@ def _call_method(layer: object) -> MethodType | None:
 
 @dataclass(slots=True)
 class Wrapping:
-    """How the wrappers of a function use its arguments."""
+    """The arguments of a function, as its wrappers use them."""
 
     signature: Signature
     """The parameters that a caller of the outermost wrapper can pass."""
@@ -202,7 +202,7 @@ def _is_wrapped(layer: Any, callee: str) -> bool:
 
 @dataclass(slots=True)
 class _Use:
-    """How a wrapper's code uses its `*args` and `**kwargs`."""
+    """The uses of `*args` and `**kwargs` in a wrapper's code."""
 
     only_passes_on: bool = False
     indexed: int = 0  # how many of `args` it reads by position
