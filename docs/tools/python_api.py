@@ -100,6 +100,21 @@ def modules(page: str, full: bool) -> str:
     return "\n\n".join(parts)
 
 
+def django(full: bool) -> str:
+    """Return the names that Django projects import. The client's inherited methods are left out."""
+    backend = importlib.import_module("awa.contrib.django.backend")
+    clients = importlib.import_module("awa.contrib.django.clients")
+    parts = [f"## `{backend.__name__}`", *_described(backend, ["draft", "retries"], full)]
+    synchronous = sorted(name for name in vars(clients.DjangoClient) if name.endswith("_sync"))
+    parts += [
+        "## `awa.contrib.django.worker`",
+        "### `client`",
+        as_markdown(docstring_of(clients.DjangoClient)),
+        wrapped(f"Synchronous methods: {code_list(synchronous)}"),
+    ]
+    return "\n\n".join(parts)
+
+
 def operating(full: bool) -> str:
     """Return the client's methods for operators, by feature."""
     parts = []
@@ -234,6 +249,7 @@ PARTS: dict[str, Callable[[bool], str]] = {
         for page in ("client", "tasks", "workflows", "errors")
     },
     **{f"api_{page}": partial(modules, page) for page in MODULES},
+    "api_django": django,
     "api_operating": operating,
     "api_result_types": result_types,
 }
