@@ -109,7 +109,7 @@ def django(full: bool) -> str:
     parts += [
         "## `awa.contrib.django.worker`",
         "### `client`",
-        as_markdown(docstring_of(clients.DjangoClient)),
+        as_markdown(inspect.cleandoc(clients.DjangoClient.__doc__)),  # without the constructor
         wrapped(f"Synchronous methods: {code_list(synchronous)}"),
     ]
     return "\n\n".join(parts)
