@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Iterator
+from traceback import walk_tb
 from typing import Any
 from uuid import uuid4
 
@@ -16,6 +17,8 @@ from awa.contrib.sentry import instrument
 from awa.core.telemetry import tracing
 from awa.testing import drain, run_job
 from tests.contrib.sentry_jobs import pay
+from tests.fixtures.documents import Document, collector_off, fail_or_count
+from tests.fixtures.waiting import eventually
 
 
 @pytest.fixture
@@ -200,3 +203,22 @@ async def test_attempts_continue_the_trace_of_their_request(events, transactions
     (event,) = events
     assert event["exception"]["values"][-1]["type"] == "ConnectionError"
     assert event["contexts"]["trace"]["trace_id"] == request
+
+
+async def test_variables_are_freed_after_the_report(events: list[Any], database_url: str) -> None:
+    names: list[str] = []
+
+    def before_send(event: Any, hint: Any) -> Any:
+        names.extend(name for frame, _ in walk_tb(hint["exc_info"][2]) for name in frame.f_locals)
+        return event
+
+    sentry_sdk.get_client().options["before_send"] = before_send
+    with collector_off():
+        async with awa.AsyncClient(database_url) as client:
+            instrument(client)
+            job = await client.task(fail_or_count, max_attempts=1).enqueue("fail")
+            await client.start([("default", 1)], roles=["worker"])
+            await client.wait_job(job.id)
+            await eventually(lambda: not Document.alive, invariant=True)
+    assert len(events) == 1
+    assert "_document" in names

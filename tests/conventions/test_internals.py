@@ -27,6 +27,7 @@ CHECKED = {
     "core/arguments/schemas.py": "_use_prebuilt",
     "core/interpreter/bytecode.py": "co_code opmap opname",
     "core/interpreter/containers.py": "get_referents",
+    "core/interpreter/cycles.py": "_is_gil_enabled get_referents getrefcount",
     "core/interpreter/frames.py": "_asyncio_future_blocking _callbacks get_referents",
     "core/interpreter/process.py": "_clear _fmt _run_exitfuncs",
     "core/interpreter/reachable.py": "get_referents",

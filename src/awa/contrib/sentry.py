@@ -91,13 +91,19 @@ class _Reporter:
                 try:
                     return await call_next(job)
                 except Exception as raised:
-                    if (problem := error_in(raised)) is not None:
-                        final = isinstance(raised, TerminalError) or job.attempt >= job.max_attempts
-                        if final or self.retries:
-                            _capture(problem)
+                    if error_in(raised) is not None:
+                        self._report(job, raised)
                         raise
                     decision = raised
-            raise decision  # outside of the transaction, which would count it as a failure
+            try:
+                raise decision  # outside of the transaction, which would count it as a failure
+            finally:
+                del decision  # its traceback refers to this frame
+
+    def _report(self, job: Job[Any], raised: Exception) -> None:
+        is_final = isinstance(raised, TerminalError) or job.attempt >= job.max_attempts
+        if (is_final or self.retries) and (problem := error_in(raised)) is not None:
+            _capture(problem)
 
     async def ended(self, event: JobEvent) -> None:
         """Report what no handler raised, such as a missed deadline or unreadable arguments."""

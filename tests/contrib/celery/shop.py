@@ -9,10 +9,12 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 from celery import Celery, Task, shared_task, signals
-from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
 from celery.schedules import crontab
 from celery.worker.request import Request
 from kombu import Exchange, Queue
+
+from tests.fixtures.documents import fail_or_count
 
 app = Celery("shop", broker="awa://", backend="awa://", set_as_current=False)
 app.conf.update(
@@ -224,3 +226,15 @@ def body(numbers, chord_no):
     if os.environ.get("SHOP_HANGS") == f"body of {chord_no}":
         note("hanging body")
         hang()
+
+
+@app.task(bind=True)
+def leave_document(self, how):
+    try:
+        return fail_or_count(how)
+    except ConnectionError as problem:
+        if how == "fail":
+            raise
+        if how == "retry":
+            raise self.retry(exc=problem, countdown=600) from problem
+        raise (Ignore if how == "ignore" else Reject) from problem

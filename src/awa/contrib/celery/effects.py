@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from types import FrameType
 from typing import Any, Final, NamedTuple
 
 import orjson
@@ -138,6 +139,7 @@ class Running:
     has_hooks: bool = False
     has_succeeded: bool = False  # only known with hooks, which can't change that
     cause: BaseException | None = None  # what the function has raised, or has passed to `retry`
+    frames: list[FrameType] = field(default_factory=list)  # of what the function has raised
     wait: Wait | None = None  # the time that the task has passed to `retry`
     publishes_elsewhere: bool = False  # the next tasks go to another broker, and can't wait
     retry: NewJob | None = None  # the message that `self.retry` has published

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextvars import Context, ContextVar
 from datetime import timedelta
 from typing import Any, Final, NamedTuple, Protocol, TypeVar, overload
@@ -128,6 +128,14 @@ class _Batch:
         return {future: entry for future, entry in self.entries.items() if not future.done()}
 
 
+def _deliver(futures: Iterable[asyncio.Future[Any]], results: Sequence[object]) -> None:
+    """Give each handler that still waits its result, with the traceback if it is an error."""
+    for future, result in zip(futures, results, strict=True):
+        if not future.done():
+            trace = result.__traceback__ if isinstance(result, BaseException) else None
+            future.set_result((result, trace))
+
+
 class _Batcher:
     """Collects the values for one function, with an open batch for each event loop."""
 
@@ -155,7 +163,10 @@ class _Batcher:
         finally:
             await self._leave(loop, batch, future)
         if isinstance(result, BaseException):
-            raise result.with_traceback(trace)  # without the frames of the other handlers
+            try:
+                raise result.with_traceback(trace)  # without the frames of the other handlers
+            finally:
+                del result, future  # the traceback refers to this frame
         return result
 
     def _warn_about_slots(self, queue: str) -> None:
@@ -188,10 +199,8 @@ class _Batcher:
             self._check(results, len(entries))
         except BaseException as problem:  # also SystemExit, which would end the event loop
             results = [problem] * len(entries)
-        for future, result in zip(entries, results, strict=True):
-            if not future.done():
-                trace = result.__traceback__ if isinstance(result, BaseException) else None
-                future.set_result((result, trace))
+        _deliver(entries, results)
+        del entries, results  # the tracebacks of errors refer to this frame
 
     def _check(self, results: object, count: int) -> None:
         if not isinstance(results, list | tuple):

@@ -106,7 +106,10 @@ class Child(Generic[T_co]):
         else:
             (result,) = await run_children(replay, [self])
         if isinstance(result, ChildFailed):
-            raise result
+            try:
+                raise result
+            finally:
+                del result  # its traceback refers to this frame
         value: T_co = result
         return value
 

@@ -180,11 +180,19 @@ async def _gather(
     if errors and not return_exceptions:
         if replay.is_dry_run and any(result is SKIPPED for result in results):
             replay.stop(None)  # the error would have these results
-        for error in errors:
-            if not isinstance(error, ChildFailed):
-                raise error
-        raise ChildFailed([failure for error in errors for failure in error.failures], results)
+        try:
+            raise _error_of(errors, results)
+        finally:
+            del errors, results  # the traceback refers to this frame
     return results
+
+
+def _error_of(errors: list[Any], results: list[Any]) -> Any:
+    """Return the first error that isn't a child's, or else one error for all children."""
+    for error in errors:
+        if not isinstance(error, ChildFailed):
+            return error
+    return ChildFailed([failure for error in errors for failure in error.failures], results)
 
 
 async def _with_branches(

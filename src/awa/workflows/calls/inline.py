@@ -14,6 +14,7 @@ from awa.core.arguments.details import Details
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.errors import is_lost_connection
 from awa.core.errors import Conflict, text_of
+from awa.core.interpreter.cycles import free_soon
 from awa.core.outcome import Decision, TerminalError, decision_in
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import is_async
@@ -79,7 +80,6 @@ class Step(Call[T_co]):
 
     __slots__ = (
         "_arguments",
-        "_cause",
         "_compensates",
         "_digest",
         "_failures",
@@ -127,7 +127,6 @@ class Step(Call[T_co]):
         self._compensates = replay.is_compensating()
         self._position = ""  # of the branch that starts it
         self._value: Any = _UNREAD
-        self._cause: BaseException | None = None
         self._failures, self._has_run, self.waits = 0, False, options._waits
         self._retry_at_s: float | None = None
 
@@ -180,8 +179,13 @@ class Step(Call[T_co]):
             hint = "deploy code that accepts the stored value"
             replay.changed(self.key, f"has a value that can't be read, because {problem}", hint)
         replay.note_failure([entry])
-        failure.__context__ = self._cause  # code may look at `__cause__`, which a replay lacks
-        raise failure
+        # Code may look at `__cause__`, which a replay lacks.
+        failure.__context__ = replay.causes.pop(self, None)
+        free_soon(failure.__context__)
+        try:
+            raise failure
+        finally:
+            del failure  # its traceback refers to this frame
 
     def _read(self, replay: Replay, entry: Entry, text: str | bytes) -> Any:
         if entry.notes is None and not self.reader.annotation.has_factories:
@@ -388,7 +392,10 @@ class Step(Call[T_co]):
                 await outlast(self, calls)
             raise
         if isinstance(result, _MAY_DECIDE) and (decision := decision_in(result)) is not None:
-            raise decision
+            try:
+                raise decision
+            finally:
+                del decision, result  # the traceback refers to this frame
         try:
             entry.value, entry.classes, details, self._value = self.reader.write_step(result)
         except Exception as problem:  # the work is done, so no error may lead to a retry
@@ -426,7 +433,8 @@ class Step(Call[T_co]):
         has_tried_to_commit = self.takes_transaction and entry.value is not None
         if has_tried_to_commit and (isinstance(problem, Conflict) or is_lost_connection(problem)):
             return False  # the step may have committed; the next attempt reads that in the journal
-        self._cause = problem
+        free_soon(replay.causes.get(self))
+        replay.causes[self] = problem
         if not isinstance(problem, TerminalError):
             if limit is None:
                 return False

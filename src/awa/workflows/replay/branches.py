@@ -14,6 +14,7 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from types import coroutine
 from typing import Any, Final
+from weakref import WeakSet
 
 from awa.core.interpreter.frames import IN_OTHER_TASK, primitive_of, take_over, timeouts_in
 from awa.workflows.errors import Stopped, Suspended, WorkflowError
@@ -27,7 +28,7 @@ _PARKED: Final = object()
 _SHOWN: Final = object()
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, weakref_slot=True)
 class Branch:
     """The function of a workflow, or a call or coroutine that was passed to `gather` or `first`."""
 
@@ -85,7 +86,10 @@ class Group:
 
 @coroutine
 def _yield(value: object) -> Generator[Any, None, None]:
-    yield value
+    try:
+        yield value
+    finally:
+        del value  # a future keeps its error, whose traceback refers to this frame
 
 
 class Branches:
@@ -114,6 +118,7 @@ class Branches:
         self.task = task
         self._on_park, self._on_unpark = on_park, on_unpark
         self._cancels = task.cancelling()
+        self._ended: WeakSet[Branch] = WeakSet()
         self._noted: set[asyncio.Timeout] = set()
         self.turns = 0
 
@@ -176,15 +181,16 @@ class Branches:
                 yielded = branch.context.run(method, throw) if branch.context else method(throw)
             except StopIteration as end:
                 self._end(branch, end.value, None)
-                return
+                break
             except BaseException as error:
                 self._end(branch, None, error)
-                return
+                break
+            throw = None  # the branch has handled it
             if yielded is _PARKED or yielded is _SHOWN:
                 if self.on_suspend is not None:
                     self.on_suspend(branch)
                 if yielded is _PARKED:
-                    return
+                    break
             elif len(self.open) == 1:
                 try:
                     await _yield(yielded)
@@ -200,7 +206,8 @@ class Branches:
                 self.park(f"lock#{branch.next_number('#lock')}", yielded)
                 if self.on_suspend is not None:
                     self.on_suspend(branch)
-                return
+                break
+        throw = yielded = None  # the tracebacks of their errors refer to this frame
 
     async def _refuse_wait_for(self, branch: Branch, future: asyncio.Future[Any]) -> None:
         """Stop, unless the lock or the like is free."""
@@ -233,6 +240,7 @@ class Branches:
     def _end(self, branch: Branch, result: Any, error: BaseException | None) -> None:
         branch.has_ended, branch.result, branch.error = True, result, error
         del self.open[branch]
+        self._ended.add(branch)
         branch.body = None
         if self.is_stopped and isinstance(error, Suspended | Stopped):
             error.__traceback__ = None  # its frames refer to the branch
@@ -303,6 +311,12 @@ class Branches:
     def release(self) -> None:
         """Forget the callbacks."""
         del self._on_park, self._on_unpark, self.on_suspend
+
+    def forget_ends(self) -> None:
+        """Drop the results and errors of the branches, and their links to each other."""
+        self.cancellation = self.refusal = None
+        for branch in self._ended:
+            branch.result = branch.error = branch.group = branch.context = branch.awaited = None
 
     async def close(self, error: type[BaseException]) -> None:
         """Unwind all branches, the inner ones first."""

@@ -23,6 +23,7 @@ from weakref import ref
 
 from awa.core.context import CURRENT_REPLAY
 from awa.core.interpreter.bytecode import discards_result
+from awa.core.interpreter.cycles import free_soon
 from awa.core.interpreter.reachable import Names, names_behind
 from awa.core.job import Job
 from awa.core.logs import Log
@@ -124,6 +125,7 @@ class Replay:
         ) = None
         self.result: Any = None
         self.error: BaseException | None = None
+        self.causes: dict[Any, Exception] = {}  # errors of inline steps, until they are raised
         self.new: dict[str, Entry] = {}
         self.digests: dict[str, list[bytes]] = {}  # of the calls of tasks, by path and name
         self.arguments: dict[str, Mapping[str, Any]] = {}  # of recorded ones; see `same_call`
@@ -183,6 +185,16 @@ class Replay:
         await host.record(entries)
         for entry in entries:
             del self.new[entry.key]
+
+    def forget_errors(self) -> None:
+        """Drop all exceptions. Their tracebacks refer back to this replay, so the variables of the
+        function and its steps would otherwise wait for the garbage collector.
+        """
+        self.error = None
+        for cause in self.causes.values():
+            free_soon(cause)
+        self.causes.clear()
+        self.branches.forget_ends()
 
     def add_round(self) -> None:
         """Add the events that have led to the new entries."""

@@ -122,9 +122,16 @@ class _Attempt:
             originals=self._originals,
         )
         keep_arguments(replay, self._attempt.row.args)
-        await run_replay(replay)
+        try:
+            await run_replay(replay)
+            await self._conclude(replay)
+        finally:
+            replay.forget_errors()
+        return replay
+
+    async def _conclude(self, replay: Replay) -> None:
         if replay.error is not None or isinstance(replay.result, Cancel | RetryAfter):
-            self._attempt.secrets().note(named_values(journal))
+            self._attempt.secrets().note(named_values(replay.journal))
         if replay.listening.given_up and replay.outcome in ("returned", "raised"):
             await replay.listening.close(replay)
         self._log_unreached(replay)
@@ -134,7 +141,7 @@ class _Attempt:
                 if replay.outcome == "raised" and self._is_last(replay.error):
                     await self._log_unreceived(replay)
             if await fits_original(replay, self.load, self._read_args, self._attempt.row.args):
-                return replay
+                return
             raise replay.error
         # After a stop, later branches haven't had their turn.
         missed = self._recorded & replay.unreached.entries.keys()
@@ -143,7 +150,6 @@ class _Attempt:
             raise WorkflowChanged.at(min(missed), problem, hint=NOT_DETERMINISTIC)
         if replay.new:
             await self.record(list(replay.new.values()))
-        return replay
 
     def _read_args(self) -> Any:
         return self._attempt.read_args(self._attempt.tasks.need(self._job.kind))

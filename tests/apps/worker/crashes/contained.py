@@ -7,6 +7,7 @@ import time
 import awa
 from awa.apps.worker.processes.kind import Application
 from awa.core.tasks.task import Tasks
+from tests.fixtures.documents import fail_or_count
 
 
 async def handle(job):
@@ -18,6 +19,8 @@ async def handle(job):
         await asyncio.Event().wait()
     if job.args["how"] == "crash":
         os._exit(3)
+    if job.args["how"] in ("fail", "count"):
+        return fail_or_count(job.args["how"])
     return os.getpid()
 
 

@@ -229,6 +229,14 @@ async def test_crash_of_the_process_costs_its_jobs_no_attempt(isolating):
 
 
 @pytest.mark.long
+async def test_process_frees_the_variables_of_a_failed_job(isolating):
+    failing = await isolating.insert({"how": "fail"}, kind="contained", max_attempts=1)
+    await state_of(isolating, failing, "failed")
+    counting = await isolating.insert({"how": "count"}, kind="contained")
+    assert await isolating.result(counting, timeout=60) == 0
+
+
+@pytest.mark.long
 async def test_process_that_does_not_respond_is_killed(isolating, monkeypatch):
     monkeypatch.setattr(process_kind, "BLOCKED_MAX_S", 3.0)
     blocking = await isolating.insert({"how": "block"}, kind="contained")

@@ -24,6 +24,7 @@ from awa.core.context import is_dry_run
 from awa.core.db.loaders import Inexact
 from awa.core.db.run import Connection
 from awa.core.engine.working.claim import ClaimedJob
+from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CHECKPOINT_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
 from awa.core.query.hiding.job_secrets import JobSecrets
@@ -230,6 +231,13 @@ class Attempt:
         """Replace a result that the database can't store."""
         assert self.state is ENDED
         self.ending = ending
+
+    def forget_exception(self) -> None:
+        """Drop the exception once it is reported. Its traceback refers back to this attempt, so the
+        handler's variables would otherwise wait for the garbage collector.
+        """
+        free_soon(self.ending.exception)
+        self.ending = self.ending._replace(exception=None)
 
     def run_in(self, executor: Executor | None) -> None:
         """Record where the handler runs, or with None that it has ended."""

@@ -17,6 +17,7 @@ from contextvars import copy_context
 from functools import partial
 from multiprocessing import spawn
 from queue import SimpleQueue
+from types import FrameType
 from typing import Any, NamedTuple, Unpack
 from uuid import UUID
 
@@ -34,6 +35,7 @@ from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
 from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import Conflict
+from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
 from awa.core.outcome import Outcome, checked_progress
@@ -104,6 +106,7 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
     handlers: dict[str, Callable[[Job[Any]], Any]] = {}
     with asyncio.Runner() as runner, ExitStack() as opened:
         while (work := link.work.get()) is not None:
+            frames: list[FrameType] = []
             try:
                 if isinstance(work, tuple):
                     source = work[1]
@@ -112,12 +115,14 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
                     with as_job():
                         reply = Reply(copy_context().run(handlers[work.kind], work))
             except BaseException as problem:
-                reply = pack_error(problem)
+                reply, frames = pack_error(problem), frames_of(problem)
             sys.stdout.flush()
             if isinstance(work, tuple):
                 link.send("reply", work[0], reply)
             else:
                 link.end(reply)
+            del work, reply  # an idle process must not keep the last job in memory
+            free_unused(frames)
 
 
 def _load(source: Source, runner: asyncio.Runner, opened: ExitStack) -> Callable[[Job[Any]], Any]:

@@ -14,6 +14,7 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 from uuid import UUID
 
@@ -36,6 +37,7 @@ from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.working.results import encode_result
 from awa.core.errors import AwaError, DatabaseError
+from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB
 from awa.core.query.hiding.job_secrets import JobSecrets
 from awa.core.query.hiding.masking import Mask
@@ -126,6 +128,8 @@ class _Server:
         self._link.send("started", number)
         self._keep_reporting(number)
         tasks = self.application.tasks
+        frames: list[FrameType] = []
+        reply: Reply | None
         try:
             task = tasks.need(attempt.row.kind)
             job = RunningJob(attempt, attempt.read_args(task))
@@ -133,10 +137,9 @@ class _Server:
             on_loop = OnLoop(asyncio.current_task())
             result = await call_handler(attempt, task, job, on_loop, self._threads)
             reply = _pack_result(result)
-        except asyncio.CancelledError:
-            reply = None
         except BaseException as problem:
-            reply = pack_error(problem)
+            frames = frames_of(problem)
+            reply = None if isinstance(problem, asyncio.CancelledError) else pack_error(problem)
         attempt.run_in(None)
         # Like a runner, keep the slot of a stopped attempt while a thread still works for it.
         while attempt.why is not None and attempt.calling_thread() is not None:  # noqa: ASYNC110
@@ -146,6 +149,8 @@ class _Server:
         if of_steps := attempt.secrets().of_steps:
             self._link.send("secrets", number, of_steps)
         self._link.send("ended", number, attempt.take_reports(), reply)
+        del reply  # an exception's traceback refers to this frame
+        asyncio.get_running_loop().call_soon(free_unused, frames)
 
     def _keep_alive(self) -> None:
         self._link.send("alive")

@@ -204,6 +204,9 @@ class Finisher:
     async def _send_calls(self) -> None:
         for endings in split_into_calls(self._batch):
             await self._send(endings)
+            for attempt in endings:
+                if attempt.ending.exception is not None:
+                    attempt.forget_exception()
         batch, self._batch = self._batch, []
         await self._report_stopped()
         await advance_after(self._pool, batch)

@@ -35,6 +35,7 @@ from awa.apps.worker.support import workflow_parts
 from awa.apps.worker.support.exceptions import (
     ERROR_MAX_CHARS,
     ProcessDied,
+    error_in,
     is_from_outside,
     is_retried,
     only_exceptions,
@@ -46,6 +47,7 @@ from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.callback import check_callback_id
 from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
+from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CURRENT_JOB, KEEP_KEY, Job
 from awa.core.json import bounded
 from awa.core.logs import Log
@@ -93,27 +95,41 @@ async def run_attempt(
         context_token = CURRENT_JOB.set(job)
         result = await call_handler(attempt, task, job, on_loop, threads)
     except asyncio.CancelledError as cancelled:
+        free_soon(cancelled)
         return _stopped(attempt, cancelled), monotonic() - began_s
     except BaseException as problem:
         if is_from_outside(problem):
             raise
+        if attempt.why is not None or error_in(problem) is None:  # it won't be reported
+            free_soon(problem)
         result = problem if job is not None else _without_argument_values(problem)
     finally:
         attempt.run_in(None)
         # The garbage collector closes an abandoned attempt in another context.
         if context_token is not None and CURRENT_JOB.get(None) is job:
             CURRENT_JOB.reset(context_token)
-    if (attempt.why is not None or attempt.is_unwanted) and (ending := _unwanted(attempt)):
-        return ending, monotonic() - began_s
+    is_undisturbed = attempt.why is None and not attempt.is_unwanted
+    if result is None and is_undisturbed and task is not None and task.ends_plainly:
+        return COMPLETED, monotonic() - began_s
+    try:
+        return _outcome(attempt, task, job, result), monotonic() - began_s
+    finally:
+        del result  # an exception's traceback refers to this frame
+
+
+def _outcome(
+    attempt: Attempt, task: Task[Any] | None, job: RunningJob[Any] | None, result: object
+) -> AttemptResult:
+    """Return how an attempt ended. A request to stop may outweigh the handler's result."""
+    if ending := _unwanted(attempt):
+        return ending
     if task is None or job is None:
         if isinstance(result, UnknownJobKind):
-            return return_job(attempt.row, result), monotonic() - began_s
+            return return_job(attempt.row, result)
     elif attempt.saw_stop and attempt.why is StopReason.SHUTDOWN and not task.is_async:
         # The handler may have returned early, because `job.is_cancelled()` was true.
-        return RETURNED, monotonic() - began_s
-    elif result is None and task.ends_plainly:
-        return COMPLETED, monotonic() - began_s
-    return _ended(attempt, task, job, result), monotonic() - began_s
+        return RETURNED
+    return _ended(attempt, task, job, result)
 
 
 def _unwanted(attempt: Attempt) -> AttemptResult | None:

@@ -106,7 +106,10 @@ class InThread(Executor):
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
         result, problem = await self._threads.submit(self._call, attempt, task.handler, job)
         if problem is not None:
-            raise problem
+            try:
+                raise problem
+            finally:
+                del problem  # its traceback refers to this frame
         if result is not None and task.is_wrapped and isinstance(result, Coroutine):
             return await _continue_on_loop(attempt, result)
         return result

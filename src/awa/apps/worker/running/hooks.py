@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core.engine.observing import metrics
+from awa.core.interpreter.cycles import free_soon
 from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
 from awa.core.tasks.scopes import application_code
@@ -107,6 +108,9 @@ class Hooks:
                 raise
             finally:
                 warning.cancel()
+            if not self._calls:
+                free_soon(event.exception)
+            del event  # so that its exception doesn't stay in memory until the next event
         return True
 
     def close(self) -> None:
@@ -165,7 +169,7 @@ async def _call(hook: Hook, event: JobEvent) -> None:
             if inspect.iscoroutinefunction(hook):
                 await hook(event)
                 return
-            returned = await asyncio.to_thread(_called, hook, event)
+            returned = await asyncio.to_thread(_called, hook, [event])
             if inspect.isawaitable(returned):
                 await returned
     except Exception as problem:
@@ -173,10 +177,13 @@ async def _call(hook: Hook, event: JobEvent) -> None:
         log.error("a hook for %s failed on job %d", event.event, event.job.id, exc_info=problem)
 
 
-def _called(hook: Hook, event: JobEvent) -> Any:
-    """Call a synchronous hook in its thread, whose future doesn't accept all exceptions."""
+def _called(hook: Hook, events: list[JobEvent]) -> Any:
+    """Call a synchronous hook in its thread, whose future doesn't accept all exceptions.
+
+    The event is taken out of its list, because the thread keeps its arguments beyond the call.
+    """
     try:
         with application_code():
-            return hook(event)
+            return hook(events.pop())
     except (StopIteration, asyncio.CancelledError) as problem:
         raise RuntimeError(f"the hook raised {type(problem).__name__}") from problem

@@ -57,7 +57,10 @@ class Threads:
         """Call `function(argument)` in a thread. Cancelling the caller doesn't stop the thread."""
         value, problem = await self.submit(function, argument)
         if problem is not None:
-            raise problem
+            try:
+                raise problem
+            finally:
+                del problem  # its traceback refers to this frame
         return value
 
     def submit(self, function: Callable[..., Any], *arguments: Any) -> asyncio.Future[_Result]:
@@ -85,14 +88,14 @@ class Threads:
                 self._done.append((future, (context.run(function, *arguments), None)))
             except BaseException as problem:
                 self._done.append((future, (None, problem)))
+            # An idle thread must not keep the last job in memory.
+            del call, context, function, arguments, future
             if not self._will_collect:  # without a lock, because collecting twice does no harm
                 self._will_collect = True
                 try:
                     self._loop.call_soon_threadsafe(self._collect)
                 except RuntimeError:
                     return  # the event loop is closed
-            # An idle thread must not keep the last job in memory.
-            del call, context, function, arguments, future
 
     def _collect(self) -> None:
         """Pass results to their callers, on the event loop."""

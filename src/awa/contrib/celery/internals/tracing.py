@@ -39,6 +39,7 @@ from awa.contrib.celery.internals.reports import Call, Report, error_of, failed,
 from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.internals.steps import HostedWorker
 from awa.contrib.celery.messages import DEFAULT_HEADERS, body_of, delivery_of, headers_of
+from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.logs import Log
 from awa.core.support.objects import replaced
 
@@ -106,8 +107,15 @@ class Tracer:
 
     def run(self, call: Call) -> Report:
         """Run a task in this thread."""
+        attempt = self._running(call)
+        report = self._trace(call, attempt)
+        attempt.cause = None  # its traceback refers to the attempt
+        free_unused(attempt.frames)
+        return report
+
+    def _trace(self, call: Call, attempt: Running) -> Report:
         task = self.app.tasks[call.kind]
-        with effects.running(self._running(call)) as attempt:
+        with effects.running(attempt):
             try:
                 if call.kind not in self._tracers and is_batched(task):
                     raise NotImplementedError(NO_BATCHES)
@@ -343,14 +351,15 @@ class Tracer:
             try:
                 with attempt.limits:
                     value = function(*args, **kwargs)
-            except TaskPredicate:
+            except TaskPredicate as decision:
+                attempt.frames = frames_of(decision)
                 raise
             except TimedOut:
                 if attempt.retry is None:
                     self._store_timeout(task, attempt)
                 raise
             except Exception as problem:
-                attempt.cause = problem
+                attempt.cause, attempt.frames = problem, frames_of(problem)
                 if not attempt.is_probe:
                     raise
                 raise Retry(exc=problem) from problem  # so that no hook or errback sees a failure
