@@ -58,7 +58,6 @@ def kill_at(monkeypatch: pytest.MonkeyPatch, statement: str, *, after: bool) -> 
 
 STATEMENTS = [
     "running/next",
-    "running/give_way",
     "records/transition",
     "running/begin_scan",
     "running/scan_deferred",

@@ -1,7 +1,4 @@
-"""Chunks commit without waiting for the disk, the end of an operation waits.
-
-A crash of the server can therefore undo the latest chunks, but only as a whole.
-"""
+"""Each step of an operation waits for the disk, so a crash undoes nothing that it has shown."""
 
 from itertools import groupby
 
@@ -41,7 +38,7 @@ COMMITS = """
 """
 
 
-async def test_only_commits_that_change_the_state_wait_for_the_disk(
+async def test_every_commit_of_an_operation_waits_for_the_disk(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
@@ -50,7 +47,7 @@ async def test_only_commits_that_change_the_state_wait_for_the_disk(
     await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     await run_to_end(runner)
     commits = await value(conn, "SELECT array_agg(state || ' ' || waits) FROM commits")
-    expected = ["scanning on", "scanning off", "running on", "running off", "completed on"]
+    expected = ["scanning on", "running on", "completed on"]
     assert [commit for commit, _ in groupby(commits)] == expected
 
 

@@ -138,8 +138,8 @@ def drop_silently(monkeypatch, chance, dropped):
         dropped[row.job_id] = what
         return False
 
-    async def lossy_claim(*args):
-        claimed = await claim(*args)
+    async def lossy_claim(*args, **options):
+        claimed = await claim(*args, **options)
         return claimed._replace(jobs=[row for row in claimed.jobs if keeps(row, "claim")])
 
     def lossy_add(self, attempts):

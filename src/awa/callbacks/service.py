@@ -147,12 +147,20 @@ class CallbackResult(TypedDict):
 
 
 async def register(
-    conn: Connection, runtime_id: UUID, attempt: tuple[int, int, int], timeout_s: float
+    conn: Connection,
+    runtime_id: UUID,
+    attempt: tuple[int, int, int],
+    timeout_s: float,
+    callback_id: UUID | None = None,
 ) -> Registered | None:
-    """Register a callback for an attempt. None if this runtime no longer owns it."""
+    """Register a callback for an attempt. None if this runtime no longer owns it.
+
+    With a `callback_id`, the call can be repeated.
+    """
     lane_id, claim_no, lane_seq = attempt
     params = {"runtime": runtime_id, "lane": lane_id, "claim_no": claim_no, "seq": lane_seq}
-    row = await run.row(conn, "awa.register_callback", {**params, "timeout_s": timeout_s})
+    callback = {"timeout_s": timeout_s, "id": callback_id}
+    row = await run.row(conn, "awa.register_callback", {**params, **callback})
     _registered.add(int(row is not None))
     return None if row is None else Registered(**row)
 

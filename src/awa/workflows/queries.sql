@@ -20,9 +20,13 @@ DELETE FROM awa.workflow_steps s USING unnest(%(ids)b::bigint[], %(keys)s::text[
 
 -- name: look
 -- Returns the signals that a workflow doesn't know, once their senders have committed.
--- params: the parameters of awa.look_for_signals
-SELECT * FROM awa.look_for_signals(%(job_id)s::bigint, %(lane_seq)s::bigint, %(names)s::text[],
-                                   %(known)b::bigint[], %(ends_after_s)s::float8)
+-- params: the parameters of awa.look_for_signals; runtime_id, lane_id and claim_no of the attempt
+-- After a failover, the ID and position of a forgotten attempt may belong to another workflow.
+SELECT signal.*
+  FROM awa.own_positions(%(runtime_id)s::uuid, ARRAY[%(lane_id)s::int], ARRAY[%(claim_no)s::bigint],
+                         ARRAY[%(lane_seq)s::bigint]) attempt,
+       awa.look_for_signals(%(job_id)s::bigint, lower(attempt.own), %(names)s::text[],
+                            %(known)b::bigint[], %(ends_after_s)s::float8) signal
 
 
 -- name: add_children
@@ -91,7 +95,9 @@ UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action IN ('abandon
 -- name: advance
 -- Wakes the workflows that can continue after a worker has ended attempts.
 -- params: ids
--- The commit doesn't wait for the disk: if a crash undoes it, the rows of the inbox are back.
+-- The commit doesn't wait for the disk, and its loss has no effect: a woken workflow runs only after
+-- a durable claim, which follows this commit in the WAL. If a crash comes first, the rows of the
+-- inbox are back, and the leader wakes the workflow again.
 SELECT awa.advance_workflows(%(ids)b::bigint[]), set_config('synchronous_commit', 'off', true)
 
 

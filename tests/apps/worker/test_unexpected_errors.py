@@ -17,8 +17,8 @@ def lose_first_claim(monkeypatch, instead):
     """Commit the first claim that has jobs, and then await `instead()`."""
     lost = []
 
-    async def lossy(*args):
-        result = await claim.claim(*args)
+    async def lossy(*args, **options):
+        result = await claim.claim(*args, **options)
         if result.jobs and not lost:
             lost.append(result)
             await instead()

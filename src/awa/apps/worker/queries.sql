@@ -91,3 +91,24 @@ SELECT ARRAY(SELECT awa.queues_to_wake(%(queues)s::text[], %(runtime)s))
 -- bound: the handlers that are stopping
 -- params: runtime
 SELECT h.lane_seq FROM awa.stopping_handlers h WHERE h.runtime_id = %(runtime)s
+
+
+-- name: recorded_ends
+-- Returns the attempts that a call without a response has ended, with the states that they led to.
+-- index: the indexes of awa.job_stations, runtimes primary key
+-- bound: the latest 100 positions of each job
+-- params: runtime; arrays of equal length: ids, seqs, claimed_at_s, outcomes (as reported)
+-- An end with another outcome came from a cancellation or a deadline, and an end after the death of
+-- the runtime from a rescue. The time of the claim rules out a new job with the same ID.
+SELECT ended.lane_seq, awa.state_after(ended.outcome)
+  FROM unnest(%(ids)s::bigint[], %(seqs)s::bigint[], %(claimed_at_s)s::float8[],
+              %(outcomes)s::text[]::awa.attempt_outcome[]) report(id, seq, claimed_at_s, outcome)
+ CROSS JOIN LATERAL awa.job_stations(report.id, 100) ended
+  JOIN awa.runtimes runtime ON runtime.id = ended.runtime_id
+ WHERE ended.lane_seq = report.seq AND runtime.id = %(runtime)s
+   AND date_part('epoch', ended.claimed_at) = report.claimed_at_s
+   AND ended.closed_at < coalesce(runtime.ended_at, 'infinity')
+   AND (awa.state_after(ended.outcome) = awa.state_after(report.outcome)
+        -- The job's remaining attempts and the circuit breakers decide what a failure leads to.
+        OR (report.outcome IN ('retried', 'failed')
+            AND ended.outcome IN ('retried', 'failed', 'snoozed')))

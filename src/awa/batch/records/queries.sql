@@ -77,8 +77,8 @@ SELECT id FROM awa.batch_operations WHERE idempotency_key = %(idempotency_key)s
 -- params: id, from_state, to_state, actor (null: session_user), reason, error (null: last_error
 --         stays), runner (null: stays), final (sets finalized_at and retention_until), retention_s,
 --         now (null: the clock)
--- Waits for the disk, including earlier chunks, so an ended operation survives a crash. A pause
--- stores the previous state and the remaining wait, so that pausing doesn't bypass a rate limit.
+-- A pause stores the previous state and the remaining wait, so that pausing doesn't bypass a rate
+-- limit.
 WITH moved AS (
     UPDATE awa.batch_operations o
        SET state = %(to_state)s,
@@ -97,8 +97,7 @@ WITH moved AS (
            updated_at = m.at
       FROM (SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS at,
                    coalesce(%(actor)s::text, session_user) AS actor,
-                   %(to_state)s = 'paused' AS pauses,
-                   set_config('synchronous_commit', NULL, true) OFFSET 0) m
+                   %(to_state)s = 'paused' AS pauses OFFSET 0) m
      WHERE o.id = %(id)s AND o.state = %(from_state)s
     RETURNING o.*
 ), noted AS (

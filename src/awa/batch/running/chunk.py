@@ -9,7 +9,6 @@ Both statements and the commit are sent together, so jobs aren't locked during a
 `chunk.sql` has their text.
 """
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +19,7 @@ from awa.batch.consequences.change import Change
 from awa.batch.operation import BatchOperation, ItemState, operation_from_row
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run
+from awa.core.db.commits import commit_with
 from awa.core.db.run import Connection, Statement
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.query.filter import JobFilter
@@ -75,12 +75,13 @@ async def run_chunk(
     *,
     rows: int,
     guard: Guard,
-    then: Sequence[Statement] = (),
+    commits: bool = False,
 ) -> ChunkDone:
-    """Change the next `rows` items of a locked operation, and run the statements `then`."""
+    """Change the next `rows` items of a locked operation, and with `commits` also commit."""
     params = {"id": operation.id, "runner": guard.holder, "ended": parsed.spec.jobs.ended}
-    statements = [_pick(operation, rows, params), change_statement(parsed, params), *then]
-    _, (row,), *_ = await run.together(conn, statements)
+    statements = [_pick(operation, rows, params), change_statement(parsed, params)]
+    send = commit_with if commits else run.together
+    _, (row,) = await send(conn, statements)
     totals = [ItemTotal(ItemState(s["state"]), s["reason"], s["items"]) for s in row["sums"]]
     return ChunkDone(
         operation_from_row(row), row["taken"], totals, row["locked_s"], row["awaited_s"]

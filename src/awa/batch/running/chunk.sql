@@ -5,9 +5,7 @@
 
 -- name: pick
 -- Takes the next pending items and locks their jobs. See awa.pick_chunk in sql/chunks.sql.
--- The commit doesn't wait for the disk: a crash undoes the whole chunk.
-SELECT set_config('synchronous_commit', 'off', true),
-       awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
+SELECT awa.pick_chunk(%(id)s, %(cursor)s, %(walk)s, %(rows)s, %(ended)s, %(pause_s)s)
 
 
 -- name: change

@@ -1,13 +1,11 @@
 -- name: account_scan
 -- Adds the jobs that a scan found, and stores its position.
 -- params: id, listed (rows inserted), cursor, runner
--- Doesn't wait for the disk. Pages that a crash undoes are scanned again.
 UPDATE awa.batch_operations
    SET total_matched = total_matched + %(listed)s,
        cursor = %(cursor)s,
        runner_instance = %(runner)s,
        updated_at = clock_timestamp()
-  FROM (SELECT set_config('synchronous_commit', 'off', true) OFFSET 0) unhurried
  WHERE id = %(id)s
 RETURNING id
 
@@ -87,19 +85,6 @@ SELECT o.id
  ORDER BY o.retention_until, o.id
  LIMIT 1
    FOR UPDATE SKIP LOCKED
-
-
--- name: give_way
--- Waits until the last chunk is on disk, if other sessions are waiting for the disk.
--- bound: the sessions of the server
--- Their commits have to write the chunk's log records too. A message in the log makes this commit
--- wait for all earlier records. Server versions spell the wait events differently, and the events
--- of other roles are hidden.
-SELECT CASE WHEN EXISTS (SELECT FROM pg_stat_activity a
-                          WHERE a.backend_type = 'client backend' AND a.pid <> pg_backend_pid()
-                            AND upper(a.wait_event) IN ('WALSYNC', 'WALWRITE', 'WALINITSYNC',
-                                                        'WALINITWRITE'))
-            THEN pg_logical_emit_message(true, 'awa', '') END IS NOT NULL AS gave_way
 
 
 -- name: latest_rate

@@ -26,6 +26,7 @@ from awa.batch.running.slow_steps import SlowSteps
 from awa.batch.running.steps import StepContext, Turn
 from awa.batch.running.time_shares import TimeShares
 from awa.core.db import run
+from awa.core.db.commits import commit_with
 from awa.core.db.errors import Failure, classify, sqlstate
 from awa.core.db.pool import Pool, connection
 from awa.core.db.reading import STATEMENT_CANCELLED
@@ -219,7 +220,8 @@ class Runner:
                 await context.set_state(conn, operation, OperationState.CANCELLED)
             case _:
                 return  # ended or paused during the wait for its lock
-        await conn.commit()
+        if run.in_transaction(conn):
+            await commit_with(conn)
         self._busy.pop(operation.id, None)
         if chunk is not None:
             self._record_chunk(operation, chunk, travel_s)

@@ -32,7 +32,8 @@ from awa.batch.selecting.candidates import candidates
 from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting.submission import apply_policy
 from awa.core.db import run
-from awa.core.db.run import Connection, Statement
+from awa.core.db.commits import commit_with
+from awa.core.db.run import Connection
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import ValidationError
 from awa.core.query.operations import check_kept
@@ -205,9 +206,11 @@ async def scan(
         "cursor": Jsonb(cursor or {}),
         "runner": context.guard.holder,
     }
-    commit = [] if cursor is None else _commit()
-    await run.together(conn, [(run.statement("running/account_scan"), progress), *commit])
-    if cursor is None:
+    accounting = [(run.statement("running/account_scan"), progress)]
+    if cursor is not None:
+        await commit_with(conn, accounting)
+    else:
+        await run.together(conn, accounting)
         pace.cap(last_phase.FIRST_PAGE_ROWS)  # its rows can cost much more than the scan's rows
         await context.set_state(conn, operation, OperationState.RUNNING)
 
@@ -225,17 +228,18 @@ async def change(
         return None
     # An operation ends in the step of its last chunk, so that commit needs the result.
     may_end = operation.pending <= rows or _too_many_errors(operation, more=rows)
-    commit = [] if may_end else _commit()
-    chunk = await run_chunk(conn, operation, parsed, rows=rows, guard=context.guard, then=commit)
+    chunk = await run_chunk(
+        conn, operation, parsed, rows=rows, guard=context.guard, commits=not may_end
+    )
     operation = chunk.operation
     if not operation.pending and remaining.is_counted(operation):
         # The chunk's jobs must not stay locked while the remaining ones are counted.
-        await conn.commit()
+        await commit_with(conn)
         await context.guard.enter(conn, (run.statement("running/by_index"), None))
         operation = await batch.locked(conn, operation.id)
         may_end = operation.state is OperationState.RUNNING
-    if may_end and not await _end_if_due(conn, operation, context, pages):
-        await run.together(conn, _commit())
+    if may_end:
+        await _end_if_due(conn, operation, context, pages)
     return chunk
 
 
@@ -261,10 +265,6 @@ async def _parse_or_fail(
         await context.fail(conn, operation, problem.message)
         return None
     return parsed
-
-
-def _commit() -> list[Statement]:
-    return [run.COMMIT, (run.statement("running/give_way"), None)]
 
 
 def _too_many_errors(operation: BatchOperation, more: int = 0) -> bool:

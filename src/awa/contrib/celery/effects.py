@@ -82,16 +82,31 @@ class Effects:
     owner_id: int | None = None  # the job that the results belong to, if it is another one
     continues: str | None = None  # the id of a task with hooks, if `jobs` are its next tasks
     unreported: tuple[str, bool] | None = None  # a task id, and whether it has retried itself
+    earlier: Effects | None = None  # from before the hooks, if writing them has raised an error
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
-        has_rows = self.results or self.jobs or self.parts or self.sizes
+        has_rows = self.results or self.jobs or self.parts or self.sizes or self.earlier
         return not (has_rows or self.is_repeated or self.joined or self.retry or self.unreported)
+
+    def postponed(self) -> Effects:
+        """Return new effects that write these first.
+
+        These may be committed already, and their next tasks are then left out. Tasks that the
+        hooks publish afterwards must not be left out with them.
+        """
+        return Effects(self.queue, self.is_repeated, earlier=replace(self, is_repeated=False))
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
         """Write the effects of the attempts that this transaction has ended."""
         if repeated := [job_id for job_id, effects in by_job.items() if effects.is_repeated]:
             await run.count(conn, "celery/drop_failures", {"job_ids": repeated})
+        if earlier := {
+            job_id: replace(later.earlier, owner_id=later.owner_id)
+            for job_id, later in by_job.items()
+            if later.earlier
+        }:
+            await self.write_all(conn, earlier)
         results = {
             task_id: (task_id, effects.owner_id or job_id, *result)
             for job_id, effects in by_job.items()
@@ -122,6 +137,14 @@ class Effects:
         await publish(conn, [job for effects in publishing for job in effects.jobs])
 
 
+class Claim(NamedTuple):
+    """Identifies an attempt. A position alone may belong to another job after a failover."""
+
+    runtime_id: str
+    claim_no: int
+    position: int
+
+
 @dataclass(slots=True)
 class Running:
     """The attempt that runs in this context."""
@@ -129,7 +152,7 @@ class Running:
     database: Any  # the `Database` of its job
     effects: Effects
     job_id: int | None = None
-    position: int | None = None  # of the claim; None if the job has already ended
+    claim: Claim | None = None  # None if the job has already ended
     task_id: str | None = None
     retries: int = 0
     group_id: str | None = None
@@ -155,7 +178,7 @@ class Running:
 
     def end_hooks(self, *, has_retried_quietly: bool = False) -> None:
         """Arrange for the attempt's final outcome to replace the report from `write_effects`."""
-        if (self.has_hooks or has_retried_quietly) and self.task_id and self.position is not None:
+        if (self.has_hooks or has_retried_quietly) and self.task_id and self.claim is not None:
             self.effects.unreported = self.task_id, has_retried_quietly
 
     async def write_effects(self, conn: Connection, state: str) -> bool:
@@ -163,7 +186,6 @@ class Running:
         assert self.job_id is not None
         report = {
             "job_id": self.job_id,
-            "position": self.position,
             "task_id": self.task_id,
             "state": "SUCCESS" if self.has_succeeded else state,
             "retry": None if self.retry is None or self.is_probe else _job_as_text(self.retry),
@@ -172,8 +194,9 @@ class Running:
         async with conn.transaction():
             if self.effects.is_repeated:  # first, because it also forgets earlier reports
                 await run.count(conn, "celery/drop_failures", {"job_ids": [self.job_id]})
-            if self.position is not None:
-                is_owned = bool(await run.tuples(conn, "celery/begin_hooks", report))
+            if self.claim is not None:
+                params = report | self.claim._asdict()
+                is_owned = bool(await run.tuples(conn, "celery/begin_hooks", params))
             if not is_owned:
                 raise Rollback
             effects = replace(self.effects, is_repeated=False)

@@ -24,7 +24,7 @@ from awa.apps.worker.running.executors import InPool
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback
 from awa.contrib.celery import process
-from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END
+from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END, Claim
 from awa.contrib.celery.internals.application import Application, Limits
 from awa.contrib.celery.internals.beat import SEND_TASK
 from awa.contrib.celery.internals.reports import Call, Report
@@ -101,8 +101,9 @@ class Handlers:
         attempt = _attempt_of(job)
         row, celery = attempt.row, self._celery
         meta = meta_of(row)
+        claim = Claim(str(attempt.ledger.runtime_id), row.claim_no, row.lane_seq)
         call = Call(
-            row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, meta, row.lane_seq
+            row.job_id, row.kind, row.queue, row.priority, row.attempt, row.args, meta, claim
         )
         if TICK in meta:
             return await self._tick(attempt, call)
@@ -145,7 +146,7 @@ class Handlers:
             if self.threads is not None and job.should_stop():  # since it began to wait
                 raise RuntimeGone("this worker is shutting down")
             if not (limits.acks_late or await self._starts.record(attempt)):
-                raise RuntimeGone("this worker was declared dead")
+                raise RuntimeGone("this worker no longer owns the attempt")
             has_begun = True
             self.totals[call.kind] += 1
 

@@ -53,10 +53,11 @@ SELECT started_by::text, started_attempt FROM awa.celery_jobs WHERE job_id = %(j
 -- name: begin_hooks
 -- Records what a task reports before its hooks. Returns no row if its attempt has ended.
 -- index: the indexes of awa.running_attempts, celery_jobs primary key
--- params: job_id, position, task_id, state, retry
+-- params: job_id, runtime_id, claim_no, position, task_id, state, retry
 INSERT INTO awa.celery_jobs (job_id, task_id, reported, retry)
 SELECT a.job_id, %(task_id)s, %(state)s, %(retry)s::text::json
-  FROM awa.running_attempts(ARRAY[%(job_id)s::bigint]) a WHERE a.lane_seq = %(position)s
+  FROM awa.running_attempts(ARRAY[%(job_id)s::bigint]) a
+ WHERE (a.runtime_id, a.claim_no, a.lane_seq) = (%(runtime_id)s::uuid, %(claim_no)s, %(position)s)
 ON CONFLICT (job_id) DO UPDATE SET reported = excluded.reported, retry = excluded.retry
 RETURNING job_id
 

@@ -87,7 +87,7 @@ class Starts:
         self._recorded: set[Attempt] = set()
 
     async def record(self, attempt: Attempt) -> bool:
-        """Record the start of a task. Returns False if this worker was declared dead."""
+        """Record the start of a task. Returns False if this worker no longer owns the attempt."""
         self._begun.add(attempt)
         try:
             async with self._writing:
@@ -99,12 +99,19 @@ class Starts:
     async def _write(self, attempt: Attempt) -> bool:
         # Never in advance: if the host were lost, those tasks would fail without having run.
         batch = [other for other in self._begun - self._recorded if other.ledger is attempt.ledger]
-        starts = [(a.row.job_id, a.row.attempt, str(meta_of(a.row)["id"])) for a in batch]
-        params = {"runtime": attempt.ledger.runtime_id, "starts": json.dumps(starts).decode()}
-        ((is_alive,),) = await _query_with_retries(self._connection, "awa.celery_start", **params)
-        if is_alive:
-            self._recorded |= self._begun.intersection(batch)
-        return bool(is_alive)
+        rows = [other.row for other in batch]
+        starts = [(row.job_id, row.attempt, str(meta_of(row)["id"])) for row in rows]
+        ((numbers,),) = await _query_with_retries(
+            self._connection,
+            "awa.celery_start_owned",
+            runtime=attempt.ledger.runtime_id,
+            starts=json.dumps(starts).decode(),
+            lanes=[row.lane_id for row in rows],
+            claim_nos=[row.claim_no for row in rows],
+            seqs=[row.lane_seq for row in rows],
+        )
+        self._recorded |= self._begun.intersection(batch[number - 1] for number in numbers)
+        return attempt in self._recorded
 
     async def is_interrupted(self, row: ClaimedJob) -> bool:
         """Return whether a worker has started the task, and is gone without reporting its end."""

@@ -22,6 +22,7 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
 from awa.core.db import disk, own_pool, prepared, run
 from awa.core.db.arrays import register_dumpers
+from awa.core.db.commits import take_unreplicated_error, watch_commits
 from awa.core.db.eager import EagerConnection
 from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
 from awa.core.db.loaders import register_loaders
@@ -157,6 +158,7 @@ async def _configure(
     if first is not None:
         await first(conn)
     register_loaders(conn)
+    watch_commits(conn)
     await conn.set_isolation_level(IsolationLevel.READ_COMMITTED)
     with response_limit(conn):
         if private:
@@ -200,9 +202,12 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
             finally:
                 if error is not None and is_read_only(error):
                     self._reconnect()
+                unreplicated = take_unreplicated_error(self._conn)
                 await self._pool.putconn(self._conn)
         if isinstance(error, psycopg.Error):
             raise translate(error) from error
+        if unreplicated is not None and error is None:
+            raise unreplicated
 
     def _reconnect(self) -> None:
         """After a switchover, only a new connection reaches the server that accepts writes."""

@@ -17,6 +17,7 @@ FREQUENT: Final = (
     "engine/enqueue_alone",
     "engine/enqueue_many",
     "engine/claim",
+    "awa.confirm_claim",
     "awa.complete",
     "awa.finish",
     "awa.heartbeat",

@@ -86,16 +86,20 @@ SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.
 -- Claims jobs of a queue for a runtime.
 -- moves: available -> running
 -- bound: max_jobs
--- params: queue, max_jobs, runtime_id, deadline_s (null: none)
+-- params: queue, max_jobs, runtime_id, deadline_s (null: none); used_numbers (see
+--         awa.unused_claim_no); confirms_later
 -- args stays text, because the handler's own decoder parses it. Times are seconds since 1970. The
--- claim doesn't wait for the disk: after a crash it is repeated, like the claim of a dead worker.
--- It must be a transaction of its own. The setting is in an argument, which saves planning a join.
+-- settings are in an argument, which saves planning a join.
+-- With confirms_later, the commit releases the lane without waiting for the disk. No job starts
+-- before awa.confirm_claim has committed, so the loss of such a claim has no effect.
 SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, attempt,
        max_attempts, tags, metadata,
        errors, date_part('epoch', run_at), date_part('epoch', created_at),
        date_part('epoch', ready_at),
        date_part('epoch', claimed_at), date_part('epoch', deadline_at)
-  FROM awa.claim(CASE WHEN set_config('synchronous_commit', 'off', true) IS NOT NULL
+  FROM awa.claim(CASE WHEN concat(set_config('awa.used_claim_numbers', %(used_numbers)s, true),
+                                  CASE WHEN %(confirms_later)s
+                                       THEN set_config('synchronous_commit', 'off', true) END) <> ''
                       THEN %(queue)s::text END,
                  %(max_jobs)s, %(runtime_id)s::uuid, %(deadline_s)s::float8)
 

@@ -240,7 +240,9 @@ class _Attempt:
         """
         if self.announcement is not None:
             return None
-        key, runtime = f"#running{self._owner.lane_seq}{OUTCOME}", f'"{self._owner.runtime_id}"'
+        owner = self._owner
+        key = f"#running{owner.lane_seq}-{owner.claim_no}-{owner.runtime_id.hex}{OUTCOME}"
+        runtime = f'"{owner.runtime_id}"'
         self.announcement = Entry(key, "handled", value=runtime, function=RUNS_STEPS)
         return self.announcement
 

@@ -233,7 +233,7 @@ class DatabaseStore:
         """Return the other signals with these names; see `awa.look_for_signals`. None means that it
         has to be tried again, because a sender hasn't committed or the connection was lost.
         """
-        params = {"job_id": owner.job_id, "lane_seq": owner.lane_seq, "names": names}
+        params = owner._asdict() | {"names": names}
         params |= {"known": int8_array(known_ids), "ends_after_s": ends_after_s}
         try:
             async with connection(self._pool) as conn:

@@ -17,7 +17,9 @@ T = TypeVar("T")
 class Repeat(Protocol):
     """Runs a call, and repeats it while the database is busy."""
 
-    async def __call__(self, pool: Pool, call: Callable[[], Awaitable[T]]) -> T: ...
+    async def __call__(
+        self, pool: Pool, call: Callable[[], Awaitable[T]], *, is_idempotent: bool = False
+    ) -> T: ...
 
 
 class WorkerStore(DatabaseStore):
@@ -29,7 +31,9 @@ class WorkerStore(DatabaseStore):
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:
         """Return when these jobs have ended, unless they have been deleted."""
-        return await self._repeat(self._pool, partial(super().ended_at, job_ids))
+        return await self._repeat(
+            self._pool, partial(super().ended_at, job_ids), is_idempotent=True
+        )
 
     async def record(self, owner: Owner, entries: Sequence[Entry]) -> int | None:
         """Add entries and their children, all or none. Raises Conflict if the attempt has ended."""

@@ -34,8 +34,8 @@ BEGIN
           LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
             ON o.claim_no = u.claim_no AND o.own @> u.lane_seq
          WHERE o.own IS NULL);
-    -- Owning the attempt isn't enough. If a crash of the server loses a claim, the same worker can
-    -- claim the job again with the same number, while its first execution is still running.
+    -- If a crash of the server loses the claim of a worker of 0.9.0, that worker can claim the job
+    -- again with the same number, while its first execution is still running.
     IF p_entries @> '[{"has_writes": true}]' THEN
         lost := lost || ARRAY(
             SELECT e.attempt FROM jsonb_to_recordset(p_entries) e(attempt int, key text)

@@ -66,7 +66,7 @@ class StopReason(StrEnum):
 
     CANCELLED = "cancelled"  # by an operator, or by a rescue
     DEADLINE = "deadline"
-    LOST = "lost"  # this runtime was declared dead
+    LOST = "lost"  # this runtime was declared dead, or the database has lost the claim
     SHUTDOWN = "shutdown"
     UNAWAITED = "no longer awaited"  # by its workflow; it stays open until its handler has ended
 
@@ -285,6 +285,10 @@ class Attempt:
         """Return whether the database hasn't recorded the end of this attempt yet."""
         return self.ledger.open.get(self.row.lane_seq) is self
 
+    def is_replaced(self) -> bool:
+        """Return whether the database has lost its claim, and a newer attempt has its position."""
+        return self.ledger.open.get(self.row.lane_seq, self) is not self
+
     def calling_thread(self) -> int | None:
         """Return the id of a thread in which a call of `asyncio.to_thread` is running, or None."""
         calls = self.ledger.thread_calls.copy()
@@ -429,6 +433,7 @@ class HeldAttempts:
         "_numbers",
         "_unanswered",
         "callbacks",
+        "claim_numbers",
         "confirmed_s",
         "db_now",
         "dead",
@@ -473,8 +478,10 @@ class HeldAttempts:
         self.on_failed: list[str] = []
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
-        # By position, which identifies an attempt because a position is claimed once.
+        # By position. A position is claimed once, unless the database loses commits.
         self.open: dict[int, Attempt] = {}
+        # The number of the latest claim in each lane; see awa.unused_claim_no.
+        self.claim_numbers: dict[int, int] = {}
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.
         self.thread_calls: dict[int, Attempt] = {}
         # Positions of attempts that this process has lost track of. Their handlers may have run.
@@ -493,12 +500,18 @@ class HeldAttempts:
             self._began_since_beat = self.db_now
         return number
 
+    def at_positions_of(self, attempts: Iterable[Attempt]) -> list[Attempt]:
+        """Return the open attempts that have the same positions as these new attempts."""
+        return [self.open[new.row.lane_seq] for new in attempts if new.row.lane_seq in self.open]
+
     def claim_ends(self, number: int, attempts: Iterable[Attempt]) -> bool:
         """Record the attempts that a claim returned. Returns False if they must not start, because
         a heartbeat has given up the claim.
         """
         for attempt in attempts:
-            self.open[attempt.row.lane_seq] = attempt
+            row = attempt.row
+            self.open[row.lane_seq] = attempt
+            self.claim_numbers[row.lane_id] = row.claim_no
         del self._calls[number]
         return number not in self._given_up
 
@@ -543,11 +556,7 @@ class HeldAttempts:
             self.page = None
 
     def close(self, *attempts: Attempt) -> None:
-        """Forget ended attempts.
-
-        If the database crashes, it may forget a claim, and this process may claim the position
-        again. The end of the first attempt must not hide the second one.
-        """
+        """Forget ended attempts, but not a newer attempt that has taken the position of one."""
         self.forget_starts(attempts)
         for attempt in attempts:
             if self.open.get(seq := attempt.row.lane_seq) is attempt:

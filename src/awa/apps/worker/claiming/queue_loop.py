@@ -17,7 +17,7 @@ from awa.apps.worker.attempts.attempt import (
     HeldAttempts,
     StopReason,
 )
-from awa.apps.worker.attempts.cancellation import Deadlines
+from awa.apps.worker.attempts.cancellation import Deadlines, drop
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing
@@ -34,10 +34,12 @@ from awa.core.checks import QUEUE_DEFAULT
 from awa.core.db.errors import RuntimeGone, may_have_committed
 from awa.core.db.pool import connection
 from awa.core.engine.observing import metrics
-from awa.core.engine.working.claim import Claimed, claim
+from awa.core.engine.working.claim import Claimed, UnconfirmedClaim, claim
 from awa.core.engine.working.idle import Rhythm
 from awa.core.errors import AwaError
+from awa.core.logs import Log
 from awa.core.support.objects import create_all
+from awa.core.units.formatting import quantity
 
 # Jobs that were claimed in advance are handed back if they haven't started after this time.
 CLAIMED_AHEAD_MAX_S: Final = 2.0
@@ -50,6 +52,8 @@ STUCK_CLAIM_S: Final = 15.0
 BUFFERED_MAX_S: Final = 60.0
 RHYTHM: Final = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
 _ARGS: Final = attrgetter("args")
+
+log = Log("awa.worker")
 
 
 class QueueLoop:
@@ -84,6 +88,7 @@ class QueueLoop:
         self.claimed_jobs = 0
         self._warned_about_s = math.inf
         self._waits_for_rule = False
+        self._is_contended = False
         single_attempt_queues = {
             task.queue or QUEUE_DEFAULT
             for task in worker.tasks
@@ -133,6 +138,8 @@ class QueueLoop:
                 continue
             backlog = len(claimed.jobs) >= limit
             self.slots.wants = backlog
+            # If this claim has left jobs behind, other workers may want the lane too.
+            self._is_contended = backlog or claimed.locked or claimed.held is not None
             await self.wake.claimed(claimed, self._worker.ledger.runtime_id, backlog=backlog)
             await self._pause(claimed, backlog=backlog)
         self.wake.close()
@@ -250,7 +257,13 @@ class QueueLoop:
             async with connection(self._worker.pool) as conn:
                 sent = True
                 claimed = await claim(
-                    conn, self.queue, limit, ledger.runtime_id, self.options.deadline_seconds
+                    conn,
+                    self.queue,
+                    limit,
+                    ledger.runtime_id,
+                    self.options.deadline_seconds,
+                    used_numbers=ledger.claim_numbers,
+                    is_contended=self._is_contended,
                 )
         except AwaError as problem:
             self._record_failed_claim(problem, ledger, claim_number, sent=sent)
@@ -284,6 +297,7 @@ class QueueLoop:
 
     def _take(self, attempts: list[Attempt], ledger: HeldAttempts, claim_number: int) -> None:
         """Record the attempts and start them, unless the runtime was declared dead meanwhile."""
+        self._drop_forgotten(ledger.at_positions_of(attempts))
         in_time = ledger.claim_ends(claim_number, attempts)
         if ledger.dead:
             return
@@ -298,6 +312,16 @@ class QueueLoop:
         if self._deadlines is not None:
             self._deadlines.add(known, self.options.deadline_seconds or 0.0)
         self.admission.add(known)
+
+    def _drop_forgotten(self, forgotten: list[Attempt]) -> None:
+        """Stop attempts whose positions the database has handed out a second time."""
+        if forgotten:
+            drop(forgotten, StopReason.LOST, self._worker.settings.cancel_grace_s)
+            log.warning(
+                "the database has lost the claims of %s, as after a failover to an asynchronous "
+                "standby; their results are discarded",
+                quantity(len(forgotten), "job"),
+            )
 
     def _start(self, attempts: list[Attempt]) -> None:
         self.runners.add(attempts)
@@ -330,7 +354,7 @@ class QueueLoop:
     def _record_failed_claim(
         self, problem: AwaError, ledger: HeldAttempts, claim_number: int, *, sent: bool
     ) -> None:
-        if sent and may_have_committed(problem):
+        if isinstance(problem, UnconfirmedClaim) or (sent and may_have_committed(problem)):
             ledger.claim_unanswered(claim_number)
             self._worker.beat_soon()
         else:

@@ -266,9 +266,9 @@ class Heartbeat:
             sent, reports.progress, reports.metadata, strict=True
         ):
             attempt.note_saved(progress, changes)
-        lost = (ledger.open.get(seq) for seq in response.lost)
+        lost = set(response.lost)
         # The end of an attempt may have reached the database before this heartbeat.
-        gone = [held for held in lost if held is not None and not held.ended]
+        gone = [held for held in sent if held.row.lane_seq in lost and not held.ended]
         drop(gone, StopReason.CANCELLED, self._worker.settings.cancel_grace_s)
 
     async def settle_unanswered(self, ledger: HeldAttempts) -> None:

@@ -8,6 +8,8 @@ from typing import Any, Final
 from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
+from awa.core.db import run
+from awa.core.db.run import Connection
 from awa.core.engine.working.finish import Ending
 
 UNSTORABLE: Final = "Unstorable"
@@ -24,9 +26,7 @@ def queue_and_final_outcome(attempt: Attempt) -> tuple[str, str]:
 def failures_of(
     endings: Iterable[Attempt], lost: Container[int], states: Mapping[int, str]
 ) -> Iterator[Failure]:
-    """Yield the failed attempts. The job's state is unknown if an earlier call recorded the failure
-    but its response was lost.
-    """
+    """Yield the failed attempts. A job without a state gets the one that its worker expects."""
     for attempt in endings:
         seq, ending = attempt.row.lane_seq, attempt.ending
         if seq in lost or (ending.error is None and ending.outcome != "waiting"):
@@ -91,3 +91,21 @@ def ending_of(attempt: Attempt) -> Ending:
         attempt.carried(ending.outcome),
         ending.callback_id,
     )
+
+
+async def recorded_states(conn: Connection, attempts: list[Attempt]) -> dict[int, str]:
+    """Return the job states by position, for the attempts that an unanswered call has ended."""
+    params = {
+        "runtime": attempts[0].ledger.runtime_id,
+        "ids": [attempt.row.job_id for attempt in attempts],
+        "seqs": [attempt.row.lane_seq for attempt in attempts],
+        "claimed_at_s": [attempt.row.claimed_at_s for attempt in attempts],
+        "outcomes": [attempt.ending.outcome for attempt in attempts],
+    }
+    states: dict[int, str] = dict(await run.tuples(conn, "worker/recorded_ends", params))
+    for attempt in attempts:
+        # A retry that doesn't count as an attempt is recorded as a snooze; see awa.final_outcome.
+        is_uncounted = (attempt.ending.error or {}).get("counts") is False
+        if is_uncounted and attempt.ending.outcome == "retried" and attempt.row.lane_seq in states:
+            states[attempt.row.lane_seq] = "retryable"
+    return states

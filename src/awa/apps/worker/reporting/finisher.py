@@ -36,6 +36,7 @@ from awa.apps.worker.reporting.endings import (
     failures_of,
     is_plain,
     queue_and_final_outcome,
+    recorded_states,
     split_into_calls,
     without_followers,
 )
@@ -202,7 +203,10 @@ class Finisher:
         await self._send_calls()
 
     async def _send_calls(self) -> None:
-        for endings in split_into_calls(self._batch):
+        # Responses name attempts by position, so a forgotten attempt must not share a call with the
+        # attempt that has taken its position.
+        unsent = [attempt for attempt in self._batch if not attempt.is_replaced()]
+        for endings in split_into_calls(unsent) if unsent else ():
             await self._send(endings)
             for attempt in endings:
                 if attempt.ending.exception is not None:
@@ -239,6 +243,9 @@ class Finisher:
                 async with connection(self._pool) as conn:
                     sent = True
                     lost, states = await _send_with_results(conn, ledger, endings)
+                    if lost and sent_before:
+                        states = states | await recorded_states(conn, _at_positions(endings, lost))
+                        lost -= states.keys()
             except AwaError as problem:
                 if is_unstorable(problem):
                     await self._send_in_halves(endings, problem, sent_before=sent_before)
@@ -257,25 +264,28 @@ class Finisher:
                 continue
             retry.succeeded()
             metrics.FINISH_S.observe(monotonic() - began_s)
-            self._record_response(ledger, endings, lost, sent_before=sent_before)
-            if not is_plain(endings[0]):
-                if lost and not sent_before:
-                    late = [attempt for attempt in endings if attempt.row.lane_seq in lost]
-                    self._failures.add_unrecorded(failures_of(late, (), {}))
-                await self._failures.add(
-                    failures_of(endings, lost if not sent_before else (), states)
-                )
-            if self._hooks is not None:
-                for attempt in endings:
-                    seq = attempt.row.lane_seq
-                    if seq not in lost:
-                        state = states.get(seq, "completed")
-                        self._hooks.ended(attempt, attempt.ending, state, attempt.busy_s)
+            self._record_response(ledger, endings, lost)
+            await self._announce(endings, lost, states)
             return
         self._log_unrecorded(endings, "this worker was declared dead")
 
+    async def _announce(
+        self, endings: list[Attempt], lost: set[int], states: dict[int, str]
+    ) -> None:
+        """Log the failures, and call the hooks of the attempts whose end was recorded."""
+        if not is_plain(endings[0]):
+            if lost:
+                self._failures.add_unrecorded(failures_of(_at_positions(endings, lost), (), {}))
+            await self._failures.add(failures_of(endings, lost, states))
+        if self._hooks is not None:
+            for attempt in endings:
+                seq = attempt.row.lane_seq
+                if seq not in lost:
+                    state = states.get(seq, "completed")
+                    self._hooks.ended(attempt, attempt.ending, state, attempt.busy_s)
+
     def _record_response(
-        self, ledger: HeldAttempts, endings: list[Attempt], lost: set[int], *, sent_before: bool
+        self, ledger: HeldAttempts, endings: list[Attempt], lost: set[int]
     ) -> None:
         """Process the response. `lost` are the positions that no longer belonged to this
         runtime.
@@ -295,9 +305,7 @@ class Finisher:
         for (queue, outcome), group in groupby(endings, key):
             attempts = list(group)
             busy_s[queue] += sum([attempt.busy_s for attempt in attempts])
-            lost_count = 0
-            if lost and not sent_before:  # an earlier call without a response may have ended them
-                lost_count = sum(attempt.row.lane_seq in lost for attempt in attempts)
+            lost_count = len(_at_positions(attempts, lost)) if lost else 0
             not_owned += lost_count
             if lost_count < len(attempts):
                 counts[queue, outcome] += len(attempts) - lost_count
@@ -342,6 +350,10 @@ class Finisher:
             ending = ending._replace(error={"error": explanation, "kind": UNSTORABLE})
         attempt.amend(ending)
         await self._send(endings)
+
+
+def _at_positions(attempts: list[Attempt], positions: set[int]) -> list[Attempt]:
+    return [attempt for attempt in attempts if attempt.row.lane_seq in positions]
 
 
 def _is_awaited(attempt: Attempt) -> bool:

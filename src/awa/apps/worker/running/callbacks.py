@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
-from uuid import UUID
+from uuid import UUID, uuid4
 
 from awa.apps.worker.support.pacing import Retry, patiently
 from awa.apps.worker.support.threads import from_thread
@@ -58,8 +58,10 @@ class CallbackClient:
         timeout_s = check_timeout(timeout_seconds)
         row = attempt.row
         runtime_id, position = attempt.ledger.runtime_id, (row.lane_id, row.claim_no, row.lane_seq)
+        new_id = uuid4()
         callback = await patiently(
-            self._pool, lambda conn: callbacks.register(conn, runtime_id, position, timeout_s)
+            self._pool,
+            lambda conn: callbacks.register(conn, runtime_id, position, timeout_s, new_id),
         )
         if callback is None:
             raise Conflict(

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from time import monotonic
 from typing import Final, TypeVar
 
-from awa.core.db.errors import is_transient
+from awa.core.db.errors import is_lost_connection, is_read_only, is_transient
 from awa.core.db.pool import Pool, connection, is_exhausted
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
@@ -174,20 +174,23 @@ PATIENCE_MAX_S: Final = 60.0
 
 
 async def patiently(pool: Pool, call: Callable[[Connection], Awaitable[T]]) -> T:
-    """Run a call of a handler on a connection of the pool, with `repeat_while_busy`."""
+    """Run an idempotent call of a handler on a connection of the pool, with `repeat_while_busy`."""
 
     async def borrowing() -> T:
         async with connection(pool) as conn:
             return await call(conn)
 
-    return await repeat_while_busy(pool, borrowing)
+    return await repeat_while_busy(pool, borrowing, is_idempotent=True)
 
 
-async def repeat_while_busy(pool: Pool, call: Callable[[], Awaitable[T]]) -> T:
+async def repeat_while_busy(
+    pool: Pool, call: Callable[[], Awaitable[T]], *, is_idempotent: bool = False
+) -> T:
     """Run a call of a handler, and repeat it if it only failed because the database was busy.
 
     It may wait for its own worker's lock on the claim, for longer than the role's `lock_timeout`,
-    or for a connection of a small pool. Neither has changed anything.
+    or for a connection of a small pool. Neither has changed anything. A call that `is_idempotent`
+    is also repeated after a lost response or a failover.
     """
     pause, until_s = Backoff(FIRST_S, LONGEST_S), monotonic() + PATIENCE_MAX_S
     while True:
@@ -195,6 +198,7 @@ async def repeat_while_busy(pool: Pool, call: Callable[[], Awaitable[T]]) -> T:
             return await call()
         except AwaError as problem:
             is_busy = is_transient(problem) or is_exhausted(pool, problem)
-            if not is_busy or monotonic() > until_s:
+            is_cut_off = is_lost_connection(problem) or is_read_only(problem)
+            if not (is_busy or (is_idempotent and is_cut_off)) or monotonic() > until_s:
                 raise
         await asyncio.sleep(pause.advance() * random.uniform(0.5, 1.0))

@@ -88,7 +88,7 @@ def report_outside(attempt: Running, report: Callable[[], object]) -> None:
         try:
             report()
         except (Exception, SystemExit):
-            if attempt.position is None and attempt.is_recording:
+            if attempt.claim is None and attempt.is_recording:
                 raise
             log.exception("reporting the end of the Celery task %s failed", attempt.task_id)
 
@@ -164,6 +164,7 @@ def _write(attempt: Running, state: str) -> None:
             is_written = attempt.database.call(partial(attempt.write_effects, state=state))
         except AwaError as problem:
             log.warning("the outcome of a task is stored only after its hooks: %s", problem)
+            attempt.effects = attempt.effects.postponed()
             return
         if is_written:  # otherwise the job was cancelled, and what its hooks publish is dropped too
             attempt.effects = effects.Effects(attempt.effects.queue)

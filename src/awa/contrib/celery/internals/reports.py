@@ -9,7 +9,7 @@ from celery import states
 from celery.exceptions import MaxRetriesExceededError, Retry
 
 from awa.apps.worker.support.exceptions import stored_error
-from awa.contrib.celery.effects import Effects, RetryChange, Running
+from awa.contrib.celery.effects import Claim, Effects, RetryChange, Running
 from awa.contrib.celery.messages import KEY
 from awa.core.engine.working.results import encode_result
 from awa.core.outcome import TerminalError
@@ -28,7 +28,7 @@ class Call(NamedTuple):
     attempt: int
     args_json: str
     meta: dict[str, Any]
-    position: int | None = None  # of the claim; None if the job has already ended
+    claim: Claim | None = None  # None if the job has already ended
     is_probe: bool = False  # of a circuit breaker
 
 

@@ -90,7 +90,8 @@ class Tracer:
         attempt = self.running(call.job_id, call.queue)
         attempt.task_id, attempt.retries = call.meta["id"], call.meta.get("retries", 0)
         attempt.group_id, attempt.is_probe = call.meta.get("group"), call.is_probe
-        attempt.position, attempt.effects.is_repeated = call.position, call.attempt > 1
+        attempt.claim = call.claim
+        attempt.effects.is_repeated = call.attempt > 1
         return attempt
 
     def _note_hooks(self, attempt: Running, task: Any, errbacks: object, *more: Any) -> None:
@@ -280,7 +281,7 @@ class Tracer:
         def notify_request() -> None:
             request = self._request(call, requeued)
             self._note_hooks(attempt, request.task, request.errbacks)
-            if is_gone and attempt.has_hooks and call.position is not None:
+            if is_gone and attempt.has_hooks and call.claim is not None:
                 hooks.recall(attempt)
             report(request)
 

@@ -28,24 +28,24 @@ END $$;
 CREATE OR REPLACE PROCEDURE awa.celery_publish_and_wake(
     p_args json[], p_options jsonb, p_queue text, INOUT unused text DEFAULT NULL)
 LANGUAGE plpgsql AS $$
+DECLARE
+    began_at constant timestamptz := pg_catalog.now();
 BEGIN
     SET LOCAL awa.wake TO 'later';
     unused := awa.celery_publish(p_args, p_options);
     IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN
         COMMIT;
+        unused := awa.check_inner_commit(began_at);
         unused := awa.wake_if_idle(p_queue);
     END IF;
 END $$;
 
--- Records that a runtime starts tasks, unless it has been declared dead. Like a claim, this doesn't
--- wait for the disk, so it must be a transaction of its own.
+-- Records that a runtime starts tasks, unless it has been declared dead.
 -- index: runtimes and celery_jobs primary keys
 -- bound: the given rows
 -- params: runtime; an array of [job id, attempt, task id]. The job of a schedule has no row yet.
 CREATE OR REPLACE FUNCTION awa.celery_start(p_runtime uuid, p_starts jsonb) RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    unused constant text := set_config('synchronous_commit', 'off', true);
 BEGIN
     -- The lock keeps awa.rescue from declaring the runtime dead before this commits.
     INSERT INTO awa.celery_jobs (job_id, started_attempt, task_id, started_by)
@@ -55,6 +55,30 @@ BEGIN
     ON CONFLICT (job_id) DO UPDATE
        SET started_by = excluded.started_by, started_attempt = excluded.started_attempt;
     RETURN FOUND;
+END $$;
+
+-- Calls awa.celery_start for the attempts that the runtime still owns, and returns their numbers in
+-- the arrays. After a failover, the job ID of any other attempt may belong to a new job.
+-- index: the indexes of awa.own_positions and awa.celery_start
+-- bound: the given rows
+-- params: as awa.celery_start; the lane, claim number and position of each start
+CREATE OR REPLACE FUNCTION awa.celery_start_owned(
+    p_runtime uuid, p_starts jsonb, p_lanes int[], p_claim_nos bigint[], p_seqs bigint[])
+RETURNS int[]
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    owned_numbers int[];
+    owned_starts jsonb;
+BEGIN
+    SELECT array_agg(attempt.no), jsonb_agg(p_starts -> (attempt.no::int - 1))
+      INTO owned_numbers, owned_starts
+      FROM unnest(p_lanes, p_claim_nos, p_seqs) WITH ORDINALITY attempt(lane_id, claim_no, seq, no)
+      JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) claim
+           USING (lane_id, claim_no)
+     WHERE claim.own @> attempt.seq;
+    RETURN CASE WHEN awa.celery_start(p_runtime, owned_starts) THEN owned_numbers ELSE '{}' END;
 END $$;
 
 -- Stores states and results. As in Celery's own backends, no other state replaces a success.

@@ -1,13 +1,17 @@
 """Claim jobs of a queue for a runtime."""
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import starmap
 from typing import Any, NamedTuple
 from uuid import UUID
 
+import orjson
+
 from awa.core.db import run
 from awa.core.db.run import Connection
+from awa.core.errors import AwaError, DatabaseError
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.support.objects import create_all
 
@@ -94,15 +98,44 @@ class Claimed(NamedTuple):
     locked: bool = False
 
 
+class UnconfirmedClaim(DatabaseError):
+    """A claim was committed, but may not be durable. Its jobs must be handed back."""
+
+
 async def claim(
-    conn: Connection, queue: str, limit: int, runtime_id: UUID, deadline_s: float | None = None
+    conn: Connection,
+    queue: str,
+    limit: int,
+    runtime_id: UUID,
+    deadline_s: float | None = None,
+    *,
+    used_numbers: Mapping[int, int] | None = None,
+    is_contended: bool = False,
 ) -> Claimed:
-    """Claim up to `limit` jobs. Raises RuntimeGone if the runtime isn't alive."""
-    rows = await run.frequent_tuples(
-        conn,
-        "engine/claim",
-        {"queue": queue, "max_jobs": limit, "runtime_id": runtime_id, "deadline_s": deadline_s},
-    )
+    """Claim up to `limit` jobs, and return once the claim is durable.
+
+    `used_numbers` has the runtime's latest claim number for each lane. If the queue `is_contended`,
+    the claim releases its locks first, and waits for the disk in a second call. No transaction may
+    be open then.
+
+    Raises RuntimeGone if the runtime isn't alive.
+    """
+    params = {
+        "queue": queue,
+        "max_jobs": limit,
+        "runtime_id": runtime_id,
+        "deadline_s": deadline_s,
+        "used_numbers": orjson.dumps(used_numbers or {}, option=orjson.OPT_NON_STR_KEYS).decode(),
+        "confirms_later": is_contended,
+    }
+    claimed = _read_rows(await run.frequent_tuples(conn, "engine/claim", params))
+    if is_contended and claimed.jobs:
+        await _confirm(conn, runtime_id, claimed.jobs[0])
+    return claimed
+
+
+def _read_rows(rows: Sequence[tuple[Any, ...]]) -> Claimed:
+    """Separate the jobs from the note that `awa.claim` may return as its last row."""
     if not rows or rows[-1][0] is not None:
         return Claimed(create_all(starmap(ClaimedJob, rows)), more=False)
     last = dict(zip(ClaimedJob.__match_args__, rows[-1], strict=True))
@@ -114,3 +147,19 @@ async def claim(
     until_s = last["run_at_s"]
     held = Held(last["kind"], None if until_s is None else until_s - last["claimed_at_s"])
     return Claimed(jobs, more=False, held=held)
+
+
+async def _confirm(conn: Connection, runtime_id: UUID, job: ClaimedJob) -> None:
+    """Wait until the claim of this job is durable. After any error, its outcome is unknown."""
+    params = {
+        "runtime": runtime_id,
+        "lane": job.lane_id,
+        "claim_no": job.claim_no,
+        "seq": job.lane_seq,
+    }
+    try:
+        ((exists,),) = await run.frequent_tuples(conn, "awa.confirm_claim", params)
+    except AwaError as problem:
+        raise UnconfirmedClaim(f"a claim couldn't be confirmed: {problem.message}") from problem
+    if not exists:
+        raise UnconfirmedClaim("the database has lost a claim before its jobs started")

@@ -115,8 +115,8 @@ BEGIN
          USING unnest(p_lanes, p_claim_nos, p_seqs) u(lane_id, claim_no, lane_seq)
          WHERE a.lane_seq = u.lane_seq
            AND NOT EXISTS (SELECT FROM awa.ready_entries r
-                            WHERE r.lane_id = u.lane_id AND r.lane_seq = u.lane_seq
-                              AND r.claim_id = u.claim_no
+                            WHERE r.lane_id = a.lane_id AND r.lane_seq = a.lane_seq
+                              AND r.claim_id = a.claim_no
                               AND r.closed_at IS NULL);
     END IF;
 END $$;

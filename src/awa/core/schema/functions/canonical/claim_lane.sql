@@ -54,7 +54,7 @@ BEGIN
         RETURN;
     END IF;
     PERFORM awa.pause_point('claim.after_locks');
-    o_claim_no := nextval('awa.claim_numbers');
+    o_claim_no := awa.unused_claim_no(p_lane, nextval('awa.claim_numbers'));
 
     -- 2. Apply rules. The jobs that they take leave the lane, so phase 3 doesn't find them.
     IF p_ruled THEN

@@ -2,10 +2,13 @@
 -- attempt.
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no), ready_entries
 --        (lane_id, lane_seq)
--- params: runtime, attempt (lane, claim_no, lane_seq), seconds until the timeout
+-- params: runtime, attempt (lane, claim_no, lane_seq), seconds until the timeout; an ID for the
+--         callback, which makes the call safe to repeat (null: a random ID)
 -- No lock is needed: if the attempt ends at this moment, every response is rejected as 'over'.
+DROP FUNCTION IF EXISTS awa.register_callback(uuid, int, bigint, bigint, float8);
 CREATE OR REPLACE FUNCTION awa.register_callback(
-    p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint, p_timeout_s float8)
+    p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint, p_timeout_s float8,
+    p_id uuid DEFAULT NULL)
 RETURNS TABLE (callback_id uuid, registered_at timestamptz, expires_at timestamptz)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
@@ -21,10 +24,10 @@ BEGIN
     RETURN QUERY
     INSERT INTO awa.callbacks AS c
            (job_id, lane_seq, claim_no, lane_id, attempt, queue, kind, attempted_at, registered_at,
-            timeout_s, expires_at)
+            timeout_s, expires_at, callback_id)
     SELECT r.job_id, r.lane_seq, o.claim_no, o.lane_id, r.attempt + 1, l.queue, r.kind,
            o.claimed_at, now_, p_timeout_s,
-           now_ + make_interval(secs => p_timeout_s)
+           now_ + make_interval(secs => p_timeout_s), coalesce(p_id, gen_random_uuid())
       FROM awa.own_positions(p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq]) o
       -- The range condition and ORDER BY force an index scan, as in awa.finish_with_outcomes.
      CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
@@ -32,6 +35,8 @@ BEGIN
                             AND e.lane_seq >= p_seq AND e.lane_seq < p_seq + 1
                           ORDER BY e.lane_seq LIMIT 1) r
       JOIN awa.lanes l ON l.lane_id = o.lane_id
+    ON CONFLICT (callback_id) DO UPDATE SET expires_at = excluded.expires_at
+     WHERE c.lane_seq = excluded.lane_seq
     RETURNING c.callback_id, c.registered_at, c.expires_at;
 END $$;
 

@@ -140,6 +140,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
     options constant awa.job_options
         := pg_catalog.jsonb_populate_record(awa.default_options(), p_options);
+    began_at constant timestamptz := pg_catalog.now();
     enqueued record;
     unused pg_catalog.text;
 BEGIN
@@ -150,8 +151,24 @@ BEGIN
     created_at := enqueued.created_at;
     IF pg_catalog.current_setting('awa.wake') OPERATOR(pg_catalog.=) 'wanted' THEN
         COMMIT;
+        unused := awa.check_inner_commit(began_at);
         unused := awa.wake_if_idle(
             CASE WHEN state OPERATOR(pg_catalog.=) 'available' THEN options.queue ELSE '' END);
+    END IF;
+END $$;
+
+-- Raises an error if the COMMIT of a procedure may be missing on the synchronous standby.
+-- params: when the committed transaction began, which is before the statement's timer started
+-- Unlike other commits, that COMMIT is subject to statement_timeout. The timeout ends its wait for
+-- the standby with only a warning, and the procedure continues.
+CREATE OR REPLACE FUNCTION awa.check_inner_commit(p_began_at timestamptz) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    IF current_setting('synchronous_standby_names') <> ''
+       AND clock_timestamp() - p_began_at
+           >= nullif(current_setting('statement_timeout'), '0')::interval THEN
+        RAISE EXCEPTION 'statement_timeout expired before the standby had confirmed the new jobs'
+            USING ERRCODE = 'statement_completion_unknown';
     END IF;
 END $$;
 
@@ -165,6 +182,7 @@ DECLARE
 BEGIN
     -- A full notification queue would fail the commit, where the handler below can't catch it.
     IF pg_notification_queue_usage() < 0.9 THEN
+        -- This transaction only notifies, and no notification outlives a crash anyway.
         unused := set_config('synchronous_commit', 'off', true);
         unused := awa.notify_if_idle(p_queue);
     END IF;

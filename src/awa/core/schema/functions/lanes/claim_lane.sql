@@ -107,7 +107,7 @@ BEGIN
            ring.trusted_from, ring.last_txid, ring.current_slot,
            pg_current_xact_id_if_assigned() IS NOT NULL, pg_current_snapshot(),
            coalesce(head.cursor, 0), coalesce(head.owed, '{}'), coalesce(head.total, 0),
-           coalesce(head.claim_no, 0) + 1, p_limit, false
+           awa.unused_claim_no(p_lane, coalesce(head.claim_no, 0) + 1), p_limit, false
       INTO old_cursor, old_pending, old_snapshot, old_was_alone,
            txids_valid_from, last_known_txid, open_slot,
            had_txid, claim_snapshot,
