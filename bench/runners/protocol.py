@@ -52,7 +52,7 @@ class Request:
     periods_s: Sequence[float] = ()
     """How long to enqueue jobs: for the warm-up, and for the measurement."""
     variant: str = "simple"
-    """The jobs of ordinary traffic: simple, unique, keyed or retried."""
+    """The jobs of ordinary traffic: simple, unique, keyed or retried. Or else a backlog."""
 
 
 def read_request() -> Request:

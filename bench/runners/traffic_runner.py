@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 import protocol
 
 JOB_MEAN_S = 0.1
+BACKLOG_JOB_MEAN_S = 0.2
 LAST_JOBS_S = 1.0
 RETRY_DELAY_S = 1
 LAST_RETRIES_S = 6.0  # Procrastinate polls for due jobs every five seconds
@@ -78,6 +79,9 @@ async def _pgqueuer(request: protocol.Request) -> Queue:
     async def enqueue(sent: float, takes: float) -> None:
         await queries.enqueue("handle", json.dumps([sent, takes]).encode())
 
+    if request.variant == "backlog":  # by default, it would start all jobs at once
+        work = partial(app.run, batch_size=request.slots // 2, max_concurrent_tasks=request.slots)
+        return Queue(queries.install, enqueue, work)
     return Queue(queries.install, enqueue, app.run)
 
 
@@ -144,6 +148,16 @@ async def install(request: protocol.Request) -> dict[str, Any]:
     return {}
 
 
+async def fill(request: protocol.Request) -> dict[str, Any]:
+    """Enqueue a backlog. Its pickups have each job's duration instead of the time it was sent."""
+    queue = await SYSTEMS[request.library](request)
+    generator = random.Random(1)
+    for _ in range(request.count):
+        takes = generator.expovariate(1 / BACKLOG_JOB_MEAN_S)
+        await queue.enqueue(takes, takes)
+    return {}
+
+
 async def run_worker(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
     worker = asyncio.ensure_future((await SYSTEMS[request.library](request)).work())
@@ -172,4 +186,4 @@ async def produce(request: protocol.Request) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    protocol.run({"install": install, "run_worker": run_worker, "produce": produce})
+    protocol.run({"install": install, "fill": fill, "run_worker": run_worker, "produce": produce})
