@@ -427,6 +427,7 @@ class HeldAttempts:
     """The attempts of one registration of this process. They are void after `declare_dead`."""
 
     __slots__ = (
+        "_answered_numbers",
         "_began_since_beat",
         "_calls",
         "_given_up",
@@ -491,6 +492,7 @@ class HeldAttempts:
         self._calls: dict[int, datetime] = {}
         self._began_since_beat: datetime | None = None
         self._unanswered: list[datetime] = []
+        self._answered_numbers: dict[int, int] = {}  # `claim_numbers` before the first of these
 
     def claim_begins(self) -> int:
         """Record a claim before it is sent. Returns a number that identifies it."""
@@ -517,7 +519,17 @@ class HeldAttempts:
 
     def claim_unanswered(self, number: int) -> None:
         """Record that a claim failed, but may have been committed, with unknown jobs."""
+        if not self._unanswered:
+            self._answered_numbers = self.claim_numbers.copy()
         self._unanswered.append(self._calls.pop(number))
+
+    def is_unknown(self, lane_id: int, claim_no: int, lane_seq: int) -> bool:
+        """Return whether an attempt that the database shows as open has never reached this process.
+
+        An attempt of an earlier claim has run, and is open because a failover has lost its end.
+        """
+        is_later = claim_no > self._answered_numbers.get(lane_id, 0)
+        return is_later and lane_seq not in self.open and lane_seq not in self.forgotten
 
     @property
     def unanswered_since(self) -> datetime | None:

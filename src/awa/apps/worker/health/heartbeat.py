@@ -284,7 +284,7 @@ class Heartbeat:
                 unknown = [
                     Ending(lane_id, claim_no, lane_seq, "returned")
                     for lane_id, claim_no, lane_seq in open_attempts
-                    if lane_seq not in ledger.open and lane_seq not in ledger.forgotten
+                    if ledger.is_unknown(lane_id, claim_no, lane_seq)
                 ]
                 if returned := await finish(conn, ledger.runtime_id, unknown):
                     jobs = quantity(len(returned), "job")
