@@ -28,6 +28,10 @@ CALLS = {
     "child workflow": lambda shop, job: shop.order.run(1, f"order-{job.id}"),
     "hash": lambda _, job: awa.step(echo, uuid5(NAMESPACE_OID, str(job.id))),
     "job": lambda _, job: awa.step(echo, job),
+    "idempotency key": lambda _, job: awa.step(echo, job.idempotency_key),
+    "key in a name": lambda _, job: awa.step.options(name=f"pay-{job.idempotency_key}")(
+        echo, job.id
+    ),
     "partial": lambda _, job: awa.step(partial(echo, job.id)),
     "closure": lambda _, job: awa.step(lambda key=job.id: key),
     "race": lambda shop, job: awa.first(shop.pay.run(job.id), awa.receive(f"stop-{job.id}")),
@@ -99,3 +103,18 @@ async def test_check_and_worker_still_notice_a_call_that_a_deploy_has_added(shop
     assert await unfit() == 1
     ran = await drain(shop.client)
     assert (type(ran[0].exception), shop.ran) == (awa.WorkflowChanged, [])
+
+
+async def test_copies_of_copies_keep_the_idempotency_key_of_each_deleted_original(shop):
+    async def body():
+        pay = awa.step.options(name="pay")
+        return [await pay(echo, awa.current_job().idempotency_key) for _ in range(3)]
+
+    jobs = [await shop.client.get_job(await complete(shop, body))]
+    for number in (2, 3):
+        _, copy = await rerun(shop, f"pay#{number}")
+        await delete_ended(shop.conn, [jobs[-1].id])
+        jobs.append(await shop.client.get_job(copy))
+        keys = await shop.result(copy)
+    assert keys == [job.idempotency_key for job in jobs]
+    assert len(set(keys)) == 3

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field, fields
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from itertools import repeat
 from operator import attrgetter
 from typing import Any, Final, Generic, TypeAlias, Unpack
@@ -34,6 +34,7 @@ WORKFLOW_PARENT_KEY: Final = "_awa_parent"  # the id of the workflow that awaits
 KEEP_KEY: Final = "_awa_keep"  # the seconds of the task's option `keep`
 CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
 _ADDED_KEYS: Final = frozenset({CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY})
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,6 +252,15 @@ class Job(Generic[A]):
         raise self._not_running()
 
     @property
+    def idempotency_key(self) -> str:
+        """A text of at most 36 characters that identifies this job to other services.
+
+        It stays the same in every attempt, also after a move, a retry or an undo. Unlike `id`, it
+        isn't reused after a failover or a restore. The copy of a rerun has another key.
+        """
+        return idempotency_key_of(self.id, self.created_at)
+
+    @property
     def callback_result(self) -> Any:
         """The payload of the last response to a callback of this job, or None."""
         response = self.metadata.get(RESULT_KEY)
@@ -266,6 +276,25 @@ class Job(Generic[A]):
         return Conflict(
             f"job {self.id} isn't running in this process (its state was {self.state})",
             hint="only the job's own handler can do this",
+        )
+
+
+def idempotency_key_of(job_id: int, created_at: datetime) -> str:
+    """Return the ID and the microseconds since 1970. Users store this, so it must never change."""
+    return f"{job_id}-{(created_at.astimezone(UTC) - _EPOCH) // timedelta(microseconds=1)}"
+
+
+class UnreadJob(Job[A]):
+    """The holder of a unique key that an insert couldn't read. Its creation time is unknown."""
+
+    __slots__ = ()
+
+    @property
+    def idempotency_key(self) -> str:
+        raise Conflict(
+            f"the idempotency key of job {self.id} is unknown, because this insert was a duplicate "
+            "and couldn't read the job",
+            hint="read the key in the job's handler, or from client.get_job",
         )
 
 

@@ -19,8 +19,8 @@ END;
 -- One statement, whose snapshot is older than the snapshot of awa.rerun_jobs: if that still finds a
 -- job, retention hadn't begun to delete its journal. The jobs of inherited on_cancel are withdrawn.
 -- The failures of inherited children become values, through which an erasure finds them. A failed
--- workflow hasn't enqueued the follow-ups of its steps, so its copy does. The copy of a copy gets
--- an entry for each earlier original, whose job ID its kept calls may have.
+-- workflow hasn't enqueued the follow-ups of its steps, so its copy does. A copy gets an entry
+-- for each of its originals, whose job ID or idempotency key its kept calls may have.
 CREATE OR REPLACE FUNCTION awa.rerun_workflows(
     p_ids bigint[], p_step text, p_queue text, p_priority int, p_spread_s float8, p_done bigint,
     p_total bigint, p_start timestamptz) RETURNS SETOF awa.change_result
@@ -53,18 +53,25 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off SET j
                signal_id, child_count, children, function, classes, compensates, branch
           FROM kept
     ), originals AS (
-        SELECT c.copy_id, k.key FROM copies c CROSS JOIN LATERAL (
-               SELECT '#original' || c.rerun_of || '!'
-               UNION
-               SELECT x.key FROM awa.workflow_steps x
-                WHERE x.workflow_id = c.id AND x.key ~ '^#original[0-9]+!$') k(key)
-         WHERE c.copy_id IS NOT NULL AND c.rerun_of IS NOT NULL
+        SELECT c.copy_id, k.key, max(k.notes) AS notes FROM copies c CROSS JOIN LATERAL (
+               SELECT '#original' || c.id || '!',
+                      json_build_object('created_at', j.created_at)::text
+                 FROM awa.find_job(c.id) j
+               UNION ALL
+               -- A copy that 0.9.0 or older made has no entry for its own original.
+               SELECT '#original' || c.rerun_of || '!', NULL WHERE c.rerun_of IS NOT NULL
+               UNION ALL
+               SELECT x.key, x.notes FROM awa.workflow_steps x
+                WHERE x.workflow_id = c.id AND x.key ~ '^#original[0-9]+!$') k(key, notes)
+         WHERE c.copy_id IS NOT NULL AND cardinality(c.kept) > 0
+         GROUP BY c.copy_id, k.key
     ), markers AS (
-        INSERT INTO awa.workflow_steps (workflow_id, key, type, value, recorded_at)
-        SELECT w.*, 'handled', '[]', now()
+        INSERT INTO awa.workflow_steps (workflow_id, key, type, value, notes, recorded_at)
+        SELECT copy_id, key, 'handled', '[]', o.notes, now()
           FROM (SELECT copy_id, key || '!' FROM kept WHERE function = 'awa.on_cancel'
                 UNION SELECT copy_id, key FROM originals
-                EXCEPT SELECT copy_id, key FROM kept WHERE type = 'handled') w
+                EXCEPT SELECT copy_id, key FROM kept WHERE type = 'handled') w(copy_id, key)
+          LEFT JOIN originals o USING (copy_id, key)
     ), child_values AS (
         INSERT INTO awa.workflow_values
                (workflow_id, step_id, job_id, bytes, value, error, classes, notes)

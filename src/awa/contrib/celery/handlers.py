@@ -46,7 +46,15 @@ UNKNOWN_ENTRY_MAX_S: Final = 600.0
 UNKNOWN_ENTRY_INTERVAL_S: Final = 1.0
 _LOST_CAUSE: Final = "the worker is gone, and without acks_late a task isn't started again"
 _NO_FIELDS: Final = dict.fromkeys(JOB_COLUMNS)
-_SHARED_FIELDS: Final = ("id", "queue", "priority", "attempt", "max_attempts", "parent_id")
+_SHARED_FIELDS: Final = (
+    "id",
+    "queue",
+    "priority",
+    "attempt",
+    "max_attempts",
+    "created_at",
+    "parent_id",
+)
 
 
 class Handlers:

@@ -1,20 +1,22 @@
 """The originals of a workflow that was rerun from a step.
 
-The copy has its own `job.id`, but its kept calls were recorded with the ID of an original. A kept
-call that differs from its entry is accepted if it equals the entry in a replay with that ID.
+The copy has its own `job.id` and `job.idempotency_key`, but its kept calls were recorded with those
+of an original. A kept call that differs from its entry is accepted if it equals the entry in a
+replay as that original.
 """
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any, Final
 
-from awa.core.job import Job
+from awa.core.job import Job, idempotency_key_of
 from awa.workflows.definition import RERUN_KEY
 from awa.workflows.journal import Journal
 
-# The copy of a copy has such an entry for each earlier original; see `awa.rerun_workflows`.
+# A copy has such an entry for each of its originals; see `awa.rerun_workflows`.
 _EARLIER: Final = re.compile(r"#original(\d+)!")
 
 
@@ -24,6 +26,8 @@ class Originals:
 
     copy_id: int
     ids: list[int]
+    created_at: dict[int, datetime]
+    """The creation times of the copy and its originals, by ID."""
     fitting: set[str] = field(default_factory=set)
     """The keys of the calls that equal their entry in a replay with the ID of an original."""
 
@@ -40,9 +44,16 @@ class Originals:
         return key in self.fitting
 
     def names(self, job_id: int, name: str) -> set[str]:
-        """Return a call's name with each of the IDs in place of this ID."""
-        parts = re.split(rf"(?<!\d){job_id}(?!\d)", name)
-        return {str(other).join(parts) for other in (*self.ids, self.copy_id)}
+        """Return a call's name with the ID and the key of each job in place of this job's."""
+        own_id = re.compile(rf"(?<!\d){job_id}(?!\d)")
+        parts = name.split(self._key(job_id))
+        return {
+            self._key(other).join(own_id.sub(str(other), part) for part in parts)
+            for other in self.created_at
+        }
+
+    def _key(self, job_id: int) -> str:
+        return idempotency_key_of(job_id, self.created_at[job_id])
 
 
 def originals_of(job: Job[Any], journal: Journal) -> Originals | None:
@@ -50,5 +61,12 @@ def originals_of(job: Job[Any], journal: Journal) -> Originals | None:
     original = job.metadata.get(RERUN_KEY)
     if type(original) is not int or original == job.id:
         return None
-    earlier = [int(match[1]) for match in map(_EARLIER.fullmatch, journal.entries) if match]
-    return Originals(job.id, [original, *earlier])
+    # Releases without idempotency keys didn't record the times, so the copy's own time will do.
+    times = {original: job.created_at}
+    for key, entry in journal.entries.items():
+        if match := _EARLIER.fullmatch(key):
+            recorded = entry.noted("created_at")
+            times[int(match[1])] = (
+                datetime.fromisoformat(recorded).astimezone(UTC) if recorded else job.created_at
+            )
+    return Originals(job.id, list(times), times | {job.id: job.created_at})

@@ -47,7 +47,9 @@ async def fits_original(
         return False
 
     async def fitting_with(job_id: int) -> set[str]:
-        job = stand_in(stopped.job, id=job_id, args=read_args())
+        job = stand_in(
+            stopped.job, id=job_id, created_at=originals.created_at[job_id], args=read_args()
+        )
         CURRENT_JOB.set(job)
         scratch, journal = replace(originals, fitting=set()), await load()
         replay = Replay(

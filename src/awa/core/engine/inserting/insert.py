@@ -24,7 +24,7 @@ from awa.core.engine.inserting.enqueue import (
 from awa.core.engine.inserting.route import Route
 from awa.core.engine.observing import metrics
 from awa.core.errors import Conflict, SchemaNotMigrated
-from awa.core.job import Job, inserted_jobs, job_from_row, own_metadata, parent_in
+from awa.core.job import Job, UnreadJob, inserted_jobs, job_from_row, own_metadata, parent_in
 from awa.core.options import DEFAULTS, Options
 from awa.core.states import JobState
 from awa.core.tasks.debounce import first_run_at
@@ -182,7 +182,8 @@ def _held(
 def _job(args: Any, options: Options, inserted: Inserted) -> Job[Any]:
     """Return the job that was inserted."""
     metadata = options.get("metadata")
-    return Job(
+    job_class = Job if inserted.insertion == "inserted" else UnreadJob
+    return job_class(
         id=inserted.job_id,
         kind=options["kind"],
         queue=options["queue"],
