@@ -170,7 +170,7 @@ soak: $(STAMP) ## Run the long versions of the random tests
 
 .PHONY: essential
 essential: $(STAMP) ## Run the long tests that every change has to pass, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{concurrency,stress,upgrades} $(ARGS)
+	$(ON_PG15) $(PYTEST) -m "long and essential" tests/{concurrency,guarantees,stress,upgrades} $(ARGS)
 
 .PHONY: long
 long: $(STAMP) ## Run the other long tests, on PostgreSQL 15

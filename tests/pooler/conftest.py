@@ -27,6 +27,7 @@ default_pool_size = {connections}
 unix_socket_dir = {folder}
 listen_port = {own_port}
 auth_type = any
+server_login_retry = 1
 pidfile = {folder}/pgbouncer.pid
 """
 
@@ -39,14 +40,16 @@ def pooled_url(database_url: str) -> Iterator[str]:
 
 
 @contextmanager
-def pooler(database_url: str, mode: str = "transaction") -> Iterator[str]:
+def pooler(
+    database_url: str, mode: str = "transaction", connections: int = SERVER_CONNECTIONS
+) -> Iterator[str]:
     """Start PgBouncer in front of this database, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
         pytest.skip("PgBouncer is not installed")
     folder = Path(tempfile.mkdtemp(prefix="awa-pooler-", dir=temporary_base()))
     try:
-        process = start(program, folder, database_url, mode)
+        process = start(program, folder, database_url, mode, connections)
         try:
             url = database_url_through(folder, database_url)
             until(lambda: accepts_connections(url, process))
@@ -58,7 +61,9 @@ def pooler(database_url: str, mode: str = "transaction") -> Iterator[str]:
         shutil.rmtree(folder)
 
 
-def start(program: str, folder: Path, database_url: str, mode: str) -> subprocess.Popen[bytes]:
+def start(
+    program: str, folder: Path, database_url: str, mode: str, connections: int
+) -> subprocess.Popen[bytes]:
     account = choose_account()
     server = conninfo_to_dict(database_url)
     configuration = folder / "pgbouncer.ini"
@@ -66,7 +71,7 @@ def start(program: str, folder: Path, database_url: str, mode: str) -> subproces
         CONFIGURATION.format(
             host=server["host"],
             port=server.get("port", 5432),
-            connections=SERVER_CONNECTIONS,
+            connections=connections,
             folder=folder,
             own_port=PORT,
             mode=mode,

@@ -1,7 +1,6 @@
 """A worker whose database fails over to a standby, or rewrites its tables."""
 
 import asyncio
-import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -14,15 +13,14 @@ import awa
 from awa.core.db import run as statements
 from awa.core.db.pool import connect
 from awa.core.engine.maintaining import standbys
-from awa.embedded.account import choose_account
 from awa.embedded.binaries import PostgresBinaries
 from awa.embedded.postgres import Server
-from awa.embedded.relocate import reachable_binaries
 from awa.embedded.temporary import temporary_server
 from awa.monitoring.diagnosing import diagnosis
 from tests.embedded.helpers import QUICK, run
 from tests.fixtures.engine import World
 from tests.fixtures.maintenance_tasks import maintenance_task
+from tests.guarantees.cluster import copy_cluster
 
 IS_RETIRED = "SELECT FROM awa.ring_slots WHERE retired_txid IS NOT NULL"
 HAS_FEEDBACK = "SELECT 1 FROM pg_replication_slots WHERE xmin IS NOT NULL"
@@ -51,20 +49,6 @@ def servers(pg_binaries: PostgresBinaries | None) -> Iterator[tuple[Server, Serv
         copy_cluster(primary, standby)
         standby.restart()
         yield primary, standby
-
-
-def copy_cluster(source: Server, target: Server) -> None:
-    account = choose_account()
-    folder = target.data_dir / "pgdata"
-    shutil.rmtree(folder)
-    folder.mkdir(mode=0o700)
-    account.own(folder)
-    program = reachable_binaries(source.binaries, account).program("pg_basebackup")
-    options = ("--write-recovery-conf", "--checkpoint=fast", "--no-sync")
-    copied = account.run(
-        [program, f"--dbname={source.url()}", f"--pgdata={folder}", *options], folder
-    )
-    assert copied.returncode == 0, copied.stderr
 
 
 def url_of_both(*servers: Server) -> str:
