@@ -121,3 +121,28 @@ async def test_live_overview_keeps_large_counts_for_longer(world, pool, new_api,
     stats = (await new_api(app=app).get("/api/stats")).json()
     assert stats["totals"]["failed"]["jobs"] == 21
     assert await failed_at(10) == 21
+
+
+@pytest.mark.lanes
+async def test_statistics_start_no_parallel_workers_and_skip_unchanged_slots(world):
+    await world.enqueue(2)
+    await world.finish(await world.claim(1))
+    late = await world.claim(1)
+    await world.rotate()
+    since, plans = await world.now(), []
+    ended = "SELECT sum(jobs) FROM awa.activity_ended(0, '(0,0)', %s, clock_timestamp(), 10, 10)"
+    world.conn.add_notice_handler(lambda notice: plans.append(notice.message_detail))
+    # With these costs, the planner chooses for a small table as it does for a large one.
+    await world.conn.execute(
+        """SET parallel_setup_cost = 0; SET parallel_tuple_cost = 0;
+           SET min_parallel_table_scan_size = 0; SET max_parallel_workers_per_gather = 2;
+           SET debug_print_plan = on; SET client_min_messages = log"""
+    )
+    assert await world.fetch(ended, since) == (None,)
+    plans_if_unchanged = "".join(plans)
+    await world.finish(late)  # into the same page
+    plans.clear()
+    assert await world.fetch(ended, since) == (1,)
+    assert "TIDRANGESCAN" in "".join(plans)
+    assert "GATHER" not in plans_if_unchanged + "".join(plans)
+    assert "WINDOWAGG" not in plans_if_unchanged

@@ -46,11 +46,25 @@ $$;
 -- Closures are appended, so the newest are in the last pages and no index is needed. A session may
 -- still fill an older page. Therefore the caller reads some pages again, and p_since excludes the
 -- closures that it has already counted.
+-- The planner expects a third of the slot instead of a few pages. It would start parallel workers,
+-- which cost many times as much as the scan.
 CREATE OR REPLACE FUNCTION awa.activity_ended(
     p_slot int, p_from tid, p_since timestamptz, p_until timestamptz, p_closures_max int,
     p_jobs_max int)
 RETURNS TABLE (queue text, outcome text, jobs bigint, kind text, weight float8, ms float8)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET max_parallel_workers_per_gather = 0 AS $$
+#variable_conflict use_column
+BEGIN
+    -- A closed slot rarely has anything new. Its size can't tell, because a job that ends late may
+    -- fit into its last page.
+    IF NOT EXISTS (SELECT FROM awa.attempt_closures x
+                    WHERE x.slot = p_slot AND x.ctid >= p_from
+                      AND x.closed_at > coalesce(p_since, '-infinity')) THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
     WITH ended AS MATERIALIZED (
         SELECT x.lane_id, x.claim_no, x.closed_at, x.outcome, x.jobs, x.seqs
           FROM awa.attempt_closures x
@@ -81,7 +95,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
      CROSS JOIN LATERAL (SELECT k.claimed_at FROM awa.lane_claims k
                           WHERE k.slot = p_slot AND k.lane_id = s.lane_id
                             AND k.claim_no = s.claim_no LIMIT 1) c;
-$$;
+END $$;
 
 -- Returns the size of each slot's closure table in pages. Pages that were read need not be read
 -- again.
