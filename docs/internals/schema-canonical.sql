@@ -1801,6 +1801,31 @@ CREATE VIEW awa.lane_rows AS
     (claim_id IS NULL) AS unclaimed,
     metadata
    FROM awa.ready_entries r;
+CREATE VIEW awa.lane_waiting_by_id AS
+ SELECT id,
+    kind,
+    queue,
+    state,
+    priority,
+    attempt,
+    max_attempts,
+    args,
+    tags,
+    metadata,
+    errors,
+    run_at,
+    created_at,
+    ready_at,
+    attempted_at,
+    finalized_at,
+    deadline_at,
+    runtime_id,
+    enqueue_shard,
+    progress,
+    lane_id,
+    lane_seq,
+    slot
+   FROM awa.lane_waiting;
 CREATE VIEW awa.lanes_by_id AS
  SELECT ('[null]'::jsonb || jsonb_agg(l.queue ORDER BY id.id)) AS queues,
     array_agg(COALESCE(l.priority, (0)::smallint) ORDER BY id.id) AS priorities
@@ -2288,30 +2313,30 @@ UNION ALL
    FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
 CREATE VIEW awa.waiting_places AS
- SELECT lane_waiting.id,
-    lane_waiting.kind,
-    lane_waiting.queue,
-    lane_waiting.state,
-    lane_waiting.priority,
-    lane_waiting.attempt,
-    lane_waiting.max_attempts,
-    lane_waiting.args,
-    lane_waiting.tags,
-    lane_waiting.metadata,
-    lane_waiting.errors,
-    lane_waiting.run_at,
-    lane_waiting.created_at,
-    lane_waiting.ready_at,
-    lane_waiting.attempted_at,
-    lane_waiting.finalized_at,
-    lane_waiting.deadline_at,
-    lane_waiting.runtime_id,
-    lane_waiting.enqueue_shard,
-    lane_waiting.progress,
-    lane_waiting.lane_id,
-    lane_waiting.lane_seq,
-    lane_waiting.slot
-   FROM awa.lane_waiting
+ SELECT lane_waiting_by_id.id,
+    lane_waiting_by_id.kind,
+    lane_waiting_by_id.queue,
+    lane_waiting_by_id.state,
+    lane_waiting_by_id.priority,
+    lane_waiting_by_id.attempt,
+    lane_waiting_by_id.max_attempts,
+    lane_waiting_by_id.args,
+    lane_waiting_by_id.tags,
+    lane_waiting_by_id.metadata,
+    lane_waiting_by_id.errors,
+    lane_waiting_by_id.run_at,
+    lane_waiting_by_id.created_at,
+    lane_waiting_by_id.ready_at,
+    lane_waiting_by_id.attempted_at,
+    lane_waiting_by_id.finalized_at,
+    lane_waiting_by_id.deadline_at,
+    lane_waiting_by_id.runtime_id,
+    lane_waiting_by_id.enqueue_shard,
+    lane_waiting_by_id.progress,
+    lane_waiting_by_id.lane_id,
+    lane_waiting_by_id.lane_seq,
+    lane_waiting_by_id.slot
+   FROM awa.lane_waiting_by_id
 UNION ALL
  SELECT d.id,
     d.kind,

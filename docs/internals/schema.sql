@@ -1606,11 +1606,11 @@ CREATE VIEW awa.lane_places AS
            FROM awa.attempt_closures k
           WHERE ((k.slot = r.slot) AND (k.lane_id = r.lane_id) AND (k.claim_no = c.claim_no) AND (k.seqs @> r.lane_seq))
          LIMIT 1) x ON (true))
-  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (COALESCE(( SELECT t.last_seq
+  WHERE ((COALESCE(x.outcome, 'completed'::awa.attempt_outcome) = 'completed'::awa.attempt_outcome) AND ((c.claim_no IS NOT NULL) OR (( SELECT ((t.lane_id = r.lane_id) AND (t.last_seq >= r.lane_seq))
            FROM awa.ready_tombstones t
-          WHERE ((t.slot = r.slot) AND (t.lane_id = r.lane_id) AND (t.first_seq <= r.lane_seq))
-          ORDER BY t.first_seq DESC
-         LIMIT 1), ('-1'::integer)::bigint) < r.lane_seq)));
+          WHERE ((t.slot = r.slot) AND (ROW(t.lane_id, t.first_seq) <= ROW(r.lane_id, r.lane_seq)))
+          ORDER BY t.lane_id DESC, t.first_seq DESC
+         LIMIT 1) IS NOT TRUE)));
 CREATE VIEW awa.job_places AS
  SELECT lane_places.id,
     lane_places.kind,
@@ -2155,11 +2155,61 @@ CREATE VIEW awa.lane_waiting AS
                   WHERE ((k.lane_id = h.lane_id) AND (k.txid >= pg_snapshot_xmin(h.seen)) AND (k.lane_seq < h.cursor) AND (NOT pg_visible_in_snapshot(k.txid, h.seen)))
                  OFFSET 0) e)
           WHERE ((e.lane_seq >= h.trusted_from) AND (NOT (e.lane_seq <@ h.owed)))) r
-  WHERE ((lane_seq > last_dead) OR (COALESCE(( SELECT t.last_seq
+  WHERE ((lane_seq > last_dead) OR (( SELECT ((t.lane_id = r.lane_id) AND (t.last_seq >= r.lane_seq))
            FROM awa.ready_tombstones t
-          WHERE ((t.slot = r.slot) AND (t.lane_id = r.lane_id) AND (t.first_seq <= r.lane_seq))
-          ORDER BY t.first_seq DESC
-         LIMIT 1), ('-1'::integer)::bigint) < lane_seq));
+          WHERE ((t.slot = r.slot) AND (ROW(t.lane_id, t.first_seq) <= ROW(r.lane_id, r.lane_seq)))
+          ORDER BY t.lane_id DESC, t.first_seq DESC
+         LIMIT 1) IS NOT TRUE));
+CREATE VIEW awa.lane_waiting_by_id AS
+ WITH heads AS MATERIALIZED (
+         SELECT h_1.lane_id,
+            h_1.queue,
+            h_1.priority,
+            h_1.enqueue_shard,
+            h_1.effective_priority,
+            h_1.claim_no,
+            h_1.cursor,
+            h_1.seen,
+            h_1.owed,
+            h_1.claimed_at,
+            h_1.slot,
+            h_1.last_dead,
+            h_1.total,
+            h_1.first_waiting,
+            g.trusted_from
+           FROM (awa.lane_heads h_1
+             CROSS JOIN awa.ring g)
+        )
+ SELECT r.job_id AS id,
+    r.kind,
+    h.queue,
+    'available'::text AS state,
+    h.priority,
+    r.attempt,
+    r.max_attempts,
+    r.args,
+    COALESCE(r.tags, '{}'::text[]) AS tags,
+    COALESCE((r.metadata - '_awa_progress'::text), '{}'::jsonb) AS metadata,
+    COALESCE(r.errors, '[]'::jsonb) AS errors,
+    COALESCE(r.run_at, r.created_at) AS run_at,
+    r.created_at,
+    r.ready_at,
+    NULL::timestamp with time zone AS attempted_at,
+    NULL::timestamp with time zone AS finalized_at,
+    NULL::timestamp with time zone AS deadline_at,
+    NULL::uuid AS runtime_id,
+    h.enqueue_shard,
+    (r.metadata -> '_awa_progress'::text) AS progress,
+    r.lane_id,
+    r.lane_seq,
+    r.slot
+   FROM (heads h
+     JOIN awa.ready_entries r ON (((r.lane_id + 0) = h.lane_id)))
+  WHERE (((r.lane_seq >= h.cursor) OR (r.lane_seq <@ h.owed) OR ((r.lane_seq >= h.trusted_from) AND (NOT pg_visible_in_snapshot(r.txid, h.seen)))) AND ((r.lane_seq > h.last_dead) OR (( SELECT ((t.lane_id = r.lane_id) AND (t.last_seq >= r.lane_seq))
+           FROM awa.ready_tombstones t
+          WHERE ((t.slot = r.slot) AND (ROW(t.lane_id, t.first_seq) <= ROW(r.lane_id, r.lane_seq)))
+          ORDER BY t.lane_id DESC, t.first_seq DESC
+         LIMIT 1) IS NOT TRUE)));
 CREATE VIEW awa.lanes_by_id AS
  SELECT ('[null]'::jsonb || jsonb_agg(l.queue ORDER BY id.id)) AS queues,
     array_agg(COALESCE(l.priority, (0)::smallint) ORDER BY id.id) AS priorities
@@ -2638,30 +2688,30 @@ UNION ALL
    FROM awa.deferred_places d
   WHERE (d.state <> 'waiting_external'::text);
 CREATE VIEW awa.waiting_places AS
- SELECT lane_waiting.id,
-    lane_waiting.kind,
-    lane_waiting.queue,
-    lane_waiting.state,
-    lane_waiting.priority,
-    lane_waiting.attempt,
-    lane_waiting.max_attempts,
-    lane_waiting.args,
-    lane_waiting.tags,
-    lane_waiting.metadata,
-    lane_waiting.errors,
-    lane_waiting.run_at,
-    lane_waiting.created_at,
-    lane_waiting.ready_at,
-    lane_waiting.attempted_at,
-    lane_waiting.finalized_at,
-    lane_waiting.deadline_at,
-    lane_waiting.runtime_id,
-    lane_waiting.enqueue_shard,
-    lane_waiting.progress,
-    lane_waiting.lane_id,
-    lane_waiting.lane_seq,
-    lane_waiting.slot
-   FROM awa.lane_waiting
+ SELECT lane_waiting_by_id.id,
+    lane_waiting_by_id.kind,
+    lane_waiting_by_id.queue,
+    lane_waiting_by_id.state,
+    lane_waiting_by_id.priority,
+    lane_waiting_by_id.attempt,
+    lane_waiting_by_id.max_attempts,
+    lane_waiting_by_id.args,
+    lane_waiting_by_id.tags,
+    lane_waiting_by_id.metadata,
+    lane_waiting_by_id.errors,
+    lane_waiting_by_id.run_at,
+    lane_waiting_by_id.created_at,
+    lane_waiting_by_id.ready_at,
+    lane_waiting_by_id.attempted_at,
+    lane_waiting_by_id.finalized_at,
+    lane_waiting_by_id.deadline_at,
+    lane_waiting_by_id.runtime_id,
+    lane_waiting_by_id.enqueue_shard,
+    lane_waiting_by_id.progress,
+    lane_waiting_by_id.lane_id,
+    lane_waiting_by_id.lane_seq,
+    lane_waiting_by_id.slot
+   FROM awa.lane_waiting_by_id
 UNION ALL
  SELECT d.id,
     d.kind,

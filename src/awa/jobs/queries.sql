@@ -158,12 +158,12 @@ SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
 -- Returns the number of jobs that workers claim before one in a lane, and of those with its
 -- priority. `aged` is true if ageing has raised its lane, and `aged_behind` counts the jobs behind
 -- it in such lanes. No row if it doesn't wait in a lane.
--- index: the indexes of awa.lane_waiting and awa.job_sample
+-- index: the indexes of awa.lane_waiting_by_id and awa.job_sample
 -- bound: `sample` rows
 -- params: id, queue, sample
 WITH job AS MATERIALIZED (
     SELECT l.effective_priority, l.priority, w.lane_seq
-      FROM awa.lane_waiting w JOIN awa.lanes l ON l.lane_id = w.lane_id WHERE w.id = %(id)s
+      FROM awa.lane_waiting_by_id w JOIN awa.lanes l ON l.lane_id = w.lane_id WHERE w.id = %(id)s
 ), lanes AS MATERIALIZED (
     SELECT j.lane_id, sum(j.weight) AS jobs, bool_and(j.exact) AS exact
       FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j

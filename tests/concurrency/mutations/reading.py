@@ -53,6 +53,20 @@ MUTATIONS = (
         test_open_transactions.test_pending_range_around_an_open_enqueue_is_claimed_once,
     ),
     Mutation(
+        "lookups by id find pending jobs",
+        (Rewrite("lanes/lane_waiting_by_id", "OR r.lane_seq <@ h.owed", ""),),
+        test_claim_and_move.test_pending_job_is_shown_as_waiting,
+    ),
+    Mutation(
+        "lookups by id find late jobs",
+        (
+            Rewrite(
+                "lanes/lane_waiting_by_id", "NOT pg_visible_in_snapshot(r.txid, h.seen)", "false"
+            ),
+        ),
+        test_open_transactions.test_late_job_is_shown_as_waiting,
+    ),
+    Mutation(
         "isolation levels with a fixed snapshot are rejected",
         (Rewrite("shared/isolation", "NOT IN ('read committed', 'read uncommitted')", "= 'any'"),),
         _alone(_refused),

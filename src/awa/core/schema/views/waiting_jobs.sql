@@ -1,9 +1,9 @@
 -- Available, scheduled and retryable jobs with their places, and the columns of awa.jobs. For
--- Awa's own searches by id, which run without sequential scans and JIT.
--- index: the indexes of awa.lane_waiting; deferred_jobs primary key
--- bound: the backlog, without history
+-- Awa's own searches by id, which run without JIT.
+-- index: the indexes of awa.lane_waiting_by_id; deferred_jobs primary key
+-- bound: the given jobs; the ring, without a condition on id
 CREATE OR REPLACE VIEW awa.waiting_places AS
-SELECT * FROM awa.lane_waiting
+SELECT * FROM awa.lane_waiting_by_id
 UNION ALL
 SELECT d.*, NULL, NULL, NULL FROM awa.deferred_places d WHERE d.state <> 'waiting_external';
 

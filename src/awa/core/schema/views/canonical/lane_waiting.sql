@@ -1,4 +1,4 @@
--- The waiting jobs in lanes, for finding some of them by id.
+-- The waiting jobs in lanes.
 -- index: ready_entries (job_id) or ready_entries_waiting
 CREATE OR REPLACE VIEW awa.lane_waiting AS
 SELECT r.job_id AS id, r.kind, l.queue, 'available' AS state, l.priority, r.attempt, r.max_attempts,

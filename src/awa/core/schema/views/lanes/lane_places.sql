@@ -6,6 +6,8 @@
 -- For reading a few rows; awa.lane_jobs reads many. A position belongs to one lane, so its claim is
 -- found without a condition on the lane, which could make the planner read all its claims.
 -- The head's last_dead isn't used, because it would be looked up again for every row.
+-- The tombstone is found by a row comparison. With `t.lane_id = r.lane_id` and no statistics, as
+-- just after an operation, the planner would sort all earlier tombstones for each row.
 CREATE OR REPLACE VIEW awa.lane_places AS
 SELECT r.job_id AS id, r.kind, h.queue,
        CASE WHEN c.claim_no IS NULL THEN 'available' WHEN x.outcome IS NULL THEN 'running'
@@ -40,6 +42,6 @@ SELECT r.job_id AS id, r.kind, h.queue,
          AND k.seqs @> r.lane_seq LIMIT 1) x ON true
  WHERE coalesce(x.outcome, 'completed') = 'completed'
    AND (c.claim_no IS NOT NULL
-        OR coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
-                      WHERE t.slot = r.slot AND t.lane_id = r.lane_id AND t.first_seq <= r.lane_seq
-                      ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq);
+        OR (SELECT t.lane_id = r.lane_id AND t.last_seq >= r.lane_seq FROM awa.ready_tombstones t
+             WHERE t.slot = r.slot AND (t.lane_id, t.first_seq) <= (r.lane_id, r.lane_seq)
+             ORDER BY t.lane_id DESC, t.first_seq DESC LIMIT 1) IS NOT TRUE);

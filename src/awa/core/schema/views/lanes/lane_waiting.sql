@@ -1,10 +1,9 @@
--- The waiting jobs in lanes, for finding some of them by id. The columns are the same as in
--- awa.jobs.
+-- The waiting jobs in lanes, read lane by lane. The columns are the same as in awa.jobs.
 -- index: ready_entries (lane_id, lane_seq) from the cursor on and for pending positions;
 --        (lane_id, txid, lane_seq) for late ones
 -- bound: the backlog, without history
 -- OFFSET 0 and simple conditions keep the planner from reading the lane's whole history when
--- statistics are missing.
+-- statistics are missing. awa.lane_places explains the search for a tombstone.
 CREATE OR REPLACE VIEW awa.lane_waiting AS
 WITH heads AS (
     SELECT h.*, g.trusted_from FROM awa.lane_heads h CROSS JOIN awa.ring g
@@ -37,6 +36,6 @@ SELECT r.job_id AS id, r.kind, r.queue, 'available' AS state, r.priority, r.atte
        WHERE e.lane_seq >= h.trusted_from AND NOT e.lane_seq <@ h.owed
   ) r
  WHERE r.lane_seq > r.last_dead
-    OR coalesce((SELECT t.last_seq FROM awa.ready_tombstones t
-                  WHERE t.slot = r.slot AND t.lane_id = r.lane_id AND t.first_seq <= r.lane_seq
-                  ORDER BY t.first_seq DESC LIMIT 1), -1) < r.lane_seq;
+    OR (SELECT t.lane_id = r.lane_id AND t.last_seq >= r.lane_seq FROM awa.ready_tombstones t
+         WHERE t.slot = r.slot AND (t.lane_id, t.first_seq) <= (r.lane_id, r.lane_seq)
+         ORDER BY t.lane_id DESC, t.first_seq DESC LIMIT 1) IS NOT TRUE;
