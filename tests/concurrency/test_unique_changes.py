@@ -36,6 +36,24 @@ async def test_job_claimed_before_the_replacement_locks_it_is_not_replaced(stage
     await only_holder(producer, job, by_args=False)
 
 
+async def test_job_claimed_after_the_replacement_has_found_it_is_not_replaced(stage: Stage) -> None:
+    worker, producer = await stage.actors(2)
+    job = await producer.enqueue_unique(by_args=False)
+    async with producer.stopped_at("holder.before_lock", replace(producer)) as replacing:
+        assert await worker.claim_ids() == [job]
+    assert replacing.result() == f"job {job} has it"
+    await only_holder(producer, job, by_args=False)
+
+
+async def test_job_moved_after_the_replacement_has_found_it_is_replaced_once(stage: Stage) -> None:
+    operator, producer = await stage.actors(2)
+    job = await producer.enqueue_unique(by_args=False)
+    async with producer.stopped_at("holder.before_lock", replace(producer)) as replacing:
+        assert await operator.move([job], priority=1) == {job: "moved"}
+    assert replacing.result() == f"replaced {job}"
+    assert await operator.claim_ids() == [job]
+
+
 async def test_replaced_job_is_claimed_with_its_new_arguments(stage: Stage) -> None:
     worker, producer = await stage.actors(2)
     job = await producer.enqueue_unique(by_args=False)

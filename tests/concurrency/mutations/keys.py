@@ -149,6 +149,22 @@ MUTATIONS = (
         test_unique_changes.test_replacement_inserts_a_new_job_if_the_holder_was_just_moved_away,
     ),
     Mutation(
+        "a replacement checks after its lock that the job still waits",
+        (
+            Rewrite(
+                "enqueueing/lock_holder",
+                "(awa.waiting_position(p_job)).lane_seq = lane_seq",
+                "true",
+            ),
+        ),
+        test_unique_changes.test_job_claimed_after_the_replacement_has_found_it_is_not_replaced,
+    ),
+    Mutation(
+        "a replacement locks the job in its lane",
+        (Rewrite("enqueueing/lock_holder", "r.lane_seq FOR UPDATE SKIP LOCKED;", "r.lane_seq;"),),
+        test_unique_changes.test_replaced_job_is_claimed_with_its_new_arguments,
+    ),
+    Mutation(
         "only waiting jobs are replaced",
         (
             Rewrite(

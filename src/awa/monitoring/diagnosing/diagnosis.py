@@ -84,6 +84,7 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
     """Return the queries for the facts that `findings` needs."""
     return {
         "now": clock_query(),
+        "ring_lock": Query("awa.begin_ring_read", {}, list),
         "lanes": queues.backlog_query(None),
         "paused": Query("monitoring/paused", {"max_rows": PAUSED_MAX_ROWS}, _by_queue),
         "runtimes": runtimes.counts_query(stale_after_s),

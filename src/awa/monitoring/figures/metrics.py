@@ -63,6 +63,7 @@ async def update(conn: Connection) -> None:
     async with bounded(conn, "reading the metrics", "try again in a moment"):
         queries: dict[str, Query[Any]] = {
             "now": clock_query(),
+            "ring_lock": Query("awa.begin_ring_read", {}, list),
             "lanes": queues.backlog_query(None),
             "runtimes": runtimes.counts_query(runtimes.STALE_AFTER_S),
             "leader": runtimes.leader_query(),

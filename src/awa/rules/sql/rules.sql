@@ -207,12 +207,17 @@ CREATE OR REPLACE TRIGGER note_rule AFTER INSERT OR UPDATE OF spec, expires_at, 
     ON awa.rules FOR EACH ROW EXECUTE FUNCTION awa.note_rule();
 
 -- Returns the open attempts that a rule applies to, of one runtime or (null) of all that are alive.
+-- Keeps no lock.
 -- index: the indexes of awa.open_attempts and awa.match_rules
 -- bound: the running jobs
 DROP FUNCTION IF EXISTS awa.attempts_under;
 CREATE OR REPLACE FUNCTION awa.attempts_under(p_rule uuid, p_runtime uuid)
 RETURNS TABLE (runtime_id uuid, lane_id int, claim_no bigint, lane_seq bigint, value_key bigint)
-LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
+#variable_conflict use_column
+BEGIN
+    PERFORM awa.begin_ring_read();
+    RETURN QUERY
     WITH open AS MATERIALIZED (
         SELECT t.id, o.lane_id, o.claim_no, o.lane_seq
           FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
@@ -225,7 +230,23 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     )
     SELECT o.*, (m.keys ->> o.lane_seq::text)::bigint FROM open o, matches m
      WHERE m.keys ? o.lane_seq::text;
-$$;
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN;
+END $$;
+
+-- Returns the positions of the given attempts that are still open, or null. Keeps no lock.
+-- index: the indexes of awa.own_positions
+CREATE OR REPLACE FUNCTION awa.still_open(
+    p_lanes int[], p_claim_nos bigint[], p_seqs bigint[], OUT seqs int8multirange)
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.begin_ring_read();
+    SELECT range_agg(o.own) INTO seqs FROM awa.own_positions(NULL, p_lanes, p_claim_nos, p_seqs) o;
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN;
+END $$;
 
 -- Counts the jobs that are running already towards a rule.
 CREATE OR REPLACE FUNCTION awa.count_running_under(p_rule uuid) RETURNS void
@@ -274,8 +295,7 @@ BEGIN
           FROM unnest(open.runtimes, open.seqs) u(runtime, seq)
          WHERE u.runtime NOT IN (SELECT c.runtime_id FROM awa.rule_confirmations c
                                   WHERE c.rule_id = rule)
-           AND u.seq <@ (SELECT range_agg(o.own)
-                           FROM awa.own_positions(NULL, open.lanes, open.nos, open.seqs) o);
+           AND u.seq <@ (SELECT awa.still_open(open.lanes, open.nos, open.seqs));
         EXIT WHEN late IS NULL OR clock_timestamp() > until;
         PERFORM pg_sleep(0.005);
     END LOOP;

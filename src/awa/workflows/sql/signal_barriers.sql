@@ -24,7 +24,7 @@ BEGIN
         END IF;
         closed_by := (SELECT max(g.lane_seq) FROM awa.workflow_signal_gates g
                        WHERE g.workflow_id = p_job_id);
-        IF closed_by IN (SELECT a.lane_seq FROM awa.running_attempts(ARRAY[p_job_id]) a) THEN
+        IF closed_by = awa.running_position(p_job_id) THEN
             RETURN 'ending';
         END IF;
         state := coalesce((SELECT j.state::text FROM awa.find_job(p_job_id) j), 'missing');
@@ -34,6 +34,18 @@ BEGIN
          WHERE g.workflow_id = p_job_id AND g.lane_seq = closed_by;
     END LOOP;
     RETURN 'ending';
+END $$;
+
+-- Returns the position of a job's open attempt, or null. Keeps no lock.
+-- index: the indexes of awa.running_attempts
+CREATE OR REPLACE FUNCTION awa.running_position(p_job_id bigint, OUT lane_seq bigint)
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.begin_ring_read();
+    SELECT a.lane_seq INTO lane_seq FROM awa.running_attempts(ARRAY[p_job_id]) a;
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN;
 END $$;
 
 -- Waits for the transactions that are sending these signals to a running workflow, and returns the

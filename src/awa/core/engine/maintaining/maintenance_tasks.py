@@ -4,6 +4,7 @@ Each task returns how much it did. If that reaches its limit, it runs again at o
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from typing import Final, NamedTuple
@@ -16,7 +17,7 @@ from awa.core.engine.concurrency_keys import admit_waiting
 from awa.core.engine.inserting.task_keys import follow_workers
 from awa.core.engine.maintaining import statistics_task, stranded
 from awa.core.engine.maintaining.clock import DatabaseClock
-from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
+from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask, RunOnce
 from awa.core.engine.maintaining.standbys import UnlessStandbyReads
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import results
@@ -61,10 +62,10 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         ),
         MaintenanceTask("stranded", stranded_s, stranded.RESCUE_MAX_ATTEMPTS, stranded.rescue),
         MaintenanceTask("cursors", 1.0, ADVANCE_MAX_LANES, advance_cursors),
-        MaintenanceTask("ageing", 5.0, AGE_MAX_LANES, Ageing(settings.ageing_step_s)),
+        MaintenanceTask("ageing", 5.0, AGE_MAX_LANES, reading_ring(Ageing(settings.ageing_step_s))),
         MaintenanceTask("task-options", 10.0, ONCE, follow_workers),
         MaintenanceTask("unknown-kinds", 10.0, ONCE, check_unknown_kinds),
-        statistics_task.TASK,
+        replace(statistics_task.TASK, run_once=reading_ring(statistics_task.TASK.run_once)),
         MaintenanceTask("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         MaintenanceTask(
             "rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)
@@ -94,6 +95,16 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
             keep_s=max(completed_s, failed_s),
         ),
     ]
+
+
+def reading_ring(run_once: RunOnce) -> RunOnce:
+    """Return a maintenance task that locks the ring's tables in the same order as a prune."""
+
+    async def in_order(conn: Connection, now: datetime | None = None) -> int:
+        await run.rows(conn, "awa.begin_ring_read")
+        return await run_once(conn, now=now)
+
+    return in_order
 
 
 class Admission:

@@ -39,6 +39,7 @@ DECLARE
     error constant jsonb := awa.cancel_error(p_reason);
 BEGIN
     PERFORM awa.require_read_committed();
+    PERFORM awa.begin_ring_read();
     SELECT array_agg(k.job_id) AS ids, array_agg(k.lane_id) AS lanes, array_agg(k.claim_no) AS nos,
            array_agg(k.lane_seq) AS seqs, array_agg(k.runtime_id) AS runtimes,
            array_agg(error || jsonb_build_object('runtime_id', k.runtime_id)) AS errors INTO active

@@ -46,6 +46,7 @@ DECLARE
     by_id record;
 BEGIN
     PERFORM awa.require_read_committed();
+    PERFORM awa.begin_ring_read();
     ids := '{}'; lanes := '{}'; seqs := '{}'; slots := '{}'; rest := p_ids;
     IF cardinality(array_remove(p_lanes, NULL)) > 0 THEN
         SELECT array_agg(k.job_id), array_agg(k.lane_id), array_agg(k.lane_seq), array_agg(k.slot),

@@ -21,6 +21,7 @@ BEGIN
             coalesce(p_timeout_s::text, 'null')
             USING ERRCODE = '22023';
     END IF;
+    PERFORM awa.begin_ring_read();
     RETURN QUERY
     INSERT INTO awa.callbacks AS c
            (job_id, lane_seq, claim_no, lane_id, attempt, queue, kind, attempted_at, registered_at,
@@ -162,10 +163,17 @@ BEGIN
 END $$;
 
 -- Returns whether the attempt that registered a callback is still running. VOLATILE, so that it
--- sees what is committed now.
+-- sees what is committed now. Keeps no lock.
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no)
 CREATE OR REPLACE FUNCTION awa.attempt_is_open(p_callback awa.callbacks) RETURNS boolean
-LANGUAGE sql VOLATILE AS $$
-    SELECT EXISTS (SELECT FROM awa.own_positions(
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    is_open boolean;
+BEGIN
+    PERFORM awa.begin_ring_read();
+    is_open := EXISTS (SELECT FROM awa.own_positions(
         NULL, ARRAY[p_callback.lane_id], ARRAY[p_callback.claim_no], ARRAY[p_callback.lane_seq]));
-$$;
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN is_open;
+END $$;

@@ -21,12 +21,17 @@ BEGIN
 END $$;
 
 -- Returns the result of a job, or null. VOLATILE, so that it sees the result of each job that
--- awa.find_job has shown as completed.
+-- awa.find_job has shown as completed. It keeps no lock, so an array copies the value.
 -- index: job_results (job_id)
 CREATE OR REPLACE FUNCTION awa.result_of(p_id bigint) RETURNS json
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
+DECLARE
+    results json[];
 BEGIN
-    RETURN (SELECT r.value FROM awa.job_results r WHERE r.job_id = p_id LIMIT 1);
+    results := ARRAY(SELECT r.value FROM awa.job_results r WHERE r.job_id = p_id LIMIT 1);
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN results[1];
 END $$;
 
 -- Truncates one slot whose results have expired, or opens the next slot. Returns pruned, rotated,

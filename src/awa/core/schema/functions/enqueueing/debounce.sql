@@ -52,7 +52,7 @@ LANGUAGE sql IMMUTABLE
 -- Gives the holder of a key the arguments of a call, and returns true. Returns false if the caller
 -- has to look for the holder again: it was locked, has lost the key, or takes no more calls.
 -- moves: the moves of awa.replace_holder
--- index: the indexes of awa.lock_waiting_by_id and awa.find_job, primary keys
+-- index: the indexes of awa.lock_holder, primary keys
 -- bound: one job
 -- params: as awa.replace_holder
 CREATE OR REPLACE FUNCTION awa.replace_debounced(
@@ -64,19 +64,20 @@ DECLARE
     due_by timestamptz;
 BEGIN
     PERFORM FROM awa.deferred_jobs d WHERE d.job_id = p_holder FOR UPDATE;
-    SELECT * INTO holder FROM awa.lock_waiting_by_id(ARRAY[p_holder]);
+    SELECT * INTO holder FROM awa.lock_holder(p_holder);
     IF NOT FOUND THEN
         PERFORM awa.wait_for_lane_job(p_holder);
         RETURN false;
     END IF;
     IF NOT EXISTS (SELECT FROM awa.unique_keys k WHERE k.key = p_key AND k.job_id = p_holder)
         THEN RETURN false; END IF;
-    SELECT d.created_at, d.attempt, d.kind, d.concurrency_key, d.queue INTO job
-      FROM awa.deferred_jobs d WHERE d.job_id = p_holder
-    UNION ALL
-    SELECT r.created_at, r.attempt, r.kind, r.concurrency_key, l.queue
-      FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = holder.lane_id
-     WHERE r.slot = holder.slot AND r.lane_id = holder.lane_id AND r.lane_seq = holder.lane_seq;
+    IF holder.lane_id IS NULL THEN
+        SELECT d.created_at, d.attempt, d.kind, d.concurrency_key, d.queue INTO job
+          FROM awa.deferred_jobs d WHERE d.job_id = p_holder;
+    ELSE
+        SELECT r.created_at, r.attempt, r.kind, r.concurrency_key, r.queue INTO job
+          FROM awa.job_at(holder.lane_id, holder.lane_seq, holder.slot) r;
+    END IF;
     due_by := job.created_at + awa.debounce_time(o, 'max_seconds');
     IF job.kind <> o.kind OR job.concurrency_key <> o.concurrency_key THEN
         NULL;  -- an operator has made it the job of another task or key, so it still has to run
@@ -173,7 +174,35 @@ BEGIN
            AND d.state <> 'waiting_external' AND NOT awa.continues_work(d.metadata)
            FOR UPDATE OF d SKIP LOCKED
     LOOP
-        PERFORM awa.cancel_waiting(ARRAY[older.job_id], '{NULL}', '{NULL}', '{NULL}',
-                                   format('superseded by job %s, a later call', older.newer));
+        PERFORM awa.cancel_deferred(older.job_id,
+                                    format('superseded by job %s, a later call', older.newer));
     END LOOP;
+END $$;
+
+-- As awa.cancel_waiting, for one locked job with both keys in awa.deferred_jobs. That function's
+-- plans would lock all partitions of the ring until the application's transaction ends.
+-- moves: scheduled | retryable | available (parked) -> cancelled
+-- index: deferred_jobs primary key; the indexes of awa.follow_keys and awa.admit
+CREATE OR REPLACE FUNCTION awa.cancel_deferred(p_job bigint, p_reason text) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    own_txid constant xid8 := pg_current_xact_id();
+    now_ constant timestamptz := clock_timestamp();
+    job record;
+BEGIN
+    PERFORM awa.require_read_committed();
+    INSERT INTO awa.finished_jobs
+           (job_id, created_at, run_at, finalized_at, priority, attempt, max_attempts, route_shard,
+            state, queue, kind, args, tags, metadata, errors, kept_columns)
+    SELECT d.job_id, d.created_at, d.run_at, now_, d.priority, d.attempt, d.max_attempts,
+           d.route_shard, 'cancelled', d.queue, d.kind, d.args, d.tags, d.metadata,
+           awa.with_operator_error(d.errors, awa.cancel_error(p_reason), d.attempt, now_),
+           d.kept_columns
+      FROM awa.deferred_jobs d WHERE d.job_id = p_job;
+    DELETE FROM awa.deferred_jobs d WHERE d.job_id = p_job
+    RETURNING d.state, d.queue, d.unique_key, d.concurrency_key INTO job;
+    PERFORM awa.follow_keys(ARRAY[p_job], ARRAY[job.unique_key], ARRAY[job.queue],
+                            ARRAY[job.state], '{cancelled}');
+    PERFORM awa.release_places(own_txid, ARRAY[p_job], ARRAY[job.concurrency_key]);
+    PERFORM awa.admit(own_txid, ARRAY[job.concurrency_key]);
 END $$;

@@ -5,7 +5,7 @@ DROP FUNCTION IF EXISTS awa.replace_holder(xid8, bigint, bytea, json, int, times
 -- Gives the job that holds a unique key the arguments and options of its duplicate, if that job is
 -- still waiting to start.
 -- moves: available | scheduled | retryable -> available | scheduled
--- index: the indexes of awa.lock_waiting_by_id, unique_keys primary key
+-- index: the indexes of awa.lock_holder, unique_keys primary key
 -- bound: one job
 -- params: the transaction id; the holder and its key; the duplicate's arguments and options.
 --         Returns replaced, conflict (the job is running, has begun work that it will continue, or
@@ -20,10 +20,8 @@ DECLARE
     old awa.deferred_jobs;
 BEGIN
     PERFORM awa.pause_point('unique.before_lock');
-    SELECT k.ids, k.lanes[1] AS lane_id, k.seqs[1] AS lane_seq, k.slots[1] AS slot INTO place
-      FROM awa.lock_waiting_set(ARRAY[p_holder], NULL, NULL, NULL) k;
-    IF place.ids = '{}' THEN SELECT e.reason INTO why
-        FROM awa.explain_not_waiting(ARRAY[p_holder]) e; END IF;
+    SELECT * INTO place FROM awa.lock_holder(p_holder);
+    IF NOT FOUND THEN why := awa.explain_holder(p_holder); END IF;
     PERFORM awa.pause_point('unique.before_replace');
     -- A new statement after the locks, because the job may have lost its key in the meantime.
     IF NOT EXISTS (SELECT FROM awa.unique_keys k WHERE k.key = p_key AND k.job_id = p_holder)
@@ -33,13 +31,7 @@ BEGIN
         SELECT * INTO old FROM awa.deferred_jobs d WHERE d.job_id = p_holder
            AND d.state IN ('scheduled', 'retryable', 'available');
     ELSE
-        SELECT r.job_id, r.created_at, l.priority, r.attempt, r.max_attempts, r.route_shard,
-               'available', l.queue, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
-          INTO old.job_id, old.created_at, old.priority, old.attempt, old.max_attempts,
-               old.route_shard, old.state, old.queue, old.kind, old.args, old.tags, old.metadata,
-               old.errors, old.kept_columns
-          FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = place.lane_id
-         WHERE r.slot = place.slot AND r.lane_id = place.lane_id AND r.lane_seq = place.lane_seq;
+        old := awa.job_at(place.lane_id, place.lane_seq, place.slot);
     END IF;
     -- A journal, or the result of a callback, belongs to the old arguments.
     IF old.job_id IS NULL OR awa.continues_work(old.metadata)

@@ -14,6 +14,7 @@ DECLARE
     moved int := 0;
 BEGIN
     PERFORM awa.require_read_committed();
+    PERFORM awa.begin_ring_read();
     lanes := ARRAY(
         SELECT h.lane_id FROM awa.lane_heads h
          CROSS JOIN LATERAL (SELECT r.lane_seq FROM awa.ready_entries r

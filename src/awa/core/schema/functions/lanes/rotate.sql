@@ -11,6 +11,7 @@ DECLARE
     next_slot smallint;
 BEGIN
     PERFORM awa.require_read_committed();
+    PERFORM awa.begin_ring_read();
     UPDATE awa.ring SET last_txid = pg_current_xact_id() WHERE one RETURNING * INTO ring;
     IF awa.slot_is_empty(ring.current_slot) THEN
         UPDATE awa.ring SET opened_at = now_ WHERE one;

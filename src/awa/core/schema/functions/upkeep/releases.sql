@@ -53,12 +53,21 @@ LANGUAGE sql STABLE BEGIN ATOMIC
             jsonb_build_object('attempt', p_attempt)) -> -1)) END AS runtime_id;
 END;
 
--- As awa.last_attempt, for a few jobs.
+-- As awa.last_attempt, for a few jobs. Keeps no lock, because responses to callbacks call it.
 CREATE OR REPLACE FUNCTION awa.last_runtime(
     p_id bigint, p_state text, p_attempt int, p_errors jsonb)
 RETURNS uuid
-LANGUAGE sql STABLE COST 1000
-    RETURN (SELECT a.runtime_id FROM awa.last_attempt(p_id, p_state, p_attempt, p_errors) a);
+LANGUAGE plpgsql STABLE COST 1000
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    runtime uuid;
+BEGIN
+    PERFORM awa.begin_ring_read();
+    runtime := (SELECT a.runtime_id FROM awa.last_attempt(p_id, p_state, p_attempt, p_errors) a);
+    RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
+EXCEPTION WHEN SQLSTATE 'AW003' THEN
+    RETURN runtime;
+END $$;
 
 -- Returns the ids of the completed jobs whose last attempt ran in a release. For a statement that
 -- reads all jobs, this is much faster than a look-up for each.
