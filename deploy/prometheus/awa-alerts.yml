@@ -221,6 +221,17 @@ groups:
             An old transaction is still open, or old jobs are still waiting. To see which, run: awa
             doctor
 
+      - alert: AwaRetentionOverdue
+        # An hour leaves time for a backup, whose locks delay the deletion.
+        expr: max(awa_retention_overdue_seconds) > 3600
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: Completed jobs stay beyond their retention
+          description: >-
+            The database grows until they are deleted. To see which session or queue keeps them,
+            run: awa doctor
+
       - alert: AwaUnknownKind
         # These jobs are offered to workers again every few minutes, and briefly leave the gauge.
         expr: max by (queue, kind) (max_over_time(awa_jobs_unknown_kind[5m])) > 0

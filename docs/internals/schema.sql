@@ -492,6 +492,25 @@ CREATE TABLE awa.rule_jobs (
     found_deferred_at timestamp with time zone,
     CONSTRAINT rule_jobs_outcome_check CHECK ((outcome = ANY (ARRAY['held'::text, 'let_through'::text, 'changed'::text, 'left_alone'::text])))
 );
+CREATE TABLE awa.lane_claims (
+    claim_no bigint NOT NULL,
+    cursor bigint NOT NULL,
+    claimed_at timestamp with time zone NOT NULL,
+    deadline_at timestamp with time zone,
+    runtime_id uuid,
+    lane_id integer NOT NULL,
+    jobs integer NOT NULL,
+    slot smallint NOT NULL,
+    seqs int8multirange NOT NULL,
+    seen pg_snapshot NOT NULL,
+    owed int8multirange NOT NULL,
+    keyed int8multirange,
+    total bigint DEFAULT 0 NOT NULL,
+    tiebreaker double precision DEFAULT random() NOT NULL,
+    alone boolean
+)
+PARTITION BY LIST (slot);
+ALTER TABLE ONLY awa.lane_claims REPLICA IDENTITY FULL;
 CREATE TABLE awa.runtimes (
     id uuid NOT NULL,
     state text DEFAULT 'alive'::text NOT NULL,
@@ -1041,25 +1060,6 @@ CREATE TABLE awa.attempt_closures (
 )
 PARTITION BY LIST (slot);
 ALTER TABLE ONLY awa.attempt_closures REPLICA IDENTITY FULL;
-CREATE TABLE awa.lane_claims (
-    claim_no bigint NOT NULL,
-    cursor bigint NOT NULL,
-    claimed_at timestamp with time zone NOT NULL,
-    deadline_at timestamp with time zone,
-    runtime_id uuid,
-    lane_id integer NOT NULL,
-    jobs integer NOT NULL,
-    slot smallint NOT NULL,
-    seqs int8multirange NOT NULL,
-    seen pg_snapshot NOT NULL,
-    owed int8multirange NOT NULL,
-    keyed int8multirange,
-    total bigint DEFAULT 0 NOT NULL,
-    tiebreaker double precision DEFAULT random() NOT NULL,
-    alone boolean
-)
-PARTITION BY LIST (slot);
-ALTER TABLE ONLY awa.lane_claims REPLICA IDENTITY FULL;
 CREATE VIEW awa.job_claims AS
  SELECT r.job_id,
     r.lane_seq,
@@ -1133,6 +1133,14 @@ CREATE TABLE awa.workflow_values (
     classes text,
     notes text
 );
+CREATE TABLE awa.ring_slots (
+    slot smallint NOT NULL,
+    retired_txid xid8,
+    seen_at timestamp with time zone,
+    counted pg_snapshot,
+    is_clear boolean DEFAULT false NOT NULL
+)
+WITH (fillfactor='50');
 CREATE VIEW awa.active_rules AS
  SELECT id,
     action,
@@ -2343,6 +2351,11 @@ CREATE TABLE awa.plan_secret (
     CONSTRAINT plan_secret_secret_check CHECK ((octet_length(secret) >= 32)),
     CONSTRAINT plan_secret_single_check CHECK (single)
 );
+CREATE TABLE awa.pruned_claims (
+    claimed_at timestamp with time zone NOT NULL,
+    total_before bigint NOT NULL,
+    lane_id integer NOT NULL
+);
 CREATE TABLE awa.queue_paces (
     queue text NOT NULL,
     ended_at timestamp with time zone NOT NULL,
@@ -2377,13 +2390,6 @@ CREATE TABLE awa.ring_retention (
     keep_s double precision NOT NULL,
     CONSTRAINT ring_retention_one_check CHECK (one)
 );
-CREATE TABLE awa.ring_slots (
-    slot smallint NOT NULL,
-    retired_txid xid8,
-    seen_at timestamp with time zone,
-    counted pg_snapshot
-)
-WITH (fillfactor='50');
 CREATE TABLE awa.rule_attempts (
     rule_id uuid NOT NULL,
     lane_seq bigint NOT NULL,
@@ -2450,6 +2456,14 @@ CREATE TABLE awa.schema_objects (
     name text NOT NULL,
     digest text NOT NULL,
     server integer NOT NULL
+);
+CREATE TABLE awa.slot_backlogs (
+    slot smallint NOT NULL,
+    open_slot smallint NOT NULL,
+    counted_at timestamp with time zone NOT NULL,
+    jobs bigint NOT NULL,
+    queue text NOT NULL,
+    is_worth_carrying boolean NOT NULL
 );
 CREATE TABLE awa.standby_waits (
     duty text NOT NULL,
@@ -2890,6 +2904,8 @@ ALTER TABLE ONLY awa.past_runtimes
     ADD CONSTRAINT past_runtimes_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.plan_secret
     ADD CONSTRAINT plan_secret_pkey PRIMARY KEY (single);
+ALTER TABLE ONLY awa.pruned_claims
+    ADD CONSTRAINT pruned_claims_pkey PRIMARY KEY (lane_id, claimed_at, total_before);
 ALTER TABLE ONLY awa.purged_operations
     ADD CONSTRAINT purged_operations_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.queue_meta
@@ -2934,6 +2950,8 @@ ALTER TABLE ONLY awa.schema_migrations
     ADD CONSTRAINT schema_migrations_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.schema_objects
     ADD CONSTRAINT schema_objects_pkey PRIMARY KEY (kind, name);
+ALTER TABLE ONLY awa.slot_backlogs
+    ADD CONSTRAINT slot_backlogs_pkey PRIMARY KEY (slot);
 ALTER TABLE ONLY awa.standby_waits
     ADD CONSTRAINT standby_waits_pkey PRIMARY KEY (duty);
 ALTER TABLE ONLY awa.stopping_handlers

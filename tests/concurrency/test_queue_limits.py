@@ -166,13 +166,13 @@ async def test_claim_times_of_a_lane_increase_with_their_claim_numbers(stage: St
 
 
 @pytest.mark.lanes
-async def test_slot_with_claims_of_the_current_rate_window_is_not_pruned(stage: Stage) -> None:
+async def test_claims_of_a_pruned_slot_still_count_towards_the_rate_limit(stage: Stage) -> None:
     claimer = await stage.actor()
     await claimer.enqueue(3)
     await claimer.limit(rate_limit=4, rate_period_seconds=3600)
     await claimer.finish(await claimer.claim())
     assert await claimer.rotate() == "rotated"
-    assert await claimer.prune() == "young"
+    assert await claimer.prune() == "pruned"
     await claimer.enqueue(3)
     assert len(await claimer.claim()) == 1
 

@@ -298,6 +298,15 @@ SELECT g.current_slot, g.slots, g.opened_at,
   FROM awa.ring g
 
 
+-- name: is_ring_late
+-- Returns a row if the ring should have rotated minutes ago. The canonical storage never rotates.
+SELECT g.opened_at FROM awa.ring g LEFT JOIN awa.ring_retention k ON true
+ WHERE g.slots > 1
+   -- Without a stored retention, no leader has ever tried to rotate.
+   AND (k.keep_s IS NULL
+        OR g.opened_at < now() - make_interval(secs => k.keep_s / 6) - interval '15 minutes')
+
+
 -- name: queues_keeping_slots
 -- Returns the queues that have the most old waiting jobs in slots with too many to copy.
 -- bound: the waiting jobs; the caller sets a time limit

@@ -32,6 +32,9 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         MaintenanceTask("rules", 0.5, STEP_MAX_JOBS, serve),
         MaintenanceTask("rule-retention", 1.0, 1, partial(retain, keep_s=keep_s), CLOSE_MAX_MS),
         MaintenanceTask("rule-records", 2.0, 1, Records(keep_s).review),
+        MaintenanceTask.of_statement(
+            "confirmation-retention", 300.0, DELETE_MAX_ROWS, "rules/forget_confirmations"
+        ),
         MaintenanceTask("declared-rules", 5.0, ONCE, declarations.follow_workers),
     ]
 

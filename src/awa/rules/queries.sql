@@ -287,3 +287,16 @@ SELECT r.id, r.action, r.guards_up_to IS NOT NULL AS is_operation, p.problem, c.
 -- index: rules_unclosed
 SELECT r.id FROM awa.rules r WHERE r.ended_at IS NOT NULL AND r.closed_at IS NULL
  ORDER BY r.ended_at LIMIT 1
+
+
+-- name: forget_confirmations
+-- Deletes the confirmations of runtimes that have ended and have no open attempts.
+-- index: runtimes primary key
+-- bound: the confirmations of unsettled runtimes, and limit others
+-- params: limit
+DELETE FROM awa.rule_confirmations c
+ WHERE c.ctid = ANY (ARRAY(
+       SELECT k.ctid FROM awa.rule_confirmations k
+        WHERE NOT EXISTS (SELECT FROM awa.runtimes t
+                           WHERE t.id = k.runtime_id AND NOT t.settled OFFSET 0)
+        LIMIT %(limit)s FOR UPDATE SKIP LOCKED))

@@ -45,7 +45,9 @@ RESET = "; ".join(
         *(f"DELETE FROM awa.{table}" for table in TABLES),
         "UPDATE awa.ring SET current_slot = 0, opened_at = clock_timestamp()",
         *(
-            ["UPDATE awa.ring_slots SET retired_txid = NULL, seen_at = NULL, counted = NULL"]
+            [
+                "UPDATE awa.ring_slots SET retired_txid = NULL, seen_at = NULL, counted = NULL, is_clear = false"
+            ]
             if STORAGE == "lanes"
             else []
         ),

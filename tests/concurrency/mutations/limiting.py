@@ -60,15 +60,9 @@ MUTATIONS = (
         test_queue_limits.test_claim_times_of_a_lane_increase_with_their_claim_numbers,
     ),
     Mutation(
-        "a slot is kept while a rate limit counts its claims",
-        (
-            Rewrite(
-                "lanes/prune",
-                "greatest(p_keep_s, (SELECT max(m.rate_period_s) FROM awa.queue_meta m))",
-                "p_keep_s",
-            ),
-        ),
-        test_queue_limits.test_slot_with_claims_of_the_current_rate_window_is_not_pruned,
+        "a prune records the claims that a rate limit counts",
+        (Rewrite("lanes/prune", "PERFORM awa.keep_counted_claims(p_slot);", ""),),
+        test_queue_limits.test_claims_of_a_pruned_slot_still_count_towards_the_rate_limit,
     ),
     Mutation(
         "a copied claim keeps its total",

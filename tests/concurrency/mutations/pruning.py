@@ -3,12 +3,28 @@
 from psycopg.errors import DeadlockDetected
 
 from tests.concurrency import (
+    test_clear_races,
     test_prune_races,
 )
 from tests.concurrency.mutations.base import Mutation
 from tests.concurrency.stage import Rewrite
 
 MUTATIONS = (
+    Mutation(
+        "a slot is locked while its jobs are carried early",
+        (Rewrite("lanes/clear_slot", "PERFORM awa.close_tables(p_slot);", ""),),
+        test_clear_races.test_job_is_not_carried_during_a_claim,
+    ),
+    Mutation(
+        "a slot isn't clear while a transaction writes into it",
+        (Rewrite("lanes/clear_slot", "AND NOT had_writers", ""),),
+        test_clear_races.test_job_committed_after_the_search_is_carried_in_the_next_round,
+    ),
+    Mutation(
+        "a carried claim joins its row in the current slot",
+        (Rewrite("lanes/carry", "AND NOT isempty(k.seqs)", "AND false"),),
+        test_clear_races.test_claim_of_two_slots_counts_its_running_jobs_after_a_carry,
+    ),
     Mutation(
         "a prune locks the tables in the same order as a claim",
         (

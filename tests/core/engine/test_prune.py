@@ -3,6 +3,8 @@
 A few remaining jobs are carried into the current slot.
 """
 
+import json
+import random
 from typing import Any
 
 import pytest
@@ -247,3 +249,43 @@ async def test_cost_of_carrying_a_few_jobs_does_not_grow_with_the_slot(world: Wo
     assert work.rows < PRUNE_MAX_ROWS * LARGE_SLOT_JOBS
     carried = await world.fetch("SELECT count(*), sum(jobs) FROM awa.lane_claims WHERE jobs > 0")
     assert carried == (LARGE_SLOT_JOBS // 2 // 60, LARGE_SLOT_JOBS // 60)
+
+
+async def close_with_backlog(world: World, completed: int, waiting: int, **details: Any) -> None:
+    """Close a slot in which jobs completed five hours ago, and others still wait."""
+    await world.enqueue(completed)
+    await world.finish(await world.claim(completed))
+    await world.conn.execute("UPDATE awa.attempt_closures SET closed_at = now() - interval '5 h'")
+    await world.enqueue(waiting, "slow", **details)
+    await close_slot(world)
+
+
+@pytest.mark.parametrize(
+    ("completed", "waiting", "keep_hours", "carried"),
+    [(1, 10, 24, 10), (35, 35, 24, 35), (34, 35, 24, 0), (35, 35, 48, 0)],
+    ids=["few", "frees enough", "frees too little", "may still drain"],
+)
+async def test_waiting_jobs_leave_a_young_slot_if_that_is_worth_it(
+    world: World, completed: int, waiting: int, keep_hours: int, carried: int
+) -> None:
+    await close_with_backlog(world, completed, waiting)
+    before = await world.audit()
+    assert await world.prune(keep_s=keep_hours * 3600, carry_limit=10) == "young"
+    assert await rows_in(world, 1) == carried
+    assert await world.audit() == before
+
+
+async def test_few_jobs_that_fill_most_of_a_young_slot_are_not_copied(world: World) -> None:
+    args = json.dumps({"text": random.Random(1).randbytes(250_000).hex()})
+    await close_with_backlog(world, 100, 20, args_json=args)
+    assert await world.prune(keep_s=86_400) == "young"
+    assert await rows_in(world, 1) == 0
+
+
+@pytest.mark.parametrize("keep_s", [86_400, 3600], ids=["young", "expired"])
+async def test_backlog_that_stays_is_not_counted_in_every_round(world: World, keep_s: int) -> None:
+    await close_with_backlog(world, 1, 5000)
+    await world.prune(keep_s=keep_s, carry_limit=10)
+    async with counted(world.conn) as work:
+        await world.prune(keep_s=keep_s, carry_limit=10)
+    assert work.rows < 500

@@ -136,18 +136,23 @@ async def test_claim_below_the_limit_reports_no_limit(world: World) -> None:
 
 
 @pytest.mark.lanes
-async def test_slot_with_claims_of_the_rate_window_is_not_pruned(world: World) -> None:
-    """A slot stays as long as a rate limit counts claims in it."""
-    await world.enqueue(3)
-    await world.limit(rate_limit=4, rate_period_seconds=100)
-    await world.finish(await world.claim())
-    assert await world.rotate() == "rotated"
-    assert await world.prune(0, keep_s=0) == "young"
-    await world.enqueue(3)
-    assert len(await world.claim()) == 1
-    await world.limit(rate_limit=4, rate_period_seconds=0.1)
-    await world.conn.execute("UPDATE awa.attempt_closures SET closed_at = '-infinity'")
-    assert await world.prune(0, keep_s=0) == "pruned"
+async def test_pruned_claims_count_until_they_leave_the_rate_window(world: World) -> None:
+    await world.limit(rate_limit=6, rate_period_seconds=3600)
+    await world.enqueue(4)
+    await world.rotate()
+    await world.enqueue(20)
+    for jobs in (1, 2, 3):  # the last claim has jobs of both slots
+        await world.finish(await world.claim(jobs))
+    await world.rotate()
+    for slot in (1, 0):
+        assert await world.prune(slot) == "pruned"
+        assert await world.claim() == []
+    age = "UPDATE awa.pruned_claims SET claimed_at = now() - interval '25 h' WHERE total_before < 3"
+    await world.conn.execute(age)
+    assert len(await world.claim()) == 3
+    await world.rotate()
+    assert await world.prune(2) == "pruned"
+    assert await world.fetch("SELECT min(total_before) FROM awa.pruned_claims") == (3,)
 
 
 @pytest.mark.lanes

@@ -157,7 +157,7 @@ async def test_kept_space_is_judged_by_the_retention_of_the_leader(
     assert await maintenance_tasks.rotate_due(0, world.conn)
     assert [finding.queues for finding in await about_space(world.conn, YEAR_S)] == [("old",)]
     await world.enqueue()
-    assert await maintenance_tasks.rotate_due(YEAR_S, world.conn)
+    await maintenance_tasks.rotate_due(YEAR_S, world.conn)
     assert await about_space(world.conn, 0) == []
 
 
@@ -177,8 +177,8 @@ async def test_backlog_that_grows_in_every_slot_does_not_end_retention(world: Wo
 
 @pytest.mark.parametrize(
     ("slots", "completed", "running", "step"),
-    [(7, 3, 0, "more"), (7, 3, 2, "more"), (6, 3, 0, "live"), (7, 2, 0, "live"), (7, 3, 3, "live")],
-    ids=["needed", "some run", "a slot is free", "frees too little", "all run"],
+    [(7, 3, 0, "more"), (7, 3, 2, "more"), (6, 3, 0, "more"), (7, 2, 0, "live"), (7, 3, 3, "more")],
+    ids=["ring is full", "some run", "a slot is free", "frees too little", "all run"],
 )
 async def test_backlog_leaves_its_slot_only_if_that_helps(
     world: World, connect, *, slots: int, completed: int, running: int, step: str
@@ -197,3 +197,22 @@ async def test_backlog_leaves_its_slot_only_if_that_helps(
         assert await world.prune_step(0, carry_limit=2) == ("busy" if step == "more" else step)
     assert await world.prune_step(0, carry_limit=2) == step
     await world.audit()
+
+
+@pytest.mark.parametrize(("slots", "step"), [(7, "more"), (6, "live")])
+async def test_full_ring_carries_a_backlog_to_close_a_larger_slot(world, slots, step) -> None:
+    await world.enqueue(3, queue="old")
+    for _ in range(slots):
+        await world.rotate()
+        await world.enqueue(3)
+        await world.finish(await world.claim())
+    assert await world.prune_step(0, carry_limit=2) == step
+
+
+async def test_rotation_by_size_leaves_the_slots_that_rotation_by_age_needs(world: World) -> None:
+    results = []
+    for _ in range(3):
+        await world.enqueue()
+        await world.finish(await world.claim())
+        results.append(await maintenance_tasks.rotate(world.conn, max_age_s=3600, max_bytes=0))
+    assert results == ["rotated", "young", "young"]

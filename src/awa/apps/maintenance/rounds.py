@@ -78,7 +78,8 @@ class Plan:
         )
         self.earliest_s = began_s + (0.0 if count >= self.task.bound else interval_s)
         quiet_s = began_s + max(interval_s, QUIET_INTERVAL_S)
-        self.next_s = self.earliest_s if count or self.timed else quiet_s
+        is_prompt = count or self.timed or self.task.keeps_pace
+        self.next_s = self.earliest_s if is_prompt else quiet_s
         self.has_worked |= count > 0
         if self.task.first_interval_s and not self.has_worked:
             self.next_s = self.earliest_s = began_s + self.task.first_interval_s

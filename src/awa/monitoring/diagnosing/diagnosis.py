@@ -21,6 +21,7 @@ from awa.monitoring.diagnosing import (
     halt_findings,
     queue_findings,
     schedule_findings,
+    space_findings,
     stall_findings,
 )
 from awa.monitoring.diagnosing.celery_findings import about_celery, about_chords
@@ -40,7 +41,7 @@ LATE_FOLLOW_UP_S: Final = 60
 # Reports and backups may take minutes. After an hour, dead rows slow down every query.
 OLD_TRANSACTION_S: Final = 10 * 60
 VERY_OLD_TRANSACTION_S: Final = 60 * 60
-# The leader replaces the current slot when its jobs take up 1 GiB.
+# A slot that stays open for too long matters only if it is large.
 LARGE_SLOT_BYTES: Final = 3 * 1024**3
 
 NO_LEADER: Final = "No maintenance leader is running"
@@ -128,6 +129,8 @@ def queries(stale_after_s: float) -> dict[str, Query[Any]]:
         "locks": Query("engine/lock_holders", {}, list),
         "standby": standbys.wait_query(),
         "ring": Query("monitoring/ring", {}, only),
+        "is_ring_late": Query("monitoring/is_ring_late", {}, bool),
+        "overdue": space_findings.overdue_query(),
         "transaction": Query("monitoring/oldest_transaction", {}, first),
     }
 
@@ -168,7 +171,8 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *_receivers(facts["receivers"]),
             *_transaction(facts["transaction"]),
             *_standby(facts["standby"]),
-            *_ring(facts["ring"]),
+            *_ring(facts["ring"], is_late=facts["is_ring_late"]),
+            *space_findings.about_overdue(facts),
         ]
     )
 
@@ -401,10 +405,9 @@ def _standby(waited_s: float | None) -> Iterator[Finding]:
         )
 
 
-def _ring(ring: Row) -> Iterator[Finding]:
+def _ring(ring: Row, *, is_late: bool) -> Iterator[Finding]:
     size = ring["slot_bytes"][ring["current_slot"]]
-    # The canonical storage has one slot, which grows with the number of jobs.
-    if ring["slots"] > 1 and size > LARGE_SLOT_BYTES:
+    if is_late and size > LARGE_SLOT_BYTES:
         yield Finding(
             "ring_blocked",
             Severity.WARNING,

@@ -1,15 +1,55 @@
-"""Name the queues whose backlog keeps completed jobs beyond their retention."""
+"""Report completed jobs that stay beyond their retention, and name what keeps them."""
 
 import shlex
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from awa.core.db import run
-from awa.core.db.reading import bounded
-from awa.core.db.run import Connection
+from awa.core.db.reading import Query, bounded
+from awa.core.db.run import Connection, Row
+from awa.core.engine.maintaining import overdue
 from awa.core.engine.maintaining.maintenance_tasks import CARRY_LIMIT
 from awa.core.errors import TooSlow
 from awa.core.query.searching.search_words import word
-from awa.core.units.formatting import quantity, size
+from awa.core.settings import Settings
+from awa.core.units.formatting import format_span, quantity, size
 from awa.monitoring.findings import Finding, Severity
+
+
+def overdue_query() -> Query[list[Row]]:
+    """Return the query for the fact `overdue`."""
+    return overdue.query(Settings.from_env().completed_retention_hours * 3600)
+
+
+def about_overdue(facts: Mapping[str, Any]) -> Iterator[Finding]:
+    """Report each cause for which the deletion of completed jobs is overdue."""
+    for delay in overdue.delays(
+        facts["overdue"],
+        has_leader=facts["leader"] is not None,
+        waits_for_standby=facts["standby"] is not None,
+    ):
+        yield Finding(
+            "retention_overdue",
+            Severity.WARNING,
+            f"The deletion of completed jobs is overdue by {format_span(delay.overdue_s)}",
+            delay.detail,
+            delay.next_step,
+            _command_for(delay),
+            queues=(delay.queue,) if delay.queue else (),
+            subject=f"{delay.cause} {delay.queue or ''}".strip(),
+        )
+
+
+def _command_for(delay: overdue.Delay) -> str:
+    if delay.pid:
+        return f'psql "$AWA_DATABASE_URL" -c "SELECT pg_terminate_backend({delay.pid})"'
+    if delay.queue and delay.cause != "newer_jobs":
+        return _list_waiting(delay.queue)
+    return "awa maintenance run" if delay.cause == "no_leader" else ""
+
+
+def _list_waiting(queue: str) -> str:
+    return "awa job list " + shlex.quote(f"{word('queue', queue)} state:available")
 
 
 async def about_space(conn: Connection, keep_s: float) -> list[Finding]:
@@ -30,7 +70,7 @@ async def about_space(conn: Connection, keep_s: float) -> list[Finding]:
             f"{quantity(row['slots'], 'storage slot')}. The completed jobs of all queues stay "
             "there beyond their retention.",
             "Run, reschedule or cancel the waiting jobs.",
-            "awa job list " + shlex.quote(f"{word('queue', row['queue'])} state:available"),
+            _list_waiting(row["queue"]),
             queues=(row["queue"],),
             subject=row["queue"],
         )

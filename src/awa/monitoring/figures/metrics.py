@@ -7,14 +7,14 @@ from typing import Any, Final
 from awa import dead_letters, queues, workflows
 from awa.core.db.reading import Query, bounded, clock_query, only, run_queries
 from awa.core.db.run import Connection
-from awa.core.engine.maintaining import maintenance_tasks
+from awa.core.engine.maintaining import maintenance_tasks, overdue
 from awa.core.engine.observing import metrics as engine
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.errors import TooSlow
 from awa.core.settings import Settings
 from awa.core.telemetry.metrics import Gauge
-from awa.monitoring.diagnosing import diagnosis, queue_findings
+from awa.monitoring.diagnosing import diagnosis, queue_findings, space_findings
 from awa.monitoring.figures import slots
 from awa.monitoring.findings import Severity
 
@@ -71,6 +71,7 @@ async def update(conn: Connection) -> None:
             **slots.queries(),
             "operations": Query("monitoring/ready_operations", {}, only),
             "unknown_kinds": maintenance_tasks.unknown_kinds_query(),
+            "overdue": space_findings.overdue_query(),
             "workflows": workflows.health_query(max_waiting=0),
         }
         facts = await run_queries(conn, queries)
@@ -92,6 +93,7 @@ async def update(conn: Connection) -> None:
         }
     )
     _leader.set(int(facts["leader"] is not None))
+    overdue.set_gauge(facts["overdue"])
     workflows.set_gauges(facts["workflows"])
     unknown = {(row["queue"], row["kind"]): row["jobs"] for row in facts["unknown_kinds"]}
     engine.set_unknown_kinds(unknown)

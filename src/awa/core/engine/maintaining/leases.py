@@ -95,6 +95,7 @@ class MaintenanceTask:
     run_once: RunOnce
     statement_max_ms: int = STATEMENT_MAX_MS
     first_interval_s: float | None = None  # the interval until a run has found work
+    keeps_pace: bool = False  # whether it keeps its interval while it finds no work
 
     @classmethod
     def of_statement(

@@ -18,6 +18,7 @@ from awa.core.engine.inserting.task_keys import follow_workers
 from awa.core.engine.maintaining import statistics_task, stranded
 from awa.core.engine.maintaining.clock import DatabaseClock
 from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask, RunOnce
+from awa.core.engine.maintaining.overdue import OverdueLog
 from awa.core.engine.maintaining.standbys import UnlessStandbyReads
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import results
@@ -51,7 +52,7 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     results_s = settings.result_retention_hours * HOUR_S
     stale_s = settings.runtime_stale_s
     stranded_s = min(stale_s / 2, stranded.INTERVAL_MAX_S)
-    slot_s = slot_age_s(completed_s, SLOTS)
+    deletion_s = max(0.5, min(60, slot_age_s(completed_s, SLOTS) / 10))
     pruning = UnlessStandbyReads("prune", partial(prune, completed_s), of_ring=True)
     expiring = UnlessStandbyReads("result-retention", partial(results.expire, keep_s=results_s))
     return [
@@ -68,13 +69,17 @@ def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
         replace(statistics_task.TASK, run_once=reading_ring(statistics_task.TASK.run_once)),
         MaintenanceTask("restore", 60.0, ONCE, partial(repair_after_restore, clock=clock)),
         MaintenanceTask(
-            "rotation", max(0.5, min(30, slot_s / 10)), ONCE, partial(rotate_due, completed_s)
+            "rotation", min(30, deletion_s), ONCE, partial(rotate_due, completed_s), keeps_pace=True
         ),
-        MaintenanceTask("prune", max(0.5, min(60, slot_s / 4)), 1, pruning, PRUNE_STATEMENT_MAX_MS),
+        MaintenanceTask("prune", deletion_s, 1, pruning, PRUNE_STATEMENT_MAX_MS, keeps_pace=True),
         MaintenanceTask("result-retention", 30.0, 1, expiring),
         MaintenanceTask(
-            "job-retention", 60.0, DELETE_MAX_JOBS, partial(delete_jobs, failed_s, completed_s)
+            "job-retention",
+            deletion_s,
+            DELETE_MAX_JOBS,
+            partial(delete_jobs, failed_s, completed_s),
         ),
+        MaintenanceTask("overdue-deletion", deletion_s, ONCE, OverdueLog(completed_s)),
         MaintenanceTask(
             "follow-up-retention",
             60.0,
@@ -393,6 +398,7 @@ async def ring_state(conn: Connection) -> Row:
 SLOTS = 8
 # The current slot and the one that is being truncated.
 SLOTS_WITHOUT_RETENTION = 2
+# A slot of this size is closed early, if the ring has a slot to spare.
 SLOT_MAX_BYTES = 1024**3
 
 
@@ -402,8 +408,8 @@ async def rotate_due(keep_s: float, conn: Connection, now: datetime | None = Non
     result = await rotate(conn, max_age_s=age_s, max_bytes=SLOT_MAX_BYTES, now=now)
     metrics.RING_CHECKS.add(1, result)
     metrics.RING_BLOCKED.set_combined(int(result == "blocked"), max)
+    await run.count(conn, "maintaining/record_retention", {"keep_s": keep_s})
     if result == "rotated":
-        await run.count(conn, "maintaining/record_retention", {"keep_s": keep_s})
         log.info("the ring rotated to its next slot")
     return int(result == "rotated")
 

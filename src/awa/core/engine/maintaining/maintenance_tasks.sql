@@ -195,7 +195,8 @@ SELECT current_slot, slots, opened_at, trusted_from FROM awa.ring
 -- name: record_retention
 -- Stores the retention of completed jobs with which the ring rotates.
 -- params: keep_s
-INSERT INTO awa.ring_retention (keep_s) VALUES (%(keep_s)s)
+INSERT INTO awa.ring_retention (keep_s)
+SELECT %(keep_s)s::float8 EXCEPT SELECT k.keep_s FROM awa.ring_retention k
     ON CONFLICT (one) DO UPDATE SET keep_s = excluded.keep_s
 
 

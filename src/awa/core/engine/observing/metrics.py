@@ -80,6 +80,11 @@ RING_BLOCKED = Gauge(
 )
 SLOTS_PRUNED = Counter("awa_ring_slots_pruned_total", "Slots whose space was freed")
 RING_PINNED = Gauge("awa_ring_pinned", "1 while an old transaction prevents pruning", across="max")
+RETENTION_OVERDUE_S = Gauge(
+    "awa_retention_overdue_seconds",
+    "How late the deletion of the oldest completed job is, or 0 while it is on time",
+    across="database",
+)
 FOLLOW_UPS_PENDING = Gauge(
     "awa_follow_ups_pending",
     "Failed jobs whose follow-ups are pending, counted up to 10,000",

@@ -44,13 +44,28 @@ BEGIN
            r.attempt, r.max_attempts,
            r.route_shard, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
       FROM awa.ready_entries r WHERE r.slot = p_slot AND r.ctid = ANY (entries);
+    -- Closures belong to a claim and a slot, so a claim must have only one row with jobs per slot.
+    WITH merged AS (
+        UPDATE awa.lane_claims t
+           SET seqs = t.seqs + c.seqs * open_seqs,
+               jobs = t.jobs + awa.positions_in(c.seqs * open_seqs),
+               keyed = nullif(coalesce(t.keyed, '{}') + coalesce(c.keyed * open_seqs, '{}'), '{}')
+          FROM awa.lane_claims c
+         CROSS JOIN LATERAL (SELECT k.ctid FROM awa.lane_claims k
+                              WHERE k.slot = open_slot AND k.lane_id = c.lane_id
+                                AND k.claim_no = c.claim_no AND NOT isempty(k.seqs) LIMIT 1) target
+         WHERE c.slot = p_slot AND c.ctid = ANY (claims)
+           AND t.slot = open_slot AND t.ctid = target.ctid
+        RETURNING c.ctid AS source
+    )
     INSERT INTO awa.lane_claims
            (claim_no, cursor, claimed_at, deadline_at, total, runtime_id, lane_id, jobs, slot, seqs,
             seen, owed, keyed)
     SELECT c.claim_no, c.cursor, c.claimed_at, c.deadline_at, c.total, c.runtime_id, c.lane_id,
            awa.positions_in(c.seqs * open_seqs), open_slot,
            c.seqs * open_seqs, c.seen, c.owed, nullif(c.keyed * open_seqs, '{}')
-      FROM awa.lane_claims c WHERE c.slot = p_slot AND c.ctid = ANY (claims);
+      FROM awa.lane_claims c WHERE c.slot = p_slot AND c.ctid = ANY (claims)
+       AND c.ctid NOT IN (SELECT m.source FROM merged m);
     -- Deleted row by row, so that readers with an older snapshot still see them. TRUNCATE would
     -- hide them.
     UPDATE awa.lane_claims c

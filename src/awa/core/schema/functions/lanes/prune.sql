@@ -3,7 +3,7 @@
 -- moves: completed jobs are deleted; live rows are copied to the current slot, with lane and
 --        position
 -- index: ready_entries (lane_id, txid, lane_seq) under the lock
--- bound: one slot; up to p_carry_limit live rows (for a slot with more, see awa.thin_slot)
+-- bound: one slot; up to p_carry_limit live rows (for a slot with more, see awa.clear_slot)
 -- params: slot, retention of completed jobs in seconds, maximum of live rows to copy, the time
 --         (null: now). Returns pruned, more (a step is done: call again in another transaction),
 --         pinned (a reader with an old snapshot must end first), empty, current, young, live or
@@ -16,9 +16,8 @@ CREATE OR REPLACE FUNCTION awa.prune_slot(
 LANGUAGE plpgsql VOLATILE SET lock_timeout = '50ms' SET jit = off
 SET plan_cache_mode = force_custom_plan AS $$
 DECLARE
-    -- Claims that a rate limit still counts are kept, too.
-    keep_from constant timestamptz := coalesce(p_now, clock_timestamp()) - make_interval(
-        secs => greatest(p_keep_s, (SELECT max(m.rate_period_s) FROM awa.queue_meta m)));
+    now_ constant timestamptz := coalesce(p_now, clock_timestamp());
+    keep_from constant timestamptz := now_ - make_interval(secs => p_keep_s);
     is_empty boolean;
 BEGIN
     PERFORM awa.require_read_committed();
@@ -30,50 +29,24 @@ BEGIN
         RETURN awa.empty_slot(p_slot);
     END IF;
     IF is_empty THEN RETURN 'empty'; END IF;
-    IF awa.has_closures_since(p_slot, keep_from) THEN RETURN 'young'; END IF;
+    IF awa.has_closures_since(p_slot, keep_from) THEN
+        IF (SELECT s.is_clear FROM awa.ring_slots s WHERE s.slot = p_slot) THEN
+            RETURN 'young';
+        END IF;
+        RETURN CASE WHEN awa.clear_slot(p_slot, p_keep_s, p_carry_limit, now_, false)
+                    THEN 'more' ELSE 'young' END;
+    END IF;
+    IF (SELECT count(*) FROM awa.unfinished_in(p_slot, p_carry_limit + 1)) > p_carry_limit THEN
+        RETURN CASE WHEN awa.clear_slot(p_slot, p_keep_s, p_carry_limit, now_, true)
+                    THEN 'more' ELSE 'live' END;
+    END IF;
     PERFORM awa.pause_point('prune.before_count');
     RETURN awa.retire_slot(p_slot, keep_from, p_carry_limit);
 EXCEPTION WHEN lock_not_available THEN
     RETURN 'busy';
 END $$;
 
--- Moves some waiting jobs out of a slot that has too many to be retired. Returns more or live.
--- index: the indexes of awa.lane_stretches; ready_entries (lane_id, lane_seq)
--- bound: the claims and closures of two slots; under the lock, the lanes and p_carry_limit rows
--- A backlog that keeps growing gets into every slot, which would end retention for all queues. It
--- is only moved if no other slot is free or about to be, and if as many attempts have ended here
--- and in the current slot. So a large backlog isn't copied again and again to free a few rows.
-CREATE OR REPLACE FUNCTION awa.thin_slot(p_slot int, p_live bigint, p_carry_limit int) RETURNS text
-LANGUAGE plpgsql VOLATILE SET enable_bitmapscan = off AS $$
-DECLARE
-    open_slot constant smallint := (SELECT g.current_slot FROM awa.ring g);
-    seqs bigint[];
-    lanes int[];
-BEGIN
-    IF EXISTS (SELECT FROM awa.ring_slots s WHERE s.slot <> open_slot
-                  AND (s.retired_txid IS NOT NULL OR awa.slot_is_empty(s.slot)))
-       OR p_live > (SELECT coalesce(sum(x.jobs), 0) FROM awa.attempt_closures x
-                     WHERE x.slot IN (p_slot, open_slot)) THEN
-        RETURN 'live';
-    END IF;
-    -- Running jobs stay, so that no claim is split. With too many, locking would be pointless.
-    IF (SELECT sum(c.jobs) FROM awa.lane_claims c WHERE c.slot = p_slot)
-       - (SELECT coalesce(sum(x.jobs), 0) FROM awa.attempt_closures x WHERE x.slot = p_slot)
-       > p_carry_limit THEN
-        RETURN 'live';
-    END IF;
-    PERFORM awa.close_tables(p_slot);
-    SELECT array_agg(w.lane_seq), array_agg(w.lane_id) INTO seqs, lanes
-      FROM (SELECT r.lane_seq, s.lane_id FROM awa.lane_stretches() s CROSS JOIN LATERAL (
-                   SELECT e.lane_seq FROM awa.ready_entries e
-                    WHERE e.slot = p_slot AND e.lane_id = s.lane_id
-                      AND e.lane_seq >= s.first_seq AND e.lane_seq < s.past_seq
-                      AND (s.dead IS NULL OR NOT e.lane_seq <@ s.dead)
-                    ORDER BY e.lane_seq LIMIT p_carry_limit) r
-             LIMIT p_carry_limit) w;
-    PERFORM awa.carry_live(p_slot, lanes, seqs);
-    RETURN CASE WHEN seqs IS NULL THEN 'live' ELSE 'more' END;
-END $$;
+DROP FUNCTION IF EXISTS awa.thin_slot;
 
 -- Step 1: copies live rows and retires the slot. Live rows are counted before the lock, which is
 -- then held only for newer ones. Rows that were tombstoned or closed by then stay that way, so only
@@ -92,9 +65,7 @@ DECLARE
 BEGIN
     count_snapshot := pg_current_snapshot();
     live_jobs := awa.live_count(p_slot);
-    IF live_jobs > p_carry_limit THEN
-        RETURN awa.thin_slot(p_slot, live_jobs, p_carry_limit);
-    END IF;
+    IF live_jobs > p_carry_limit THEN RETURN 'live'; END IF;
     IF live_jobs <> 0 THEN live := awa.live_positions(p_slot, p_carry_limit + 1); END IF;
     IF cardinality(live) > p_carry_limit THEN RETURN 'live'; END IF;
     -- Checked again, because attempts may have ended since the first check.
@@ -121,8 +92,9 @@ BEGIN
     IF awa.has_closures_at(p_slot, live, p_keep_from) THEN RETURN 'young'; END IF;
     PERFORM awa.carry_live(p_slot, live_lanes, live);
     PERFORM awa.carry_heads(p_slot, awa.lanes_headed_in(p_slot, NULL));
+    DELETE FROM awa.slot_backlogs b WHERE b.slot = p_slot;
     UPDATE awa.ring_slots s SET retired_txid = pg_current_xact_id(), seen_at = NULL,
-        counted = count_snapshot WHERE s.slot = p_slot;
+        counted = count_snapshot, is_clear = false WHERE s.slot = p_slot;
     RETURN 'more';
 END $$;
 
@@ -135,6 +107,7 @@ BEGIN
     SELECT * INTO retired FROM awa.ring_slots s WHERE s.slot = p_slot;
     IF retired.retired_txid = pg_current_xact_id_if_assigned() THEN RETURN 'more'; END IF;
     IF retired.seen_at IS NULL THEN
+        PERFORM awa.keep_counted_claims(p_slot);
         UPDATE awa.ring_slots s SET seen_at = clock_timestamp()
          WHERE s.slot = p_slot AND s.retired_txid = retired.retired_txid AND s.seen_at IS NULL;
         RETURN 'more';

@@ -7,6 +7,7 @@ CREATE OR REPLACE FUNCTION awa.rotate(p_max_age_s float8, p_max_bytes bigint,
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
+    max_age constant interval := make_interval(secs => p_max_age_s);
     ring awa.ring;
     next_slot smallint;
 BEGIN
@@ -17,10 +18,11 @@ BEGIN
         UPDATE awa.ring SET opened_at = now_ WHERE one;
         RETURN 'empty';
     END IF;
-    IF ring.opened_at > now_ - make_interval(secs => p_max_age_s)
-       AND pg_total_relation_size(format('awa.ready_entries_%s',
-                                         ring.current_slot)::regclass) < p_max_bytes THEN
-        RETURN 'young';
+    IF ring.opened_at > now_ - max_age THEN
+        IF pg_total_relation_size(format('awa.ready_entries_%s', ring.current_slot)::regclass)
+           < p_max_bytes OR NOT awa.has_spare_slot(max_age, now_) THEN
+            RETURN 'young';
+        END IF;
     END IF;
     -- A retired slot may look empty because everything was copied, but it still has to be
     -- truncated.
@@ -32,6 +34,33 @@ BEGIN
         THEN RETURN 'blocked'; END IF;
     UPDATE awa.ring SET current_slot = next_slot, opened_at = now_ WHERE one;
     RETURN 'rotated';
+END $$;
+
+-- Returns whether the ring can rotate early, and still find an empty slot for each rotation by age.
+-- bound: the first closure of each slot
+-- Jobs end in a slot for one period, and are then retained for as many periods as there are slots,
+-- minus two. A slot with a backlog, or one that is already late, may never become empty.
+CREATE OR REPLACE FUNCTION awa.has_spare_slot(p_period interval, p_now timestamptz) RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    time_to_prune constant interval := p_period / 8;
+BEGIN
+    RETURN (
+        WITH forecast AS MATERIALIZED (
+            SELECT CASE WHEN awa.slot_is_empty(s.slot) AND s.retired_txid IS NULL THEN p_now
+                        WHEN b.slot IS NULL AND e.expires_at > p_now
+                        THEN e.expires_at + time_to_prune
+                        ELSE 'infinity' END AS empty_at
+              FROM awa.ring g JOIN awa.ring_slots s ON s.slot <> g.current_slot
+              LEFT JOIN awa.slot_backlogs b ON b.slot = s.slot
+             CROSS JOIN LATERAL (
+                   SELECT awa.first_closure_at(s.slot) + (g.slots - 1) * p_period) e(expires_at)
+        ), turns AS (
+            SELECT f.empty_at,
+                   p_now + (row_number() OVER (ORDER BY f.empty_at) - 1) * p_period AS needed_at
+              FROM forecast f
+        )
+        SELECT bool_and(t.empty_at <= t.needed_at) FROM turns t);
 END $$;
 
 -- Returns whether a slot's four tables are empty.

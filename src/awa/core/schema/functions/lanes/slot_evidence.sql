@@ -29,11 +29,21 @@ LANGUAGE sql VOLATILE AS $$
              WHERE t.slot = p_slot);
 $$;
 
--- Returns whether an attempt on one of the slot's rows ended after this time. Times in the future
--- are from before the clock was set back, and would keep the slot until then.
+-- Returns when the first attempt on one of the slot's rows ended, or null.
+-- bound: one row, because closures are appended
+CREATE OR REPLACE FUNCTION awa.first_closure_at(p_slot int) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SET enable_seqscan = on SET synchronize_seqscans = off
+SET max_parallel_workers_per_gather = 0 SET enable_indexscan = off SET enable_bitmapscan = off AS $$
+BEGIN
+    RETURN (SELECT x.closed_at FROM awa.attempt_closures x WHERE x.slot = p_slot LIMIT 1);
+END $$;
+
+-- Returns the slot's last closure if it is after this time, or nulls. Times in the future are from
+-- before the clock was set back, and would keep the slot until then.
 -- bound: the slot's closures, backwards in growing steps until one is found
 -- Closures are appended, so a scan from the start would pass all expired ones in each check.
-CREATE OR REPLACE FUNCTION awa.has_closures_since(p_slot int, p_since timestamptz) RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.last_closure_since(
+    p_slot int, p_since timestamptz, OUT closed_at timestamptz, OUT lane_id int)
 LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_custom_plan SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
@@ -46,18 +56,19 @@ BEGIN
     LOOP
         first_page := greatest(0, first_page - step_pages);
         first_row := format('(%s,0)', first_page);
-        IF EXISTS (SELECT FROM awa.attempt_closures x
-                    WHERE x.slot = p_slot AND x.ctid >= first_row AND x.ctid < past_row
-                      AND x.closed_at > p_since
-                      AND x.closed_at < clock_timestamp() + interval '1 minute') THEN
-            RETURN true;
-        END IF;
-        EXIT WHEN first_page = 0;
+        SELECT x.closed_at, x.lane_id INTO closed_at, lane_id FROM awa.attempt_closures x
+         WHERE x.slot = p_slot AND x.ctid >= first_row AND x.ctid < past_row
+           AND x.closed_at > p_since AND x.closed_at < clock_timestamp() + interval '1 minute'
+         ORDER BY x.closed_at DESC LIMIT 1;
+        EXIT WHEN FOUND OR first_page = 0;
         past_row := first_row;
         step_pages := step_pages * 4;
     END LOOP;
-    RETURN false;
 END $$;
+
+-- Returns whether an attempt on one of the slot's rows ended after this time.
+CREATE OR REPLACE FUNCTION awa.has_closures_since(p_slot int, p_since timestamptz) RETURNS boolean
+LANGUAGE sql VOLATILE RETURN (awa.last_closure_since(p_slot, p_since)).closed_at IS NOT NULL;
 
 -- As awa.has_closures_since, for the claims of some positions of the slot.
 -- index: lane_claims gist (seqs), attempt_closures (lane_id, claim_no)
@@ -120,21 +131,26 @@ SET enable_mergejoin = off AS $$
              ORDER BY l.lane_id LIMIT p_limit) k;
 $$;
 
--- Returns whether a session may still use a snapshot that doesn't show a transaction.
+-- Returns the sessions that may still use a snapshot that doesn't show a transaction.
 -- bound: the sessions
 -- params: the transaction, and a time at which it was known to be committed. Later snapshots show
 --         it, whatever older transactions they list.
 -- Only members of pg_read_all_stats see the type of other roles' sessions, and when they began. An
 -- unknown start counts as old. Autovacuum has no user, and a standby has no database. A standby with
 -- a replication slot reports its snapshots there.
-CREATE OR REPLACE FUNCTION awa.is_pinned(p_txid xid8, p_seen_at timestamptz) RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.pinning_sessions(p_txid xid8, p_seen_at timestamptz)
+    RETURNS SETOF int
 LANGUAGE sql VOLATILE AS $$
-    SELECT EXISTS (
-        SELECT FROM pg_stat_activity a
-         WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
-           AND a.usesysid IS NOT NULL AND (a.datid IS NULL OR a.datname = current_database())
-           AND age(a.backend_xmin) >= age(p_txid::xid)
-           AND coalesce(a.xact_start, '-infinity') <= p_seen_at)
-        OR EXISTS (SELECT FROM pg_replication_slots s
-                    WHERE s.active AND age(s.xmin) >= age(p_txid::xid));
+    SELECT a.pid FROM pg_stat_activity a
+     WHERE a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
+       AND a.usesysid IS NOT NULL AND (a.datid IS NULL OR a.datname = current_database())
+       AND age(a.backend_xmin) >= age(p_txid::xid)
+       AND coalesce(a.xact_start, '-infinity') <= p_seen_at
+    UNION ALL
+    SELECT s.active_pid FROM pg_replication_slots s
+     WHERE s.active AND age(s.xmin) >= age(p_txid::xid);
 $$;
+
+-- Returns whether there is such a session.
+CREATE OR REPLACE FUNCTION awa.is_pinned(p_txid xid8, p_seen_at timestamptz) RETURNS boolean
+LANGUAGE sql VOLATILE RETURN EXISTS (SELECT FROM awa.pinning_sessions(p_txid, p_seen_at));
