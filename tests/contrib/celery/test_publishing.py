@@ -5,6 +5,7 @@ import subprocess
 import sys
 from datetime import UTC, datetime
 
+import psycopg
 import pytest
 import sqlalchemy
 from celery import Celery, chord
@@ -19,6 +20,7 @@ from awa.core.units.formatting import attempts
 from awa.cron.schedule import explain
 from awa.cron.ticks import next_ticks
 from tests.contrib.celery.shop import add, app, routed, total
+from tests.fixtures.engine import LOCKED_SLOTS
 
 pytestmark = pytest.mark.storage
 
@@ -190,3 +192,13 @@ async def test_failure_is_not_read_while_the_retry_of_its_task_succeeds(world, c
         await world.finish(claimed)
         await world.conn.execute("UPDATE awa.celery_results SET state = 'SUCCESS'")
     assert await (await read).fetchall() == [("SUCCESS",)]
+
+
+@pytest.mark.lanes
+def test_publishing_in_a_transaction_locks_no_closed_slot(idle):
+    with psycopg.connect(idle.url) as conn, publish_through(conn):
+        for _ in range(8):  # until the plans are generic
+            assert add.apply_async((1, 2), task_id="same").state == "PENDING"
+            add.apply_async((1, 2), countdown=60)
+            chord([add.s(1, 2), add.s(3, 4)])(total.s())
+        assert conn.execute(LOCKED_SLOTS).fetchone() == ([],)

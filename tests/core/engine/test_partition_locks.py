@@ -20,18 +20,12 @@ import awa
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.bridge import insert_job, insert_many_jobs
 from awa.monitoring.diagnosing import diagnosis
-from tests.fixtures.engine import World
+from tests.fixtures.engine import LOCKED_SLOTS, World
 from tests.fixtures.waiting import eventually
 
 pytestmark = pytest.mark.lanes
 
 CALLS = 8
-LOCKED_SLOTS = r"""
-    SELECT ARRAY(SELECT DISTINCT right(c.relname, 1)::int
-                   FROM pg_locks l JOIN pg_class c ON c.oid = l.relation
-                  WHERE l.pid = pg_backend_pid() AND c.relispartition AND c.relname ~ '_\d$'
-                 EXCEPT SELECT current_slot FROM awa.ring ORDER BY 1)
-"""
 SQL_CALLS = [
     "awa.enqueue('k')",
     "awa.enqueue('k', run_at => now() + interval '1 hour')",
