@@ -41,7 +41,7 @@ def freeze_worker(workload):
     began_s = time.time()
     worker = workload.workers[0]
     worker.send(signal.SIGSTOP)
-    is_rescued = "SELECT FROM awa.runtimes WHERE settled AND 'worker' = ANY (roles)"
+    is_rescued = "SELECT FROM awa.runtimes WHERE state = 'dead' AND 'worker' = ANY (roles)"
     until(lambda: query(workload.cluster.primary, is_rescued))
     time.sleep(STALL_S)
     void = Void(began_s, time.time(), worker.name)

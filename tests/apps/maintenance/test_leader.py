@@ -39,7 +39,7 @@ async def expiry(conn: AsyncConnection[Any]) -> datetime:
 
 def anybody() -> dict[str, Any]:
     """Parameters of close_barrier for an unknown candidate."""
-    return {"name": LEASE_NAME, "holder": uuid4()}
+    return {"name": LEASE_NAME, "holder": uuid4(), "idle_ms": 60_000}
 
 
 async def declare_dead(conn: AsyncConnection[Any], runtime_id: UUID) -> None:

@@ -138,7 +138,11 @@ class Leader:
                 self.led_since_s = None
                 return None
             async with conn.transaction():
-                candidate = {"name": LEASE_NAME, "holder": holder}
+                candidate = {
+                    "name": LEASE_NAME,
+                    "holder": holder,
+                    "idle_ms": leases.IDLE_IN_TRANSACTION_MAX_MS,
+                }
                 if await run.value(conn, "maintenance/close_barrier", candidate):
                     if previous and not previous["is_released"]:  # its holder may have lost contact
                         await self._extend_heartbeats(conn)

@@ -10,11 +10,12 @@ SELECT * FROM awa.agenda(
 -- name: close_barrier
 -- Locks the barrier of a lease for a new leader, if that leader is alive and the old leader isn't
 -- running a maintenance task.
--- params: name, holder (the new leader)
+-- params: name, holder (the new leader), idle_ms (after which a frozen candidate loses the lock)
 -- The lock belongs to the transaction, so it works behind a pooler.
 SELECT awa.lock_gate(awa.maintenance_lock(), hashtext(%(name)s), 'try')
    AND NOT EXISTS (SELECT FROM awa.runtimes r WHERE r.id = %(holder)s::uuid
-                      AND r.state <> 'alive') AS closed
+                      AND r.state <> 'alive') AS closed,
+       set_config('idle_in_transaction_session_timeout', %(idle_ms)s::text, true)
 
 
 -- name: lease_left

@@ -59,7 +59,7 @@ SELECT a.job_id, %(task_id)s, %(state)s, %(retry)s::text::json
   FROM awa.running_attempts(ARRAY[%(job_id)s::bigint]) a
  WHERE (a.runtime_id, a.claim_no, a.lane_seq) = (%(runtime_id)s::uuid, %(claim_no)s, %(position)s)
 ON CONFLICT (job_id) DO UPDATE SET reported = excluded.reported, retry = excluded.retry
-RETURNING job_id
+RETURNING job_id, awa.mark_transaction(%(runtime_id)s::uuid)
 
 
 -- name: reported

@@ -18,6 +18,7 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off SET lock_timeout = 0 AS $$
 DECLARE
+    is_marked constant boolean := awa.mark_transaction(p_runtime);
     now_ constant timestamptz := clock_timestamp();  -- the same for all: see awa.cut_journal
     lost int[];
     step_ids bigint[];  -- 0 for entries that aren't added

@@ -247,13 +247,32 @@ async def rescue_and_log(
 ) -> int:
     """Rescue attempts, with extra time for heartbeats after a jump of the clock."""
     now = now or await clock.read(conn)
-    rescued = await rescue(conn, stale_after_s=stale_s + clock.jumped_s(stale_s), now=now)
+    stale_after_s = stale_s + clock.jumped_s(stale_s)
+    await _end_abandoned_transactions(conn, stale_after_s, now)
+    rescued = await rescue(conn, stale_after_s=stale_after_s, now=now)
     metrics.rescued(*rescued)
     if rescued.attempts_rescued or rescued.deadlines_passed:
         (details,) = await run.rows(conn, "maintaining/rescued_jobs")
         metrics.rescued_jobs(details["named"] or (), details["counts"] or ())
     # Dead runtimes and deadlines have separate limits. If one is reached, there is more to do.
     return max(rescued.attempts_rescued, rescued.deadlines_passed)
+
+
+async def _end_abandoned_transactions(
+    conn: Connection, stale_after_s: float, now: datetime
+) -> None:
+    """End the open transactions of dead workers, whose locks would block the rescue."""
+    params = {"stale_after_s": stale_after_s, "now": now}
+    for pid, is_ended in await run.tuples(conn, "awa.end_abandoned_transactions", params):
+        if is_ended:
+            log.warning("ended database session %d, whose worker stopped in a transaction", pid)
+        else:
+            log.error(
+                "a worker has stopped in a transaction, whose locks can block the rescue of jobs, "
+                "and this role can't end it; as the worker's role, run: "
+                "SELECT pg_terminate_backend(%d)",
+                pid,
+            )
 
 
 async def repair_after_restore(

@@ -11,6 +11,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
+    is_marked constant boolean := awa.mark_transaction(p_runtime);
     completed_seqs int8multirange;
 BEGIN
     PERFORM awa.require_read_committed();

@@ -18,6 +18,7 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 DECLARE
+    is_marked constant boolean := awa.mark_transaction(p_runtime);
     claim_time timestamptz := clock_timestamp();
 
     -- The queue

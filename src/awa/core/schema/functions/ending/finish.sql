@@ -26,6 +26,7 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
+    is_marked constant boolean := awa.mark_transaction(p_runtime);
     own_txid constant xid8 := pg_current_xact_id();
     only_slot smallint;  -- the slot of all claim rows, or null if they are in several
     ended record;

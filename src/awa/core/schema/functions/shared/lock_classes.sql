@@ -20,6 +20,8 @@ CREATE OR REPLACE FUNCTION awa.queue_limit_lock() RETURNS int LANGUAGE sql IMMUT
 CREATE OR REPLACE FUNCTION awa.key_place_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4718;
 -- Shared by the steps of operations, and held exclusively by a freeze.
 CREATE OR REPLACE FUNCTION awa.operations_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4719;
+-- Shared by the transactions of one worker, so that the leader can find them if the worker freezes.
+CREATE OR REPLACE FUNCTION awa.runtime_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4720;
 -- Shared by the listeners of clients that wait for a job's end.
 CREATE OR REPLACE FUNCTION awa.awaited_lock() RETURNS int LANGUAGE sql IMMUTABLE RETURN 4721;
 -- Held while a queue's turn lane is created.

@@ -1,0 +1,45 @@
+-- A worker that freezes or loses its host in the middle of a transaction keeps its locks, possibly
+-- for hours. They would block its lane, and the rescue of all jobs. A timeout for idle transactions
+-- would also hit live workers whose event loop is blocked. So the functions that lock something for
+-- a worker mark their transaction, and the leader ends the marked sessions of dead workers.
+
+-- Marks this transaction as a runtime's, without ever waiting. Does nothing for null.
+CREATE OR REPLACE FUNCTION awa.mark_transaction(p_runtime uuid) RETURNS boolean
+LANGUAGE sql VOLATILE
+    RETURN pg_try_advisory_xact_lock_shared(awa.runtime_lock(), uuid_hash(p_runtime));
+
+-- Ends the sessions in which runtimes without a heartbeat have left a transaction open. Returns
+-- each session, and whether this role was allowed to end it.
+-- bound: the runtimes; reads pg_locks only while one of them has to be rescued
+-- params: as awa.rescue
+CREATE OR REPLACE FUNCTION awa.end_abandoned_transactions(p_stale_after_s float8, p_now timestamptz)
+RETURNS TABLE (pid int, is_ended boolean)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    marks constant oid[] := ARRAY(
+        SELECT uuid_hash(r.id)::oid FROM awa.runtimes r
+         WHERE NOT r.settled AND r.heartbeat_at < p_now - make_interval(secs => p_stale_after_s));
+BEGIN
+    IF marks = '{}' OR NOT has_table_privilege('pg_locks', 'SELECT') THEN
+        RETURN;
+    END IF;
+    FOR pid IN
+        SELECT mark.pid
+          FROM pg_locks mark
+          JOIN pg_database db ON db.oid = mark.database
+         CROSS JOIN LATERAL pg_stat_get_activity(mark.pid) activity
+         WHERE db.datname = current_database() AND activity.pid = mark.pid
+           AND mark.locktype = 'advisory' AND mark.objsubid = 2
+           AND mark.classid = awa.runtime_lock() AND mark.objid = ANY (marks)
+           -- Never a commit that waits for a standby. The activity of other roles is hidden.
+           AND (activity.wait_event_type = 'Client' OR activity.state IS NULL)
+    LOOP
+        BEGIN
+            PERFORM pg_terminate_backend(pid);
+            is_ended := true;
+        EXCEPTION WHEN insufficient_privilege THEN
+            is_ended := false;
+        END;
+        RETURN NEXT;
+    END LOOP;
+END $$;
