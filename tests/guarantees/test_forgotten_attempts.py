@@ -91,9 +91,9 @@ async def test_unsent_result_does_not_complete_a_new_job_after_a_failover(
         async with awa.AsyncClient(relay.url) as client:
 
             @client.task
-            async def echo(text: str) -> str:
+            async def echo(text: str) -> str | None:
                 ended.append(text)
-                return text
+                return text if text == "lost" else None
 
             await client.migrate(storage=STORAGE)
             await client.start(["default"], roles=["worker"])
@@ -105,6 +105,6 @@ async def test_unsent_result_does_not_complete_a_new_job_after_a_failover(
             new = await echo.enqueue("new")
             await eventually(lambda: "new" in ended)
             may_send.set()
-            assert await client.result(new, timeout=60) == "new"
+            assert await client.result(new, timeout=60) is None
     assert new.id == lost.id
     assert new.idempotency_key != lost.idempotency_key

@@ -1,8 +1,11 @@
 """A worker that freezes in the middle of a transaction doesn't keep its jobs from being rescued."""
 
+from uuid import uuid4
+
 import psycopg
 import pytest
 
+from awa.core.db import run
 from awa.workflows.journal import Entry
 from awa.workflows.running.store import Owner, record_steps
 from tests.fixtures.engine import World
@@ -51,3 +54,11 @@ async def test_leader_ends_the_transaction_only_once_its_worker_is_dead(
     assert "ended database session" in caplog.text
     with pytest.raises(psycopg.OperationalError):
         await worker.conn.execute("COMMIT")
+
+
+@pytest.mark.new_sessions
+async def test_frozen_candidate_does_not_block_the_election(conn, connect):
+    frozen, candidate = await connect(), {"name": "maintenance", "holder": uuid4(), "idle_ms": 50}
+    await frozen.execute("BEGIN")
+    assert await run.value(frozen, "maintenance/close_barrier", candidate)
+    await eventually(lambda: run.value(conn, "maintenance/close_barrier", candidate))

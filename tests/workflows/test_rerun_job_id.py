@@ -107,12 +107,11 @@ async def test_check_and_worker_still_notice_a_call_that_a_deploy_has_added(shop
 
 async def test_copies_of_copies_keep_the_idempotency_key_of_each_deleted_original(shop):
     async def body():
-        pay = awa.step.options(name="pay")
-        return [await pay(echo, awa.current_job().idempotency_key) for _ in range(3)]
+        return [await awa.step(echo, awa.current_job().idempotency_key) for _ in range(3)]
 
     jobs = [await shop.client.get_job(await complete(shop, body))]
     for number in (2, 3):
-        _, copy = await rerun(shop, f"pay#{number}")
+        _, copy = await rerun(shop, f"echo#{number}")
         await delete_ended(shop.conn, [jobs[-1].id])
         jobs.append(await shop.client.get_job(copy))
         keys = await shop.result(copy)

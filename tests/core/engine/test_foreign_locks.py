@@ -66,7 +66,7 @@ async def test_maintenance_and_operations_bypass_the_holder_of_their_barriers(
         await LeaseGuard(term.holder, term.fence).enter(step)
         await run.row(step, "running/switch_shared")
         # The barriers still exclude a new leader and a hold.
-        candidate = {"name": "maintenance", "holder": term.holder}
+        candidate = {"name": "maintenance", "holder": term.holder, "idle_ms": 60_000}
         assert not await run.value(other, "maintenance/close_barrier", candidate)
         await other.execute("SET lock_timeout = 10")
         with pytest.raises(awa.DatabaseError, match="lock timeout"):
