@@ -3,11 +3,13 @@
 import asyncio
 import re
 from collections import Counter
+from time import monotonic
 
 import psycopg
 import pytest
 
 import awa
+from awa.apps.worker.claiming import queue_loop
 from awa.batch.submitting.submit import submit
 from awa.core.db import run
 from awa.core.engine.working import claim as claiming
@@ -95,6 +97,22 @@ async def test_jobs_of_an_unconfirmed_claim_run_in_their_first_attempt(client, m
     await client.start([("default", 1)], roles=["worker"])
     assert [await client.result(job, timeout=60) for job in jobs] == [1, 1, 1]
     assert refused
+
+
+async def test_claim_that_has_waited_for_most_of_its_deadline_is_handed_back(client, monkeypatch):
+    claims = []
+
+    async def wait_once(*args, **options):
+        claimed = await claim(*args, **options)
+        claims.extend(claimed.jobs)
+        monkeypatch.setattr(queue_loop, "monotonic", lambda: monotonic() + 400)
+        return claimed
+
+    monkeypatch.setattr(queue_loop, "claim", wait_once)
+    client.task(dict, kind="k")(lambda job: job.attempt)
+    job = await client.insert({}, kind="k", max_attempts=1)
+    await client.start([{"queue": "default", "deadline_seconds": 600}], roles=["worker"])
+    assert (await client.result(job, timeout=60), len(claims)) == (1, 2)
 
 
 @pytest.mark.parametrize(

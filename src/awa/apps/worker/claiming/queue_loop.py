@@ -288,21 +288,25 @@ class QueueLoop:
         self.slots.claim_had(len(claimed.jobs), sum(map(len, map(_ARGS, claimed.jobs))))
         self.runners.expect(large_jobs=self.slots.has_large_jobs)
         attempts = create_all(map(Attempt, claimed.jobs, repeat(ledger), repeat(now_s)))
-        self._take(attempts, ledger, claim_number)
+        self._take(attempts, ledger, claim_number, now_s - began_s)
         # Recorded after the first handler has started.
         asyncio.get_running_loop().call_soon(
             metrics.claimed, self.queue, len(claimed.jobs), now_s - began_s
         )
         return claimed
 
-    def _take(self, attempts: list[Attempt], ledger: HeldAttempts, claim_number: int) -> None:
+    def _take(
+        self, attempts: list[Attempt], ledger: HeldAttempts, claim_number: int, took_s: float
+    ) -> None:
         """Record the attempts and start them, unless the runtime was declared dead meanwhile."""
         self._drop_forgotten(ledger.at_positions_of(attempts))
         in_time = ledger.claim_ends(claim_number, attempts)
         if ledger.dead:
             return
         self.slots.take(len(attempts))
-        if not in_time:  # the leader may be rescuing them
+        # In the database, the deadline has been running while the claim waited for its commit.
+        is_late = took_s > max((self.options.deadline_seconds or math.inf) / 2, CLAIMED_AHEAD_MAX_S)
+        if not in_time or is_late:  # the leader may be rescuing them
             for attempt in attempts:
                 self._ended(attempt, RETURNED, 0.0)
             return
