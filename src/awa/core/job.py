@@ -256,7 +256,11 @@ class Job(Generic[A]):
         """A text of at most 36 characters that identifies this job to other services.
 
         It stays the same in every attempt, also after a move, a retry or an undo. Unlike `id`, it
-        isn't reused after a failover or a restore. The copy of a rerun has another key.
+        isn't reused after a failover or a restore. The copy of a rerun has another key, but all
+        rounds of a workflow's `continue_as_new` share one.
+
+        Reading it raises `Conflict` on the result of a duplicate insert that couldn't read the
+        existing job, as with the role of a producer.
         """
         return idempotency_key_of(self.id, self.created_at)
 

@@ -131,7 +131,8 @@ def _server(server: Row) -> Iterator[Finding]:
             "no_standby",
             Severity.PROBLEM,
             "Commits wait for a synchronous standby, but none is connected",
-            "Until one is, enqueueing hangs, and workers can't store results or send heartbeats.",
+            "Until one is, enqueueing hangs, and workers can't start jobs, store results or send "
+            "heartbeats. Running workers may therefore be reported as missing.",
             "Start the standby, or clear synchronous_standby_names.",
         )
     skew_s = abs((server["now"] - datetime.now(UTC)).total_seconds())

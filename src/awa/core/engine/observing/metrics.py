@@ -160,8 +160,8 @@ def claim_stuck(queue: str, seconds: float) -> None:
     if monotonic() >= _Late.until_s:
         message = (
             "%sa claim from queue %s has been waiting for the database for %.0f s; another session "
-            "may have locked Awa's tables (see pg_blocking_pids in pg_stat_activity), or large "
-            "arguments may be arriving slowly"
+            "may have locked Awa's tables (see pg_blocking_pids in pg_stat_activity), a "
+            "synchronous standby may be unreachable, or large arguments may be arriving slowly"
         )
         worker_log.warning(message, _database(), queue, seconds)
 
