@@ -62,6 +62,12 @@ LINES = (
         for number, (key, search) in enumerate(SEARCHES.items())
     ),
     Line(
+        f"{ROW}-undo",
+        ROW,
+        "preview an undo of 2,000 jobs",
+        (at_most(2, of="preview of the change"),),
+    ),
+    Line(
         f"{ROW}-change",
         ROW,
         "change 2,000 waiting jobs, from preview to result",
@@ -86,8 +92,24 @@ def measure(testbed: Testbed) -> dict[str, Figure]:
         cpu_s = in_turns(testbed.rounds, turns)
         changes = {one: partial(_change_s, testbed, one, cycle((1, 3))) for one in (url, quiet_url)}
         change_s = in_turns(testbed.rounds, changes)
+        undo = _undo_preview(testbed, url)
     figures = {f"{ROW}-{key}": Figure.of(cpu_s[key], "s", cpu_s["scan"]) for key in SEARCHES}
-    return figures | {f"{ROW}-change": Figure.of(change_s[url], "s", change_s[quiet_url])}
+    change = Figure.of(change_s[url], "s", change_s[quiet_url])
+    return figures | {f"{ROW}-change": change, f"{ROW}-undo": undo}
+
+
+def _undo_preview(testbed: Testbed, url: str) -> Figure:
+    """Compare the previews of the latest change's undo and of another change of the same jobs."""
+    commands = {
+        "undo": ["undo", testbed.value(url, "latest_operation")],
+        "change": ["set-priority", "arg:tenant=t7", "--priority", "4"],
+    }
+    turns = {
+        key: partial(_server_s, testbed, url, partial(_find, url, ["bulk", *words, "--preview"]))
+        for key, words in commands.items()
+    }
+    cpu_s = in_turns(testbed.rounds, turns)
+    return Figure.of(cpu_s["undo"], "s", cpu_s["change"])
 
 
 @contextmanager
@@ -121,8 +143,14 @@ def _server_s(testbed: Testbed, url: str, action: Callable[[], object]) -> float
 def _search(url: str, search: Search, recent: str) -> None:
     terms = search.terms.format(recent=recent)
     command = ["bulk", search.operation, "--preview"] if search.operation else ["job", "list"]
+    _find(url, [*command, terms])
+
+
+def _find(url: str, command: list[str]) -> None:
+    """Run a list or a preview, which must find jobs."""
+    name = " ".join(command)
     done = subprocess.run(
-        [sys.executable, "-m", "awa", *command, terms, "--json"],
+        [sys.executable, "-m", "awa", *command, "--json"],
         env=os.environ | {"AWA_DATABASE_URL": url},
         stdin=subprocess.DEVNULL,
         capture_output=True,
@@ -131,10 +159,10 @@ def _search(url: str, search: Search, recent: str) -> None:
         timeout=RUN_TIMEOUT_S,
     )
     if done.returncode:
-        raise BenchError(f"{search.what}: {' '.join((done.stderr or done.stdout).split())}")
+        raise BenchError(f"{name}: {' '.join((done.stderr or done.stdout).split())}")
     result = json.loads(done.stdout)
-    if not result["total_matched" if search.operation else "items"]:
-        raise BenchError(f"{search.what}: {terms} has found no job")
+    if not result["total_matched" if "--preview" in command else "items"]:
+        raise BenchError(f"{name} has found no job")
 
 
 def _change_s(testbed: Testbed, url: str, priorities: Iterator[int]) -> float:
