@@ -364,5 +364,6 @@ async def test_long_workflow_frees_each_failed_step_as_it_goes(client: awa.Async
                 await awa.step.options(max_attempts=1)(fail_or_count, "fail")
         return await awa.step(fail_or_count, "count")
 
+    watch_threads(asyncio.get_running_loop())  # asyncio's threads keep an error a moment longer
     await client.start([("default", 1)], roles=["worker"])
     assert await client.result(await flow.enqueue()) <= 1
