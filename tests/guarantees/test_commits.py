@@ -82,7 +82,7 @@ async def test_claim_that_is_lost_before_its_confirmation_is_refused(world, is_c
         await claiming._confirm(world.conn, world.runtime_id, lost)
 
 
-async def test_jobs_of_an_unconfirmed_claim_run_in_their_first_attempt(client, monkeypatch):
+async def test_jobs_of_an_unconfirmed_claim_run_in_their_first_attempt(client, world, monkeypatch):
     fetch, refused = run.frequent_tuples, []
 
     async def time_out_once(conn, name, params):
@@ -92,6 +92,8 @@ async def test_jobs_of_an_unconfirmed_claim_run_in_their_first_attempt(client, m
         return await fetch(conn, name, params)
 
     monkeypatch.setattr(run, "frequent_tuples", time_out_once)
+    await world.enqueue()
+    await world.claim()  # another worker makes the queue contended
     client.task(dict, kind="k")(lambda job: job.attempt)
     jobs = await client.insert_many([{}] * 3, kind="k", max_attempts=1)
     await client.start([("default", 1)], roles=["worker"])

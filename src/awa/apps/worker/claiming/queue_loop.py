@@ -21,6 +21,7 @@ from awa.apps.worker.attempts.cancellation import Deadlines, drop
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing
+from awa.apps.worker.claiming.contention import Contention
 from awa.apps.worker.claiming.handover import Handover
 from awa.apps.worker.claiming.slots import SharedSlots, Slots
 from awa.apps.worker.claiming.turns import Turns
@@ -88,7 +89,7 @@ class QueueLoop:
         self.claimed_jobs = 0
         self._warned_about_s = math.inf
         self._waits_for_rule = False
-        self._is_contended = False
+        self._contention = Contention()
         single_attempt_queues = {
             task.queue or QUEUE_DEFAULT
             for task in worker.tasks
@@ -138,8 +139,6 @@ class QueueLoop:
                 continue
             backlog = len(claimed.jobs) >= limit
             self.slots.wants = backlog
-            # If this claim has left jobs behind, other workers may want the lane too.
-            self._is_contended = backlog or claimed.locked or claimed.held is not None
             await self.wake.claimed(claimed, self._worker.ledger.runtime_id, backlog=backlog)
             await self._pause(claimed, backlog=backlog)
         self.wake.close()
@@ -263,7 +262,7 @@ class QueueLoop:
                     ledger.runtime_id,
                     self.options.deadline_seconds,
                     used_numbers=ledger.claim_numbers,
-                    is_contended=self._is_contended,
+                    is_contended=self._contention.is_contended,
                 )
         except AwaError as problem:
             self._record_failed_claim(problem, ledger, claim_number, sent=sent)
@@ -273,6 +272,7 @@ class QueueLoop:
             raise
         self._retry.succeeded()
         now_s = monotonic()
+        self._contention.note(claimed, limit, ledger.claim_numbers, now_s)
         self.slots.claim_took(now_s - began_s)
         # Don't claim in advance while jobs are on their last attempt: a crash would fail them
         # before they have started.
