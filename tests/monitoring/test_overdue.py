@@ -1,5 +1,6 @@
 """Overdue deletion shows in the log, the diagnosis, the console and the metrics."""
 
+import asyncio
 import logging
 
 import pytest
@@ -104,3 +105,24 @@ async def test_large_slot_is_reported_only_if_it_stays_open(
     await world.conn.execute("UPDATE awa.ring SET opened_at = now() - %s::interval", [open_for])
     codes = {finding.code for finding in await diagnosis.examine(world.conn)}
     assert ("ring_blocked" in codes) == is_blocked
+
+
+@pytest.mark.lanes
+@pytest.mark.new_sessions
+async def test_restricted_role_does_not_blame_a_session_with_short_transactions(world, connect):
+    async def is_paused() -> bool:
+        return await world.fetch("SELECT pg_blocking_pids(%s)", viewer.info.backend_pid) != ([],)
+
+    report, worker, viewer = [await connect() for _ in range(3)]
+    point = "overdue.between_readings"
+    await viewer.execute(f"SET awa.pause_points = '{point}'; SET ROLE pg_read_all_data")
+    for session in (report, worker):
+        await session.execute("BEGIN; SELECT FROM awa.ready_entries")
+    async with world.conn.transaction():
+        await world.fetch(
+            "SELECT pg_advisory_xact_lock(awa.pause_point_lock(), hashtext(%s))", point
+        )
+        reading = asyncio.create_task(viewer.execute("SELECT awa.locking_sessions()"))
+        await eventually(is_paused)
+        await worker.execute("COMMIT; BEGIN; SELECT FROM awa.ready_entries")
+    assert await (await reading).fetchall() == [(report.info.backend_pid,)]

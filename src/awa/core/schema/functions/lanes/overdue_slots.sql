@@ -61,9 +61,31 @@ END $$;
 
 -- Returns the sessions that have held a lock on a closed slot for longer than a prune waits, the
 -- oldest first. Any such slot can stop a round of pruning.
--- bound: the server's locks
--- The start of another role's transaction may be hidden. Such sessions come last.
+-- bound: the server's locks, read twice; 50 ms
+-- The start of another role's transaction may be hidden. Such a transaction counts only if it still
+-- has its lock a moment later, which rules out the claims of workers, and it comes last.
 CREATE OR REPLACE FUNCTION awa.locking_sessions() RETURNS SETOF int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    prune_waits constant interval := '50 ms';
+    hidden text[];
+BEGIN
+    IF NOT has_table_privilege('pg_locks', 'SELECT') THEN RETURN; END IF;
+    hidden := ARRAY(SELECT t.id FROM awa.transactions_in_closed_slots() t WHERE t.is_hidden);
+    IF hidden <> '{}' THEN
+        PERFORM awa.pause_point('overdue.between_readings');
+        PERFORM pg_sleep_for(prune_waits);
+    END IF;
+    RETURN QUERY
+    SELECT t.pid FROM awa.transactions_in_closed_slots() t
+     WHERE t.id = ANY (hidden) OR t.began_at < clock_timestamp() - prune_waits
+     ORDER BY t.began_at;
+END $$;
+
+-- Returns the other transactions that have a lock on a closed slot, with their virtual IDs.
+-- bound: the server's locks
+CREATE OR REPLACE FUNCTION awa.transactions_in_closed_slots()
+RETURNS TABLE (id text, pid int, began_at timestamptz, is_hidden boolean)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     closed_tables constant oid[] := ARRAY(
@@ -72,13 +94,10 @@ DECLARE
                unnest('{lane_claims,ready_entries,ready_tombstones,attempt_closures}'::text[])
                parent);
 BEGIN
-    IF NOT has_table_privilege('pg_locks', 'SELECT') THEN RETURN; END IF;
     RETURN QUERY
-    SELECT l.pid
+    SELECT DISTINCT l.virtualtransaction, l.pid, a.xact_start, a.state IS NULL
       FROM pg_locks l JOIN pg_database d ON d.oid = l.database
       LEFT JOIN pg_stat_activity a ON a.pid = l.pid
      WHERE d.datname = current_database() AND l.relation = ANY (closed_tables) AND l.granted
-       AND l.pid IS DISTINCT FROM pg_backend_pid()
-       AND (a.state IS NULL OR a.xact_start < clock_timestamp() - interval '50 ms')
-     GROUP BY l.pid, a.xact_start ORDER BY a.xact_start;
+       AND l.pid IS DISTINCT FROM pg_backend_pid();
 END $$;
