@@ -1,10 +1,10 @@
 """The slots of a queue: how many attempts this worker may hold, and how many it holds.
 
 A few jobs are claimed in advance, so that handlers don't wait during a claim: as many as currently
-end during one claim. With long jobs that is none, so no job waits here while another worker could
-run it. A backlog of very short jobs is claimed further ahead, because small claims would cost more
-than their jobs. None is claimed in advance with a single slot (to keep the order), with a limit
-that counts claimed jobs, or if queues share slots.
+end during a few claims. With long jobs that is none, so no job waits here while another worker
+could run it. A backlog of very short jobs is claimed further ahead, because small claims would cost
+more than their jobs. None is claimed in advance with a single slot (to keep the order), with a
+limit that counts claimed jobs, or if queues share slots.
 """
 
 from __future__ import annotations
@@ -88,6 +88,9 @@ LINGER_S: Final = 0.002
 FULL_CHECK_INTERVAL_S: Final = 0.5
 # With a backlog, jobs that are shorter than this are claimed in advance for this long.
 CLAIM_AHEAD_S: Final = 0.02
+# With a backlog, jobs are claimed in advance for the duration of this many claims. The next claim
+# begins when half of them are left, and these have to outlast its commit.
+BACKLOG_AHEAD_CLAIMS: Final = 3
 _MEMORY: Final = 0.7  # weight of the past in the averages
 _MEMORY_S: Final = 0.05  # a longer time counts as several measurements of the rate
 _NO_WAITER: Final = 1 << 62
@@ -230,7 +233,8 @@ class Slots:
         self._ended, self._ended_at_s = 0, now_s
         due = int(self._rate_hz * self.round_trip_s * 1.5)
         if self._has_backlog:
-            due = max(due, int(self._rate_hz * self.ahead_s / self.limit) * self.limit)
+            short_jobs = int(self._rate_hz * self.ahead_s / self.limit) * self.limit
+            due = max(int(self._rate_hz * self.round_trip_s * BACKLOG_AHEAD_CLAIMS), short_jobs)
         self.ahead = min(due, self.claim_max) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:
