@@ -24,7 +24,7 @@ INTERRUPTIONS = ("RuntimeLost", "Stranded", "WorkerLostError")
 
 @dataclass
 class Evidence:
-    """What is known after a fault. `entries` may lack those that the fault has made void."""
+    """The log and the jobs after a fault. `entries` may lack the void entries."""
 
     entries: list[log.Entry]
     started_keys: set[str]

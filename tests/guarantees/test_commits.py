@@ -71,6 +71,21 @@ async def test_contended_claims_wait_for_the_standby_side_by_side(servers, world
     assert [claimed.jobs[0].job_id for claimed in await asyncio.gather(*claims)] == ids
 
 
+async def test_job_that_a_rule_cancels_in_a_contended_claim_waits_for_the_standby(
+    servers, client, connect
+):
+    await client.create_rule("cancel", {}, {"kind": "k"})
+    job = await client.insert({}, kind="k")
+    worker = await World.on(await connect())
+    servers.cut_off_standby()
+    call = claim(worker.conn, "default", 1, worker.runtime_id, is_contended=True)
+    claimed = await until_it_waits(servers, call)
+    assert (await client.get_job(job.id)).state == "available"
+    servers.resume()
+    await claimed
+    assert (await client.get_job(job.id)).state == "cancelled"
+
+
 @pytest.mark.parametrize("is_claimed_again", [False, True])
 async def test_claim_that_is_lost_before_its_confirmation_is_refused(world, is_claimed_again):
     await world.enqueue()
@@ -179,7 +194,7 @@ async def test_chunk_stays_invisible_if_its_leader_gives_up(servers, database_ur
 def test_only_reviewed_statements_skip_the_wait_or_commit_in_a_procedure():
     """Add a place only if nobody can observe its loss, and give the reason in a comment there."""
     special = re.compile(
-        r"set_config\('synchronous_commit'|SET (LOCAL )?synchronous_commit"
+        r"set_config\('synchronous_commit'|SET (LOCAL )?synchronous_commit(?! TO DEFAULT)"
         r"|^ +COMMIT;(?!\s+unused := awa\.check_inner_commit)",
         re.M | re.I,
     )

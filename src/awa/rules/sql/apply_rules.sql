@@ -52,6 +52,11 @@ BEGIN
         diverted := diverted + (SELECT coalesce(range_agg(int8range(s, s + 1)), '{}')
                           FROM unnest(k.seqs) s WHERE s IS NOT NULL);
         IF k.changes_jobs THEN
+            -- A claim that is confirmed later must wait after all. Others see this change at the
+            -- commit, and the rule may expire before it could repeat a change that a crash has lost.
+            IF current_setting('synchronous_commit') = 'off' THEN
+                SET LOCAL synchronous_commit TO DEFAULT;
+            END IF;
             PERFORM awa.change_by_rule(k.rule_id, k.ids, lanes, k.seqs, k.slots);
         ELSE
             PERFORM awa.hold_jobs(k.rule_id, k.ids, lanes, k.seqs, k.slots,
