@@ -60,7 +60,7 @@ async def test_long_jobs_are_not_claimed_ahead(clock: Clock) -> None:
     assert slots.ahead == 0
 
 
-@pytest.mark.parametrize(("jobs_per_s", "ahead"), [(5_200, 100), (400, 0)])
+@pytest.mark.parametrize(("jobs_per_s", "ahead"), [(5_200, 100), (400, 1), (300, 0)])
 async def test_backlog_is_claimed_further_ahead_only_if_jobs_are_very_short(
     clock, jobs_per_s, ahead
 ):
