@@ -75,3 +75,12 @@ DELETE FROM awa.callbacks c
 -- params: callback_id
 UPDATE awa.callbacks c SET applied_at = clock_timestamp()
  WHERE c.callback_id = %(callback_id)s AND c.resolution IS NOT NULL AND c.applied_at IS NULL
+
+
+-- name: register
+-- Registers a callback under a chosen ID, which makes the call safe to repeat.
+-- params: id (null: a random ID), and the parameters of awa.register_callback
+-- The condition makes the call depend on the setting, which is therefore changed first.
+SELECT c.* FROM set_config('awa.callback_id', coalesce(%(id)s::uuid::text, ''), true) s(id),
+       awa.register_callback(CASE WHEN s.id IS NOT NULL THEN %(runtime)s::uuid END, %(lane)s::int,
+                             %(claim_no)s::bigint, %(seq)s::bigint, %(timeout_s)s::float8) c

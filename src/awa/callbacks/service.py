@@ -160,7 +160,7 @@ async def register(
     lane_id, claim_no, lane_seq = attempt
     params = {"runtime": runtime_id, "lane": lane_id, "claim_no": claim_no, "seq": lane_seq}
     callback = {"timeout_s": timeout_s, "id": callback_id}
-    row = await run.row(conn, "awa.register_callback", {**params, **callback})
+    row = await run.row(conn, "callbacks/register", {**params, **callback})
     _registered.add(int(row is not None))
     return None if row is None else Registered(**row)
 

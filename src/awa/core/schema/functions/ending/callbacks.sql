@@ -2,17 +2,16 @@
 -- attempt.
 -- index: lane_claims (lane_id, claim_no), attempt_closures (lane_id, claim_no), ready_entries
 --        (lane_id, lane_seq)
--- params: runtime, attempt (lane, claim_no, lane_seq), seconds until the timeout; an ID for the
---         callback, which makes the call safe to repeat (null: a random ID)
+-- params: runtime, attempt (lane, claim_no, lane_seq), seconds until the timeout
+-- Awa's workers choose the ID in the setting awa.callback_id, so that they can repeat the call.
 -- No lock is needed: if the attempt ends at this moment, every response is rejected as 'over'.
-DROP FUNCTION IF EXISTS awa.register_callback(uuid, int, bigint, bigint, float8);
 CREATE OR REPLACE FUNCTION awa.register_callback(
-    p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint, p_timeout_s float8,
-    p_id uuid DEFAULT NULL)
+    p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint, p_timeout_s float8)
 RETURNS TABLE (callback_id uuid, registered_at timestamptz, expires_at timestamptz)
 LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
+    chosen_id constant uuid := nullif(current_setting('awa.callback_id', true), '')::uuid;
     now_ constant timestamptz := clock_timestamp();
 BEGIN
     PERFORM awa.require_read_committed();
@@ -28,7 +27,7 @@ BEGIN
             timeout_s, expires_at, callback_id)
     SELECT r.job_id, r.lane_seq, o.claim_no, o.lane_id, r.attempt + 1, l.queue, r.kind,
            o.claimed_at, now_, p_timeout_s,
-           now_ + make_interval(secs => p_timeout_s), coalesce(p_id, gen_random_uuid())
+           now_ + make_interval(secs => p_timeout_s), coalesce(chosen_id, gen_random_uuid())
       FROM awa.own_positions(p_runtime, ARRAY[p_lane], ARRAY[p_claim_no], ARRAY[p_seq]) o
       -- The range condition and ORDER BY force an index scan, as in awa.finish_with_outcomes.
      CROSS JOIN LATERAL (SELECT e.* FROM awa.ready_entries e
