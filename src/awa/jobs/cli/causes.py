@@ -74,7 +74,10 @@ def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
             narrowed = f"{search} {word('error', variant['contains'])}"
             for words in _retries(cause, narrowed):
                 out.literally(f"    {command('bulk', *words)}", style="dim")
-    if not cause["variants"]:
+    has_rest = any(variant["contains"] is None for variant in cause["variants"])
+    if has_rest:
+        out.say("  To retry all jobs with this cause, whatever their message:")
+    if has_rest or not cause["variants"]:
         for words in _retries(cause, search):
             out.literally(f"  {command('bulk', *words)}", style="dim")
     out.say("")

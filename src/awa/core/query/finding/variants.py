@@ -1,7 +1,6 @@
 """The variants of a cause: errors with one fingerprint that may need different treatment.
 
-A fingerprint ignores all numbers and quoted values, so `HTTP 503` and `HTTP 404` share one. A
-word with few distinct values among many jobs is a code or a name. A word with many is an id.
+A fingerprint ignores all numbers and quoted values, so `HTTP 503` and `HTTP 404` share one.
 """
 
 import re
@@ -11,11 +10,13 @@ from typing import Any, Final
 
 from typing_extensions import TypedDict
 
+from awa.core.query.finding.wordings import ID, Wording, wordings
 from awa.core.units.formatting import Count, counted
 
 VARIANTS_MAX_COUNT: Final = 8
-ID: Final = "…"
-_WORD: Final = re.compile(r"""((?<!\w)'[^']*'|"[^"]*"|\w+://\S+|\w+(?:[.:@+/-]\w+)*)""")
+UNLISTED: Final = "other variants, too many to list"
+PHRASE_MIN_WORDS: Final = 3
+_PHRASE_END: Final = re.compile(rf"""{ID}|"|\B'|'\B""")  # but no apostrophe in a word
 
 
 class Variant(TypedDict):
@@ -27,31 +28,31 @@ class Variant(TypedDict):
 
 
 def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list[Variant]:
-    """Group messages, each with its weight, the largest group first. Empty if all are alike."""
-    split = [(_WORD.split(message or ""), jobs) for message, jobs in messages]
-    values: dict[int, set[str]] = defaultdict(set)
-    for parts, _ in split:
-        for index, part in enumerate(parts):
-            values[index].add(part)
-    all_jobs = sum(jobs for _, jobs in split)
-    # With a value of its own for each job, a word is an id. Two jobs are too few to tell.
-    most = min(VARIANTS_MAX_COUNT, max(2, all_jobs - 1))
+    """Group messages, each with its weight, the largest group first. Empty if all are alike.
+
+    If there are too many groups, the last variant counts the jobs of all that aren't listed.
+    """
+    sample = [(message or "", jobs) for message, jobs in messages]
+    form_of = _forms(wordings(Counter(message for message, _ in sample)))
     jobs_of: dict[str, float] = defaultdict(float)
-    for parts, jobs in split:
-        without_ids = (
-            ID if len(values[index]) > most else part for index, part in enumerate(parts)
-        )
-        jobs_of["".join(without_ids)] += jobs
+    for message, jobs in sample:
+        jobs_of[form_of[message]] += jobs
     if len(jobs_of) < 2:
         return []
-    return [
-        {
-            "error": error,
-            "contains": _own_part(error, jobs_of),
-            "jobs": Count(round(total.jobs * jobs / all_jobs), total.bound),
-        }
-        for error, jobs in Counter(jobs_of).most_common(VARIANTS_MAX_COUNT)
+
+    def count(forms: Iterable[str]) -> Count:
+        share = sum(jobs_of[form] for form in forms) / sum(jobs_of.values())
+        return Count(round(total.jobs * share), total.bound)
+
+    forms = sorted(jobs_of, key=lambda form: -jobs_of[form])
+    room = len(forms) if len(forms) <= VARIANTS_MAX_COUNT else VARIANTS_MAX_COUNT - 1
+    listed: list[Variant] = [
+        {"error": form, "contains": _own_part(form, form_of), "jobs": count([form])}
+        for form in forms[:room]
     ]
+    if forms[room:]:
+        listed.append({"error": UNLISTED, "contains": None, "jobs": count(forms[room:])})
+    return listed
 
 
 def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -106,7 +107,36 @@ def warning(errors: Sequence[Mapping[str, Any]], *, is_one_cause: bool) -> list[
     return [f"{start} different error messages: {in_words(errors)}. {advice}"]
 
 
-def _own_part(error: str, errors: Iterable[str]) -> str | None:
-    others = [other for other in errors if other != error]
-    unique_parts = [part for part in error.split(ID) if not any(part in other for other in others)]
-    return max(unique_parts, key=len, default=None)
+def _forms(groups: list[Wording]) -> dict[str, str]:
+    """Return each message without its ids.
+
+    While there are too many forms, the codes with the most values count as ids too, so that the
+    numbers of one wording can't crowd out another. The last difference is always kept.
+    """
+    form_of = dict(pair for wording in groups for pair in wording.forms())
+    sizes = {size for wording in groups for size in wording.codes.values()}
+    for most in sorted(sizes, reverse=True):
+        if len(set(form_of.values())) <= VARIANTS_MAX_COUNT:
+            break
+        fewer = form_of.copy()
+        for wording in groups:
+            if most in wording.codes.values():
+                wording.codes = {at: size for at, size in wording.codes.items() if size < most}
+                fewer.update(wording.forms())
+        if len(set(fewer.values())) > 1:
+            form_of = fewer
+    return form_of
+
+
+def _own_part(form: str, form_of: Mapping[str, str]) -> str | None:
+    """Return a text that only the messages of this form have.
+
+    A phrase without quotation marks is preferred, because it stays readable in a shell command.
+    """
+    others = "\0".join(message for message, other in form_of.items() if other != form)
+    pieces = _PHRASE_END.split(form)
+    phrases = [piece for piece in pieces if len(re.findall(r"\w+", piece)) >= PHRASE_MIN_WORDS]
+    for parts in (phrases, form.split(ID)):
+        if unique := [part for part in parts if part.strip() and part not in others]:
+            return max(unique, key=len)
+    return None
