@@ -12,6 +12,8 @@ from docs.tools.markup import code_list, wrapped
 from docs.tools.signatures import signature_of
 
 import awa
+from awa.batch.client.bulk.methods import Bulk
+from awa.batch.rows import BulkPreview
 
 MODULES = {
     "testing": ("awa.testing",),
@@ -20,7 +22,16 @@ MODULES = {
         *("awa.contrib.starlette", "awa.contrib.opentelemetry", "awa.contrib.sentry"),
     ),
 }
-CLIENT_NAMES = {"AsyncClient", "Client", "Fleet", "Node", "Settings", "Transaction", "bridge"}
+CLIENT_NAMES = {
+    "AsyncClient",
+    "Client",
+    "Fleet",
+    "Node",
+    "Settings",
+    "Transaction",
+    "bridge",
+    "__version__",
+}
 # The client's methods from these packages have a page of their own.
 OPERATING = {
     "queues": "Queues",
@@ -39,6 +50,7 @@ NOT_CONSTRUCTED = (awa.FunctionTask, awa.OnCancel, awa.Transaction)
 OTHER_NAMES = {
     "awa.CallNext": "The type of the second argument of a middleware.",
     "awa.FollowUp": "Another name for `Draft`.",
+    "awa.__version__": "The installed version of Awa, as text.",
     "awa.bridge": "The module [`awa.bridge`](integrations.md#awabridge).",
     "awa.metrics_registry": "The Prometheus registry with [Awa's metrics](../events.md).",
     "awa.shared_task": "Declares a task in a package that has no client. It takes the same "
@@ -67,6 +79,7 @@ def public_objects() -> dict[str, Any]:
         if not isinstance(method, cached_property)  # a routine in newer versions of Python
     }
     methods |= {"awa.step": awa.step.__call__, "awa.step.options": awa.step.options}
+    methods |= {f"awa.AsyncClient.bulk.{name}": getattr(Bulk, name) for name in _members(Bulk)}
     return {
         path: thing
         for path, thing in (objects | methods).items()
@@ -128,6 +141,15 @@ def operating(full: bool) -> str:
     return "\n\n".join(parts)
 
 
+def bulk(_full: bool) -> str:
+    """Return the methods of `client.bulk`. The site's directives would show every overload."""
+    shared = ["submit", "wait", "undo"]
+    of_kinds = [name for name in _members(Bulk) if name not in shared]
+    parts = ["## For all kinds", *_member_entries(Bulk, shared, "###")]
+    parts += ["## The kinds", *_member_entries(Bulk, of_kinds, "###")]
+    return "\n\n".join(parts)
+
+
 def result_types(full: bool) -> str:
     """Return the types that the client's methods return, except those that `awa` exports."""
     kinds = {
@@ -137,6 +159,7 @@ def result_types(full: bool) -> str:
         for kind in _classes_in(get_type_hints(method)["return"])
         if kind.__module__.startswith("awa.") and kind.__name__ not in awa.__all__
     }
+    kinds[BulkPreview.__name__] = BulkPreview
     parts = []
     for name, kind in sorted(kinds.items()):
         if full:
@@ -249,6 +272,7 @@ PARTS: dict[str, Callable[[bool], str]] = {
         for page in ("client", "tasks", "workflows", "errors")
     },
     **{f"api_{page}": partial(modules, page) for page in MODULES},
+    "api_bulk": bulk,
     "api_django": django,
     "api_operating": operating,
     "api_result_types": result_types,

@@ -12,8 +12,7 @@ Call `help()` on these names to learn more:
 - Write handlers: `Job`, `RetryAfter`, `Snooze`, `Cancel`, `TerminalError`.
 - Run schedules and workflows: `AsyncClient.periodic`, `AsyncClient.workflow`.
 - Find jobs: `AsyncClient.list_jobs`, `JobFilter`.
-- Change many jobs: `AsyncClient.preview_batch_operation`, `AsyncClient.submit_batch_operation`,
-  `AsyncClient.undo_batch_operation`.
+- Change many jobs: `client.bulk`, whose methods preview, submit and undo operations.
 - Test your tasks: `testing`.
 - Handle errors: `AwaError`.
 
@@ -76,6 +75,7 @@ if TYPE_CHECKING:
     from awa.core.options import JobOptions, UniqueOpts
     from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
     from awa.core.query.filter import JobFilter
+    from awa.core.settings import VERSION as __version__  # noqa: N811
     from awa.core.settings import Settings
     from awa.core.states import JobState
     from awa.core.tasks.batching import batched
@@ -131,7 +131,7 @@ else:
                 "WaitForCallback",
             ],
             "awa.core.query.filter": ["JobFilter"],
-            "awa.core.settings": ["Settings"],
+            "awa.core.settings": ["Settings", "VERSION as __version__"],
             "awa.core.states": ["JobState"],
             "awa.core.tasks.batching": ["batched"],
             "awa.core.tasks.debounce": ["Debounce"],
@@ -211,6 +211,7 @@ __all__ = [
     "WaitForCallback",
     "WorkflowChanged",
     "WorkflowError",
+    "__version__",
     "batched",
     "before_enqueue",
     "bridge",

@@ -19,7 +19,7 @@ def test_strict_type_checker_finds_exactly_the_invalid_calls(
 ) -> None:
     shutil.copytree(ROOT / "examples/fastapi/shop", tmp_path / "shop")
     shutil.copy(ROOT / "examples/fastapi/test_shop.py", tmp_path)
-    for sample in ("typed_calls.py", "typed_workflows.py"):
+    for sample in ("typed_calls.py", "typed_runbook.py", "typed_workflows.py"):
         shutil.copy(Path(__file__).with_name(sample), tmp_path)
     strict = {"typeCheckingMode": "strict", "reportUnnecessaryTypeIgnoreComment": True}
     (tmp_path / "pyrightconfig.json").write_text(json.dumps(strict))

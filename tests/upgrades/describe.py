@@ -51,17 +51,22 @@ def python():
         for name in getattr(module, "__all__", own):
             if not name.startswith("_"):
                 yield from python_name(f"{module.__name__}.{name}", getattr(module, name))
+    yield from python_name(
+        "awa.AsyncClient.bulk", type(awa.AsyncClient("dbname=unused").bulk), is_constructed=False
+    )
+    if hasattr(awa, "__version__"):
+        yield "awa.__version__"
     yield f"awa.events.instruments.registry is {type(awa.events.instruments.registry).__name__}"
 
 
-def python_name(path, thing):
+def python_name(path, thing, *, is_constructed=True):
     yield path
     if not is_ours(thing) or not callable(thing):
         return
     if not inspect.isclass(thing):
         yield from calls(path, thing)
         return
-    if inspect.isfunction(thing.__init__) and not issubclass(thing, enum.Enum):
+    if is_constructed and inspect.isfunction(thing.__init__) and not issubclass(thing, enum.Enum):
         yield from calls(path, thing.__init__)
     for base in filter(is_ours, thing.__mro__):
         if base is not thing and base.__name__ in awa.__all__:

@@ -124,7 +124,25 @@ def _transition_hint(before: OperationState, after: OperationState) -> str:
     return "from here it can become " + " or ".join(sorted(possible))
 
 
-class OperationOptions(TypedDict, total=False):
+class _CommonOptions(TypedDict, total=False):
+    """The options whose names aren't also fields of a spec."""
+
+    idempotency_key: str | None
+    max_rows_per_second: int | None
+    not_before: datetime | None
+    max_jobs: int | None
+    hold_jobs: bool | None
+    trial: Mapping[str, float] | None
+    plan_token: str | None
+
+
+class OptionsWithoutReason(_CommonOptions, total=False):
+    """The `SubmitOptions` of a method whose `reason` belongs to the spec."""
+
+    priority: int
+
+
+class OperationOptions(_CommonOptions, total=False):
     """The options of every bulk operation. None means the same as omitting an option.
 
     `AsyncClient.submit_batch_operation` explains them in full.
@@ -141,13 +159,6 @@ class OperationOptions(TypedDict, total=False):
     """
 
     reason: str | None
-    idempotency_key: str | None
-    max_rows_per_second: int | None
-    not_before: datetime | None
-    max_jobs: int | None
-    hold_jobs: bool | None
-    trial: Mapping[str, float] | None
-    plan_token: str | None
 
 
 class SubmitOptions(OperationOptions, total=False):

@@ -453,3 +453,13 @@ class Preview(PreviewSummary):
     continues: NotRequired[UUID]
     databases: NotRequired[_Object]
     unreachable: NotRequired[dict[str, str]]
+
+
+class BulkPreview(Preview):
+    """A `Preview` from a method of `client.bulk`, which you can pass to `client.bulk.submit`.
+
+    Attributes:
+        summary: The preview as plain text, as the command `awa bulk` prints it.
+    """
+
+    summary: str

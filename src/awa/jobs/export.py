@@ -10,7 +10,6 @@ from bisect import bisect_right
 from collections.abc import AsyncIterator, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 from math import ceil
 from os import PathLike, fspath
 from time import monotonic
@@ -38,9 +37,9 @@ from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
 from awa.core.query.hiding.shown import KEYS, shown
 from awa.core.query.prefilter import compile_prefilter
-from awa.core.query.searching import search
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.support.pace import Pace
+from awa.toolkit import selection
 
 COLUMNS: Final = (
     *("id", "kind", "queue", "state", "priority", "attempt", "max_attempts", "args", "tags"),
@@ -68,11 +67,8 @@ async def export_to(
     databases: Databases, file: str | PathLike[str] | IO[bytes], filter: Any, format: str
 ) -> int:
     """Write the jobs of a filter or a search to a path or a binary file. Return their number."""
-    if isinstance(filter, str):
-        parsed = search.parse(filter, now=datetime.now(UTC))
-        remarks.log(parsed.warnings(zone=None))
-        filter = parsed.filter
-    export = await Export.begin(databases, JobFilter.parse(filter), format_named(format))
+    job_filter = await selection.for_reading(databases, filter)
+    export = await Export.begin(databases, job_filter, format_named(format))
     remarks.log(export.warnings)
     with (
         written(fspath(file), "file")
@@ -81,7 +77,16 @@ async def export_to(
     ):
         async for block in export.blocks():
             await asyncio.to_thread(stream.write, block)
+    if isinstance(filter, str):
+        remarks.log(await about_export(export, job_filter))
     return export.jobs
+
+
+async def about_export(export: "Export", job_filter: JobFilter) -> list[str]:
+    """Return remarks about the search of a finished export."""
+    if export.jobs and not (job_filter.reads_args or job_filter.tags_none or job_filter.exclude):
+        return remarks.about_spelling(job_filter)
+    return await remarks.about(export.databases, export.job_filter)
 
 
 def format_named(name: str) -> Format:

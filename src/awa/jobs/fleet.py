@@ -25,7 +25,7 @@ from awa.core.query.searching import search
 from awa.core.states import JobState
 from awa.core.units.formatting import Count, totals_by_key
 from awa.jobs import change, read, suggest, table
-from awa.toolkit import merge
+from awa.toolkit import merge, selection
 from awa.toolkit.fleet import Target, each, takes_target
 
 # The cursor of each database that has more jobs.
@@ -124,8 +124,19 @@ async def jobs_for_program(
     before_id: int | None,
 ) -> list[Job[Any]]:
     """Return the jobs that match a filter or a search and more `fields`, with their results."""
-    job_filter = await operations.resolved(target, await _with_fields(target, filter, fields))
-    return await _jobs_with_results(target, job_filter, limit=limit, before_id=before_id)
+    job_filter = _with_fields(await selection.for_reading(target, filter), fields)
+    job_filter = await operations.resolved(target, job_filter)
+    jobs = await _jobs_with_results(target, job_filter, limit=limit, before_id=before_id)
+    if isinstance(filter, str) and before_id is None:
+        remarks.log(await _about_listing(target, job_filter, jobs))
+    return jobs
+
+
+async def _about_listing(target: Target, job_filter: JobFilter, jobs: list[Job[Any]]) -> list[str]:
+    """Return remarks about a search. Names are looked up only if the jobs don't confirm them."""
+    if jobs and not (job_filter.tags_none or job_filter.exclude):
+        return remarks.about_spelling(job_filter)
+    return await remarks.about(target, job_filter, without=getattr(jobs, "unreachable", ()))
 
 
 @takes_target(merge.jobs)
@@ -147,15 +158,9 @@ def _found(jobs: list[Job[Any]], limit: int) -> KnownJobs:
     return KnownJobs([job.id for job in jobs], is_all=len(jobs) < limit)
 
 
-async def _with_fields(
-    target: Target, selection: JobFilter | Mapping[str, Any] | str | None, fields: dict[str, Any]
-) -> JobFilter:
-    """Return a filter or a search with more fields. Raises ValidationError."""
-    if isinstance(selection, str):
-        parsed = search.parse(selection, now=await clock(target))
-        remarks.log(parsed.warnings(zone=None))
-        selection = parsed.filter
-    filter_fields = JobFilter.parse(selection).given()
+def _with_fields(job_filter: JobFilter, fields: dict[str, Any]) -> JobFilter:
+    """Return a filter with more fields. Raises ValidationError."""
+    filter_fields = job_filter.given()
     if twice := filter_fields.keys() & fields.keys():
         raise invalid_field(min(twice), "is in the filter and in an argument; keep one of them")
     return JobFilter.parse(filter_fields | fields)
@@ -188,9 +193,7 @@ async def jobs_for_reader(
         misses = []
         if before_id is None:
             misses = await near_matches.check_page(conn, chosen, job_filter, _found(jobs, limit))
-        warnings = remarks.about_spelling(job_filter)
-        if not jobs or job_filter.tags_none or job_filter.exclude:
-            warnings = await remarks.about(conn, job_filter)
+        warnings = await _about_listing(conn, job_filter, jobs)
         is_empty = not (jobs or before_id)
         return Listing(
             jobs,

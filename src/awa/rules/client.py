@@ -21,7 +21,9 @@ if TYPE_CHECKING:
     from awa.rules.defining.declarations import Declaration
     from awa.rules.reading.read import StoredRule
     from awa.rules.service import RuleJob, RulePreview
+    from awa.toolkit import selection
 else:
+    selection = lazy.module("awa.toolkit.selection")
     remarks = lazy.module("awa.core.query.advising.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
     service = lazy.module("awa.rules.service")
@@ -45,7 +47,7 @@ class RuleMethods(ClientBase):
         name: str,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         allow_all: bool = False,
     ) -> None:
@@ -58,19 +60,21 @@ class RuleMethods(ClientBase):
             name: A name that identifies the rule across deploys.
             action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
 
         Raises:
             ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+                Also if the search has a relative time, such as `age:>1h`.
             Conflict: If this client already declares a rule with this name.
 
         Example:
             >>> client.declare_rule("payments", "breaker", {}, {"kind": "charge"})
         """
+        job_filter = selection.for_declaration(filter)
         declaration = Declaration.parse(
-            name, action, spec, filter, allow_all=allow_all, settings=self.settings
+            name, action, spec, job_filter, allow_all=allow_all, settings=self.settings
         )
         if name in self.declared_rules:
             raise Conflict(
@@ -83,15 +87,15 @@ class RuleMethods(ClientBase):
         self,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
     ) -> RulePreview:
         """Show which waiting jobs a rule would apply to now, without creating it.
 
         Args:
             action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
@@ -102,13 +106,17 @@ class RuleMethods(ClientBase):
             ValidationError: If an argument is invalid.
             AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
-        return await service.preview(self._databases, action, spec, filter, settings=self.settings)
+        jobs = await selection.for_change(self._databases, filter)
+        preview = await service.preview(
+            self._databases, action, spec, jobs.filter, settings=self.settings
+        )
+        return jobs.add_warnings(preview)
 
     async def create_rule(
         self,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         reason: str | None = None,
         expires_at: Expiry = None,
@@ -136,8 +144,9 @@ class RuleMethods(ClientBase):
                 - "move_queue", "set_priority" or "cancel": Change them before they start. The spec
                   has the same fields as the bulk operation, except `running`.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields. Some
-                fields aren't available in rules, such as IDs, states, and fields about ended jobs.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
+                Rules can't select by IDs, states, or fields about ended jobs.
             reason: Why you make this change. The timeline shows this text.
             expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
                 or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
@@ -159,17 +168,18 @@ class RuleMethods(ClientBase):
             >>> (await client.end_rule(rule["id"]))["state"]
             'ended'
         """
+        jobs = await selection.for_change(self._databases, filter)
         rule = await service.create(
             self._databases,
             action,
             spec,
-            filter,
+            jobs.filter,
             reason=reason,
             expires_at=expires_at,
             allow_all=allow_all,
             settings=self.settings,
         )
-        return remarks.logged(rule)
+        return remarks.logged(jobs.add_warnings(rule))
 
     async def get_rule(self, rule_id: UUID | str) -> StoredRule:
         """Return a rule with its job counts and its history.

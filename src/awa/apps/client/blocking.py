@@ -8,19 +8,23 @@ awa.apps.client.generate` to update it after changing a public signature or docs
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager
 from functools import wraps
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from awa.apps.client.client import AsyncClient, call_on_blocking
 from awa.apps.client.workflows import signal_sync
-from awa.batch.rows import Operation
-from awa.batch.shorthands import Shorthands
-from awa.core import context
+from awa.batch.rows import BulkPreview, Operation
+from awa.core import context, lazy
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.toolkit.portal import Portal
+
+if TYPE_CHECKING:
+    from awa.batch.client.bulk import methods as bulk_methods
+else:
+    bulk_methods = lazy.module("awa.batch.client.bulk.methods")
 
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]:
@@ -95,9 +99,13 @@ class Client:
         return self.aio._connector.portal()
 
     @property
-    def bulk(self) -> Shorthands[Operation]:
-        """A method for each operation kind, such as `bulk.cancel(filter)`."""
-        return Shorthands(self.submit_batch_operation)
+    def bulk(self) -> bulk_methods.Bulk[Operation, BulkPreview]:
+        return bulk_methods.Bulk(self.aio, self.aio.wait_batch_operation, run=self._run)
+
+    bulk.__doc__ = AsyncClient.bulk.__doc__
+
+    def _run(self, call: Coroutine[Any, Any, Any]) -> Any:
+        return self._portal.run(call)  # looked up for each call, because a fork gets a new portal
 
     @contextmanager
     def transaction(self) -> Iterator[Transaction]:

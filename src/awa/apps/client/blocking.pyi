@@ -11,10 +11,10 @@ from uuid import UUID
 from awa.apps.client.client import AsyncClient
 from awa.apps.client.tasks import Function, FunctionTask, M, TaskDecorator
 from awa.apps.client.workflows import P, R, WorkflowDecorator
+from awa.batch.client.bulk.methods import Bulk
 from awa.batch.client.submitting import Filter
 from awa.batch.operation import APPROVAL_EXPIRY_S, OperationOptions, Rate, SubmitOptions
-from awa.batch.rows import Hold, Item, Operation, Preview, Unmatched
-from awa.batch.shorthands import Shorthands
+from awa.batch.rows import BulkPreview, Hold, Item, Operation, Preview, Unmatched
 from awa.callbacks.service import Callback, CallbackResult
 from awa.core.checks import APP_DEFAULT, PAGE_DEFAULT_ROWS
 from awa.core.db.catalog import Storage
@@ -542,7 +542,7 @@ class Client:
         """
     def count_jobs(
         self,
-        filter: Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         by: str = "state",
         *,
         limit: int | None = None,
@@ -551,7 +551,8 @@ class Client:
         """Count the matching jobs, grouped by a value.
 
         Args:
-            filter: A mapping with the fields of `awa.JobFilter`. None counts all jobs.
+            filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
+                its fields. None counts all jobs.
             by: The value to group by.
 
                 - "state", "kind", "queue" or "release".
@@ -581,7 +582,7 @@ class Client:
         self,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         reason: str | None = None,
         expires_at: Expiry = None,
@@ -609,8 +610,9 @@ class Client:
                 - "move_queue", "set_priority" or "cancel": Change them before they start. The spec
                   has the same fields as the bulk operation, except `running`.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields. Some
-                fields aren't available in rules, such as IDs, states, and fields about ended jobs.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
+                Rules can't select by IDs, states, or fields about ended jobs.
             reason: Why you make this change. The timeline shows this text.
             expires_at: When the rule ends automatically: a time, a duration from now (a timedelta
                 or a text such as "2h"), or "never". The default is 24 hours from now, but "never"
@@ -662,7 +664,7 @@ class Client:
         name: str,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         allow_all: bool = False,
     ) -> None:
@@ -675,12 +677,13 @@ class Client:
             name: A name that identifies the rule across deploys.
             action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
 
         Raises:
             ValidationError: If an argument is invalid, or the filter is empty without `allow_all`.
+                Also if the search has a relative time, such as `age:>1h`.
             Conflict: If this client already declares a rule with this name.
 
         Example:
@@ -810,7 +813,7 @@ class Client:
         """
     def explain_failures(
         self,
-        filter: Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         since: datetime | timedelta | str | None = None,
     ) -> Explanation:
@@ -820,7 +823,8 @@ class Client:
         or a customer, that are much more frequent among the failures.
 
         Args:
-            filter: A mapping with the fields of `awa.JobFilter`. None examines all jobs.
+            filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
+                its fields. None examines all jobs.
             since: The start of the period: a time, or a duration before now such as "6h". The
                 default is one hour ago.
 
@@ -1418,8 +1422,8 @@ class Client:
             queue: The queue to move the jobs to. It may be new or paused.
             priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
                 priority.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs. `submit_batch_operation` explains each option in
                 full.
@@ -1661,8 +1665,8 @@ class Client:
         Args:
             op_kind: The kind of operation, such as "cancel". `submit_batch_operation` lists them.
             spec: The parameters of that kind, such as `{"queue": "slow"}` for "move_queue".
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -1728,8 +1732,8 @@ class Client:
             queue: The queue to move the jobs to. It may be new or paused.
             priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
                 priority.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -1750,15 +1754,15 @@ class Client:
         self,
         action: str,
         spec: Mapping[str, Any] | None,
-        filter: JobFilter | Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
     ) -> RulePreview:
         """Show which waiting jobs a rule would apply to now, without creating it.
 
         Args:
             action: What the rule does, such as "hold" or "limit". `create_rule` lists the actions.
             spec: The parameters of the action, or None if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview, with the number of jobs in `total_matched`, a `sample`, a `breakdown` and
@@ -1774,8 +1778,8 @@ class Client:
 
         Args:
             priority: The jobs' new priority, from 1 (first) to 4 (last).
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -1793,8 +1797,8 @@ class Client:
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
-                with their current values, so after a move, `queue` means the new queue.
+            filter: Restore only the jobs that match this search or filter. It is compared with
+                their current values, so after a move, `queue` means the new queue.
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
 
@@ -2413,8 +2417,8 @@ class Client:
 
         Args:
             priority: The jobs' new priority, from 1 (first) to 4 (last).
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs. `submit_batch_operation` explains each option in
                 full.
@@ -2609,8 +2613,8 @@ class Client:
                 - For workflows: "signal" (`name`, `payload`).
                 - To delete jobs, which can't be undone: "discard", "purge_dlq" and "erase".
             spec: The parameters of that kind, or `{}` if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs.
 
@@ -2914,8 +2918,8 @@ class Client:
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
-                with their current values, so after a move, `queue` means the new queue.
+            filter: Restore only the jobs that match this search or filter. It is compared with
+                their current values, so after a move, `queue` means the new queue.
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
             **options: How the operation runs. `submit_batch_operation` explains each option in
@@ -3091,8 +3095,12 @@ class Client:
             6
         """
     @property
-    def bulk(self) -> Shorthands[dict[str, Any]]:
-        """A method for each operation kind, such as `bulk.cancel(filter)`."""
+    def bulk(self) -> Bulk[Operation, BulkPreview]:
+        """Change many jobs, with a method for each kind of operation, such as `bulk.cancel`.
+
+        Pass `preview=True` to see the change first. `bulk.submit` submits that preview,
+        `bulk.wait` waits for the operation, and `bulk.undo` reverts it.
+        """
     def transaction(self) -> AbstractContextManager[Transaction]:
         """Open a transaction in which your own SQL and new jobs commit together.
 

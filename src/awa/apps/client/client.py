@@ -14,7 +14,7 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol, TypeVar, cast
 
 from awa.apps.client.workflows import WorkflowMethods
-from awa.batch.client import BatchMethods
+from awa.batch.client.methods import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
 from awa.core.checks import QUEUE_DEFAULT

@@ -1,4 +1,7 @@
-"""Write `blocking.pyi`, the types of the blocking client: `python -m awa.apps.client.generate`."""
+"""Write the types of the blocking client, and the methods of `client.bulk`.
+
+Run it with `python -m awa.apps.client.generate`.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from typing import Any, Final, get_overloads
 
 from awa.apps.client.blocking import Client, public_methods
 from awa.apps.client.client import AsyncClient
+from awa.batch.client.bulk import template
 from awa.jobs.client import Transaction
 
 STUB: Final = Path(__file__).with_name("blocking.pyi")
@@ -27,7 +31,8 @@ from typing import Any, Self
 from awa.apps.client.client import AsyncClient
 from awa.toolkit.portal import Portal
 from awa.jobs.client import Transaction as AsyncTransaction
-from awa.batch.shorthands import Shorthands
+from awa.batch.client.bulk.methods import Bulk
+from awa.batch.rows import BulkPreview
 {imports}
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]: ...
@@ -44,7 +49,7 @@ class Client:
     _portal: Portal
 {client}
     @property
-    def bulk(self) -> Shorthands[dict[str, Any]]:
+    def bulk(self) -> Bulk[Operation, BulkPreview]:
         """{Client.bulk.__doc__}"""
     def transaction(self) -> AbstractContextManager[Transaction]:
         """{Client.transaction.__doc__}"""
@@ -77,6 +82,11 @@ def stub() -> str:
         transaction=textwrap.indent("\n".join(transaction), "    "),
     )
     return _ruff("format", text=_ruff("check", "--select=I", "--fix", text=text.lstrip()))
+
+
+def bulk_methods() -> str:
+    """Return the text that the module with the methods of `client.bulk` should have."""
+    return _ruff("format", text=template.source(), path=template.PATH)
 
 
 def _lines(method: Callable[..., Any]) -> list[str]:
@@ -121,10 +131,11 @@ def _statements(module: str) -> list[ast.stmt]:
     ]
 
 
-def _ruff(*command: str, text: str) -> str:
-    ruff = [sys.executable, "-m", "ruff", *command, "--quiet", "--stdin-filename", str(STUB), "-"]
+def _ruff(*command: str, text: str, path: Path = STUB) -> str:
+    ruff = [sys.executable, "-m", "ruff", *command, "--quiet", "--stdin-filename", str(path), "-"]
     return subprocess.run(ruff, input=text, capture_output=True, text=True, check=True).stdout
 
 
 if __name__ == "__main__":
+    template.PATH.write_text(bulk_methods())
     STUB.write_text(stub())

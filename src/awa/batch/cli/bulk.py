@@ -136,6 +136,7 @@ def _spec(
 
 def _help(kind: type[Kind]) -> str:
     summary = kind.summary or f"{kind.title}: change the jobs of a search."
+    summary = f"{summary} {kind.command_note}".rstrip()
     details = " ".join((inspect.getdoc(kind) or "").split())
     if kind.for_dead_letters:
         details = re.sub(r" Dead letters [a-z ]+\.$", "", details)

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from io import StringIO
 
 from rich.console import Group, RenderableType
 from rich.table import Table
@@ -13,6 +14,7 @@ from awa.batch.previewing.outline import Note, Outline, outline
 from awa.batch.previewing.preview import with_limit
 from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
+from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
 
 
@@ -27,6 +29,11 @@ def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableTyp
     share = f"{max_jobs:,} of " if max_jobs and max_jobs < lead.jobs else ""
     headline = Text(f"{share}{quantity(lead.jobs)} would be {result}.", style="bold")
     return Group(headline, *outline_lines(lead), *_duration(preview["estimate"]))
+
+
+def preview_text(preview: Preview) -> str:
+    """Return the preview as the command prints it into a file."""
+    return Output(file=StringIO()).as_text(preview_page(preview))
 
 
 def outline_lines(lead: Outline) -> list[RenderableType]:

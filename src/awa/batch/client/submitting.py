@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeAlias, Unpack
 from uuid import UUID
 
 from awa.batch.operation import OperationOptions, SubmitOptions
 from awa.batch.rows import Operation, Preview
-from awa.batch.shorthands import Shorthands
 from awa.core import lazy
 from awa.toolkit.client import ClientBase
 
@@ -19,7 +18,9 @@ if TYPE_CHECKING:
     from awa.batch.undoing import undo
     from awa.core.query.advising import remarks
     from awa.core.query.filter import JobFilter
+    from awa.toolkit import selection
 else:
+    selection = lazy.module("awa.toolkit.selection")
     preview = lazy.module("awa.batch.previewing.preview")
     continuation = lazy.module("awa.batch.continuing.continuation")
     submit = lazy.module("awa.batch.submitting.submit")
@@ -27,7 +28,7 @@ else:
     remarks = lazy.module("awa.core.query.advising.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
-Filter: TypeAlias = JobFilter | Mapping[str, Any] | None
+Filter: TypeAlias = JobFilter | Mapping[str, Any] | str | None
 
 
 class SubmittingMethods(ClientBase):
@@ -41,8 +42,8 @@ class SubmittingMethods(ClientBase):
         Args:
             op_kind: The kind of operation, such as "cancel". `submit_batch_operation` lists them.
             spec: The parameters of that kind, such as `{"queue": "slow"}` for "move_queue".
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -59,9 +60,11 @@ class SubmittingMethods(ClientBase):
             >>> preview["total_matched"], preview["breakdown"]["kind"]
             (1, {'send_mail': 1})
         """
-        return await preview.preview(
-            self._databases, op_kind, filter, spec, plan_limits=self.settings.plan_limits
+        jobs = await selection.for_change(self._databases, filter)
+        result = await preview.preview(
+            self._databases, op_kind, jobs.filter, spec, plan_limits=self.settings.plan_limits
         )
+        return jobs.add_warnings(result)
 
     async def submit_batch_operation(
         self,
@@ -98,8 +101,8 @@ class SubmittingMethods(ClientBase):
                 - For workflows: "signal" (`name`, `payload`).
                 - To delete jobs, which can't be undone: "discard", "purge_dlq" and "erase".
             spec: The parameters of that kind, or `{}` if it needs none.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs.
 
@@ -142,35 +145,25 @@ class SubmittingMethods(ClientBase):
             >>> operation["state"]
             'pending'
         """
+        jobs = await selection.for_change(self._databases, filter)
         operation = await submit.submit(
             self._databases,
             op_kind,
-            filter,
+            jobs.filter,
             spec,
             allow_all=allow_all,
             plan_limits=self.settings.plan_limits,
             **options,
         )
-        return remarks.logged(operation)
-
-    @property
-    def bulk(self) -> Shorthands[Awaitable[Operation]]:
-        """Shorthands for `submit_batch_operation`, with one method for each kind of operation.
-
-        Each method takes the filter, followed by the fields of the spec and the options as keyword
-        arguments: `await client.bulk.retry({"queue": "mail"},
-        spread_seconds=600)`. A keyword that could be either, such as the `priority` of a move, goes
-        into the spec.
-        """
-        return Shorthands(self.submit_batch_operation)
+        return remarks.logged(jobs.add_warnings(operation))
 
     async def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
         """Show which jobs `set_priority` would change, without changing or locking any.
 
         Args:
             priority: The jobs' new priority, from 1 (first) to 4 (last).
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -202,8 +195,8 @@ class SubmittingMethods(ClientBase):
 
         Args:
             priority: The jobs' new priority, from 1 (first) to 4 (last).
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs. `submit_batch_operation` explains each option in
                 full.
@@ -243,8 +236,8 @@ class SubmittingMethods(ClientBase):
             queue: The queue to move the jobs to. It may be new or paused.
             priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
                 priority.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
 
         Returns:
             The preview. `total_matched` is the number of selected jobs, `sample` shows some of
@@ -287,8 +280,8 @@ class SubmittingMethods(ClientBase):
             queue: The queue to move the jobs to. It may be new or paused.
             priority: The jobs' new priority, from 1 (first) to 4 (last). None keeps each job's
                 priority.
-            filter: The jobs to select, as an `awa.JobFilter` or a mapping of its fields, such as
-                `{"queue": "mail", "tag": "acme"}`. A job must match every field.
+            filter: The jobs to select: a search such as `"queue:mail tag:acme"`, an
+                `awa.JobFilter`, or a mapping of its fields. Each term of a search needs a field.
             allow_all: Confirm that a missing or empty filter is meant to select every job.
             **options: How the operation runs. `submit_batch_operation` explains each option in
                 full.
@@ -407,8 +400,8 @@ class SubmittingMethods(ClientBase):
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
-                with their current values, so after a move, `queue` means the new queue.
+            filter: Restore only the jobs that match this search or filter. It is compared with
+                their current values, so after a move, `queue` means the new queue.
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
 
@@ -423,9 +416,11 @@ class SubmittingMethods(ClientBase):
             AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         limits = self.settings.plan_limits
-        return await undo.preview_undo(
-            self._databases, operation_id, filter, also_ran=also_ran, plan_limits=limits
+        jobs = await selection.for_change(self._databases, filter)
+        result = await undo.preview_undo(
+            self._databases, operation_id, jobs.filter, also_ran=also_ran, plan_limits=limits
         )
+        return jobs.add_warnings(result)
 
     async def undo_batch_operation(
         self,
@@ -447,8 +442,8 @@ class SubmittingMethods(ClientBase):
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            filter: Restore only the jobs that match this `awa.JobFilter` or mapping. It is compared
-                with their current values, so after a move, `queue` means the new queue.
+            filter: Restore only the jobs that match this search or filter. It is compared with
+                their current values, so after a move, `queue` means the new queue.
             also_ran: For a move, also move back the jobs that have run since and are waiting again,
                 for example for a retry.
             **options: How the operation runs. `submit_batch_operation` explains each option in
@@ -490,7 +485,13 @@ class SubmittingMethods(ClientBase):
             >>> await client.shutdown()
         """
         limits = self.settings.plan_limits
+        jobs = await selection.for_change(self._databases, filter)
         operation = await undo.undo(
-            self._databases, operation_id, filter, also_ran=also_ran, plan_limits=limits, **options
+            self._databases,
+            operation_id,
+            jobs.filter,
+            also_ran=also_ran,
+            plan_limits=limits,
+            **options,
         )
-        return remarks.logged(operation)
+        return remarks.logged(jobs.add_warnings(operation))

@@ -1,6 +1,6 @@
 """The kind `add_tags`: add tags to waiting jobs."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from psycopg.types.json import Jsonb
 
@@ -17,6 +17,7 @@ class AddTags(Kind):
     changes = Changes("tags")
     title = "Add tags"
     summary = "Add tags to the waiting jobs of a search."
+    python_help: ClassVar = {"tags": "The tags to add."}
     verb = ("Tag", "Tagging", "tagged")
     icon = "plus"
     effect = Effect.EDITS

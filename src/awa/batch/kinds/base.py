@@ -113,7 +113,11 @@ class Kind(BaseModel):
     title: ClassVar[str]
     """The label in the console."""
     summary: ClassVar[str | None] = None
-    """The first sentence of the help of `awa bulk`. The default is made from the title."""
+    """The first sentence of the command's and the method's help. The default is the title."""
+    command_note: ClassVar[str] = ""
+    """A sentence after the summary that applies only to the command."""
+    python_help: ClassVar[Mapping[str, str]] = {}
+    """The help in `client.bulk` for fields whose title and description only suit a form."""
     command_name: ClassVar[str | None] = None
     """The command of `awa bulk`. The default is the name with hyphens."""
     help_rank: ClassVar[int] = 100

@@ -21,6 +21,10 @@ class Cancel(Kind):
     changes = Changes("errors", "finalized_at", to=["cancelled"])
     title = "Cancel"
     summary = "Cancel the waiting jobs of a search."
+    python_help: ClassVar = {
+        "reason": "Stored with each job as its error. The operation's reason goes to `submit`.",
+        "running": "Also cancel running jobs, which can't be undone.",
+    }
     help_rank = 2
     verb = ("Cancel", "Cancelling", "cancelled")
     icon = "stop"

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import pairwise
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Any, ClassVar, Final, Self
 
 from psycopg.types.json import Jsonb
 from pydantic import BeforeValidator, Field, ValidationInfo, model_validator
@@ -128,6 +128,11 @@ class EditArgs(EditingKind):
     changes = Changes("args")
     title = "Edit arguments"
     summary = "Set, remove or rename arguments of the jobs of a search."
+    python_help: ClassVar = {
+        "set": 'New values by name or path, such as `{"bucket": "new", "retry.limit": 3}`.',
+        "remove": "The names or paths of the arguments to remove.",
+        "rename": "New names by old name. Arguments are renamed before the other changes.",
+    }
     verb = ("Edit", "Editing", "edited")
     icon = "check"
     effect = Effect.EDITS

@@ -1,6 +1,6 @@
 """The kind `remove_tags`: remove tags from waiting jobs."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from psycopg.types.json import Jsonb
 
@@ -17,6 +17,7 @@ class RemoveTags(Kind):
     changes = Changes("tags")
     title = "Remove tags"
     summary = "Remove tags from the waiting jobs of a search."
+    python_help: ClassVar = {"tags": "The tags to remove."}
     verb = ("Strip", "Stripping", "stripped")
     icon = "close"
     effect = Effect.EDITS

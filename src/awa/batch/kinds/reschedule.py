@@ -1,6 +1,6 @@
 """The kind `reschedule`: give waiting jobs another due time."""
 
-from typing import Any, Self
+from typing import Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
@@ -29,6 +29,9 @@ class Reschedule(Kind):
     changes = Changes("run_at", to=DUE)
     title = "Reschedule"
     summary = "Change when the waiting jobs of a search are due."
+    python_help: ClassVar = {
+        "shift_seconds": "Instead of `run_at`: delay each job by this much. It may be negative."
+    }
     help_rank = 6
     verb = ("Reschedule", "Rescheduling", "rescheduled")
     icon = "clock"

@@ -36,7 +36,9 @@ class Retry(Kind):
     name = "retry"
     changes = Changes("attempt", "max_attempts", "run_at", to=DUE)
     title = "Retry"
-    summary = "Retry the failed and cancelled jobs of a search, and offer its dead letters."
+    summary = "Retry the failed and cancelled jobs of a search."
+    python_help: ClassVar = {"available": "Also include jobs whose retry is already due."}
+    command_note = "Offers its dead letters too."
     help_rank = 1
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"

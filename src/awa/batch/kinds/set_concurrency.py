@@ -1,6 +1,6 @@
 """The kind `set_concurrency`: change the limit of waiting jobs, or remove their key."""
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, ClassVar, Final
 
 from pydantic import BeforeValidator, Field, ValidationInfo
 from pydantic_core import PydanticCustomError
@@ -38,6 +38,7 @@ class SetConcurrency(EditingKind):
     changes = Changes("concurrency_key", "concurrency_limit")
     title = "Change the concurrency limit"
     summary = "Change or remove the concurrency limit of the waiting jobs of a search."
+    python_help: ClassVar = {"limit": "How many jobs of one key run at once. None removes the key."}
     verb = ("Give", "Giving", "given")
     icon = "lock"
     effect = Effect.EDITS

@@ -43,7 +43,8 @@ class Signal(Kind):
     name = sql = "signal"
     changes = Changes(to=DUE)  # a signal wakes its workflow
     title = "Send a signal"
-    summary = "Send a signal to the workflows of a search. Its name follows the search."
+    summary = "Send a signal to the workflows of a search."
+    command_note = "Its name follows the search."
     verb = ("Signal", "Signalling", "signalled")
     icon = "check"
     effect = Effect.EDITS

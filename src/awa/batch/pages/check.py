@@ -5,7 +5,7 @@ The form contains the plan token of the preview, so an operator submits what was
 
 import json
 import shlex
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -18,6 +18,7 @@ from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.spelling import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
+from awa.batch.pages import python_code
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
@@ -239,9 +240,7 @@ def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Comm
     options = _changed_options(operation)
     if not any(name != "ids" or value for name, value in operation["filter"].items()):
         options = {"all": True} | options
-    arguments = [repr(subject["op_kind"]), repr(subject["spec"]), f"filter={subject['filter']!r}"]
-    call = "".join(f"    {argument},\n" for argument in [*arguments, *_keywords(options)])
-    python = f"operation = await {_client(request, operation)}.submit_batch_operation(\n{call})"
+    python = python_code.submission(_client(request, operation), subject, options)
     spec = {name: value for name, value in subject["spec"].items() if value is not False}
     words = bulk_words(subject["op_kind"], subject["filter"], spec, options.get("reason"))
     line = _cli(words, options, priority="--operation-priority")
@@ -259,8 +258,7 @@ def undo_commands(
     id_text, options = str(operation_id), _changed_options(like)
     options.pop("hold_jobs", None)  # which an undo doesn't take
     body = {name: value for name, value in (("filter", filter), ("also_ran", also_ran)) if value}
-    arguments = ", ".join([repr(id_text), *_keywords(body | options)])
-    python = f"undo = await {_client(request, like)}.undo_batch_operation({arguments})"
+    python = python_code.undo(_client(request, like), id_text, filter, also_ran, options)
     flags = ["--also-ran"] if also_ran else []
     line = _cli(["bulk", "undo", id_text, *flags, *search_words(filter)], options)
     return _commands(request, like, line, f"/{id_text}/undo", body=body | options, python=python)
@@ -271,8 +269,7 @@ def continuation_commands(
 ) -> list[Command]:
     """Return the commands that continue an operation, with the options of the operation `like`."""
     id_text, options = str(operation_id), _changed_options(like)
-    arguments = ", ".join([repr(id_text), *_keywords(options)])
-    python = f"continuation = await {_client(request, like)}.continue_batch_operation({arguments})"
+    python = python_code.continuation(_client(request, like), id_text, options)
     line = _cli(["bulk", "continue", id_text], options)
     return _commands(request, like, line, f"/{id_text}/continue", body=options, python=python)
 
@@ -314,13 +311,6 @@ def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> st
         else:
             words.append(f"--{name.replace('_', '-')} {value}".removesuffix(" True"))
     return " ".join(words)
-
-
-def _keywords(options: Row) -> Iterator[str]:
-    """Yield options as keyword arguments in Python."""
-    for name, value in options.items():
-        written = f"datetime.fromisoformat({value!r})" if name == "not_before" else repr(value)
-        yield f"{'allow_all' if name == 'all' else name}={written}"
 
 
 def _database(request: Request, operation: Mapping[str, Any]) -> str | None:

@@ -14,8 +14,15 @@ def search_words(selection: Mapping[str, Any] | str) -> list[str]:
     """Return the search for a filter, or `--filter` if no search can express it."""
     if isinstance(selection, str):
         return ["--filter", selection]
-    with suppress(ValidationError):
-        text = search_text.write(selection)
-        if search.parse(text, now=datetime.now(UTC)).filter.to_json() == selection:
-            return [text] if text else []
+    if (text := search_for(selection)) is not None:
+        return [text] if text else []
     return ["--filter", json.dumps(selection, ensure_ascii=False, separators=(",", ":"))]
+
+
+def search_for(job_filter: Mapping[str, Any]) -> str | None:
+    """Return the search that means exactly this filter, or None if there is none."""
+    with suppress(ValidationError):
+        text = search_text.write(job_filter)
+        if search.parse(text, now=datetime.now(UTC)).filter.to_json() == job_filter:
+            return text
+    return None

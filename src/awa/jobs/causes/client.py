@@ -14,12 +14,17 @@ from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
+    from awa.core.query.advising import remarks
     from awa.core.query.filter import JobFilter
-    from awa.jobs.causes import groups, why
+    from awa.jobs.causes import groups, hints, why
     from awa.jobs.causes.groups import Group
     from awa.jobs.causes.why import Explanation
+    from awa.toolkit import selection
 else:
-    JobFilter = lazy.name("awa.core.query.filter", "JobFilter")
+    selection = lazy.module("awa.toolkit.selection")
+    remarks = lazy.module("awa.core.query.advising.remarks")
+    hints = lazy.module("awa.jobs.causes.hints")
+    JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
     groups = lazy.module("awa.jobs.causes.groups")
     why = lazy.module("awa.jobs.causes.why")
     Group = lazy.hint("awa.jobs.causes.groups", "Group")
@@ -31,7 +36,7 @@ class CauseMethods(ClientBase):
 
     async def count_jobs(
         self,
-        filter: Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         by: str = "state",
         *,
         limit: int | None = None,
@@ -40,7 +45,8 @@ class CauseMethods(ClientBase):
         """Count the matching jobs, grouped by a value.
 
         Args:
-            filter: A mapping with the fields of `awa.JobFilter`. None counts all jobs.
+            filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
+                its fields. None counts all jobs.
             by: The value to group by.
 
                 - "state", "kind", "queue" or "release".
@@ -68,18 +74,25 @@ class CauseMethods(ClientBase):
         """
         if limit is not None:
             check_whole_number(limit, "limit", 1, JOB_ID_MAX)
-        job_filter, mask = JobFilter.parse(filter), self._counting_mask()
+        job_filter = await selection.for_reading(self._databases, filter)
+        mask = self._counting_mask()
         count = partial(groups.count_by, self._databases, job_filter, by, mask=mask, limit=limit)
         counts = await count(exact=exact)
         # An empty list can't say that it comes from a sample.
         if not counts["items"] and counts["is_sample"]:
             counts = await count(exact=True)
+        if isinstance(filter, str):
+            unreachable = counts.get("unreachable", ())
+            warnings = await hints.about_groups(
+                self._databases, job_filter, counts, mask=mask, without=unreachable
+            )
+            remarks.log(warnings)
         items = counts["items"]
         return merge.Listed(items, counts["unreachable"]) if "unreachable" in counts else items
 
     async def explain_failures(
         self,
-        filter: Mapping[str, Any] | None = None,
+        filter: JobFilter | Mapping[str, Any] | str | None = None,
         *,
         since: datetime | timedelta | str | None = None,
     ) -> Explanation:
@@ -89,7 +102,8 @@ class CauseMethods(ClientBase):
         or a customer, that are much more frequent among the failures.
 
         Args:
-            filter: A mapping with the fields of `awa.JobFilter`. None examines all jobs.
+            filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter`, or a mapping of
+                its fields. None examines all jobs.
             since: The start of the period: a time, or a duration before now such as "6h". The
                 default is one hour ago.
 
@@ -102,10 +116,18 @@ class CauseMethods(ClientBase):
             ValidationError: If an argument is invalid.
             AwaError: If reading the attempts takes too long (code `too_slow`).
         """
-        job_filter, mask = JobFilter.parse(filter), self._counting_mask()
-        return await why.explain(
+        job_filter = await selection.for_reading(self._databases, filter)
+        mask = self._counting_mask()
+        explanation = await why.explain(
             self._databases, job_filter, mask=mask, since=why.read_since(since)
         )
+        if isinstance(filter, str):
+            warnings = job_filter.warnings()
+            if not explanation["failures"]:
+                unreachable = explanation.get("unreachable", ())
+                warnings = await remarks.about(self._databases, job_filter, without=unreachable)
+            remarks.log(warnings)
+        return explanation
 
     def _counting_mask(self) -> Mask:
         return Mask.of(self.settings.masked_keys).for_reader(sees_all=True)

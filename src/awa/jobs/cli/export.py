@@ -9,7 +9,7 @@ from awa.core.formats.files import STDIN, written
 from awa.core.formats.tables import CSV
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity
-from awa.jobs.export import Export, format_named
+from awa.jobs.export import Export, about_export, format_named
 from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.flags import with_flags
 from awa.toolkit.cli.lists import ListFlags, UnmatchedFile, list_read, with_list
@@ -72,14 +72,7 @@ def export(
                 async for block in jobs.blocks():
                     file.write(block)
                     bar.at(jobs.jobs)
-        is_plain = jobs.jobs and not (
-            job_filter.reads_args or job_filter.tags_none or job_filter.exclude
-        )
-        warnings = jobs.warnings + (
-            remarks.about_spelling(job_filter)
-            if is_plain
-            else await remarks.about(databases, jobs.job_filter)
-        )
+        warnings = jobs.warnings + await about_export(jobs, job_filter)
         words = f"Exported {quantity(jobs.jobs, 'job')}"
         if output != STDIN:
             result = remarks.added({"exported": jobs.jobs, "file": output}, warnings)

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
 from textwrap import indent
-from typing import Any, Final
+from typing import Any, Final, TextIO
 
 from rich.console import Console, ConsoleOptions, Group, RenderableType
 from rich.markup import escape
@@ -79,14 +79,20 @@ class _Console(Console):
 class Output:
     """Writes the output of a command."""
 
-    def __init__(self, *, as_json: bool = False, database: str | None = None) -> None:
-        """`database` is the name of the fleet's database that the output is about."""
+    def __init__(
+        self, *, as_json: bool = False, database: str | None = None, file: TextIO | None = None
+    ) -> None:
+        """`database` is the name of the fleet's database that the output is about.
+
+        `file` receives the text for people instead of the standard output.
+        """
+        file = file or sys.stdout
         self.database = database
         self.as_json = as_json
-        self.is_terminal = sys.stdout.isatty() and not as_json
+        self.is_terminal = file.isatty() and not as_json
         self.can_ask = self.is_terminal and sys.stdin.isatty()
-        width = None if sys.stdout.isatty() else PLAIN_WIDTH
-        self.console = _Console(file=sys.stdout, width=width, highlight=False, soft_wrap=False)
+        width = None if file.isatty() else PLAIN_WIDTH
+        self.console = _Console(file=file, width=width, highlight=False, soft_wrap=False)
 
     @property
     def label(self) -> str:
@@ -122,6 +128,11 @@ class Output:
         """Write anything that rich can render. Nothing with --json."""
         if not self.as_json:
             self.console.print(Group(self._copyable(renderable)), crop=False)
+
+    def as_text(self, renderable: RenderableType) -> str:
+        """Return what `show` would write, without colours."""
+        segments = self.console.render(Group(self._copyable(renderable)))
+        return "".join(segment.text for segment in segments).rstrip()
 
     def result(self, document: Mapping[str, Any], words: str) -> None:
         """Write the result: the document with --json, otherwise the sentence and the

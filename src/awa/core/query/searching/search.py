@@ -71,6 +71,8 @@ class Search:
     text: str
     filter: JobFilter
     chips: tuple[Chip, ...]
+    bare_words: tuple[str, ...] = ()
+    """The free text that is written without `text:`."""
 
     @property
     def relative(self) -> bool:
@@ -128,7 +130,8 @@ def parse(text: str, *, now: datetime) -> Search:
     job_filter = meaning.filter()
     if job_filter is None:
         raise _refused(text, meaning.problems)
-    return Search(text, job_filter, tuple(map(meaning.chip, meaning.taken)))
+    bare_words = tuple(term.text for term in meaning.taken if term.is_bare)
+    return Search(text, job_filter, tuple(map(meaning.chip, meaning.taken)), bare_words)
 
 
 class _Wrong(Exception):

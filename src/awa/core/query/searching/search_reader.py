@@ -68,6 +68,8 @@ class SearchTerm:
     values: tuple[Value, ...] = ()
     json: Any = None
     is_negated: bool = False
+    is_bare: bool = False
+    """True for free text that is written without `text:`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +126,9 @@ def _word(text: str, start: int) -> SearchTerm:
             meant = f"match:{quoted(text[start : rest.end()])}"
             raise Unreadable(rest.end(), f"to compare arguments, write {meant[:100]}", meant)
         _check_free_text(text, start, end)
-        return SearchTerm(start, end, written, BY_NAME["text"], values=(Value(written),))
+        return SearchTerm(
+            start, end, written, BY_NAME["text"], values=(Value(written),), is_bare=True
+        )
     if named[1][0] == "-" and not _find(named[1]) and _find(named[1][1:]):
         return _negated(text, start)
     if written == f"{named[1].lstrip('-')}:*" and named[1].lower() not in RESERVED:

@@ -1,0 +1,1 @@
+"""`client.bulk`, which is imported at its first use."""

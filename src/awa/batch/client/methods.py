@@ -1,0 +1,32 @@
+"""The client's methods for bulk operations."""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any
+
+from awa.batch.client.controlling import ControllingMethods
+from awa.batch.client.reading import ReadingMethods
+from awa.batch.client.submitting import SubmittingMethods
+from awa.batch.rows import BulkPreview, Operation
+from awa.core import lazy
+
+if TYPE_CHECKING:
+    from awa.batch.client.bulk import methods
+else:
+    methods = lazy.module("awa.batch.client.bulk.methods")
+
+
+class BatchMethods(SubmittingMethods, ReadingMethods, ControllingMethods):
+    """The client's methods for bulk operations."""
+
+    @property
+    def bulk(
+        self,
+    ) -> methods.Bulk[Coroutine[Any, Any, Operation], Coroutine[Any, Any, BulkPreview]]:
+        """Change many jobs, with a method for each kind of operation, such as `bulk.cancel`.
+
+        Pass `preview=True` to see the change first. `bulk.submit` submits that preview,
+        `bulk.wait` waits for the operation, and `bulk.undo` reverts it.
+        """
+        return methods.Bulk(self, self.wait_batch_operation, run=lambda call: call)
