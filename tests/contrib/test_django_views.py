@@ -173,3 +173,11 @@ def test_every_method_for_one_job_takes_the_id_of_a_task_result(client: Any, job
     for name, method in inspect.getmembers(awa.AsyncClient, inspect.iscoroutinefunction):
         if name[0] != "_" and {"job", "job_id"} & inspect.signature(method).parameters.keys():
             assert name in vars(type(client))
+
+
+def test_search_without_results_warns_inside_a_transaction(client: Any, jobs: Any, caplog) -> None:
+    with transaction.atomic():
+        jobs.add.enqueue(1)
+        assert client.list_jobs_sync("queue:defualt kind:x id:9 in:n=1 -tag:a age:<1h") == []
+    assert "There is no queue 'defualt'" in caplog.text
+    assert len(client.list_jobs_sync("age:<1h")) == 1
