@@ -19,6 +19,17 @@ def django_db(database_url: str) -> Iterator[Any]:
         yield connection
 
 
+@pytest.fixture(params=["direct", "pool"])
+def has_pool(request: pytest.FixtureRequest, django_db: Any) -> Iterator[bool]:
+    """Run the test without and with Django's pool."""
+    if request.param == "pool":
+        django_site.use_pool()
+    yield request.param == "pool"
+    django_db.close()
+    django_db.close_pool()
+    django_db.settings_dict["OPTIONS"].pop("pool", None)
+
+
 @pytest.fixture
 def jobs(django_db: Any) -> Any:
     """The module with the tasks."""

@@ -85,6 +85,11 @@ def use_database(url: str) -> None:
     connections.databases["default"].update(wanted, PORT=str(given.get("port", "")))
 
 
+def use_pool() -> None:
+    """Give Django's default database a connection pool."""
+    connection.settings_dict["OPTIONS"]["pool"] = {"min_size": 1, "max_size": 4}
+
+
 @contextmanager
 def on_database(url: str) -> Iterator[Any]:
     """Connect `django.db.connection` to this database until the block ends."""

@@ -1,7 +1,9 @@
 """Django's connections are cleaned up in every thread that the application's code reaches."""
 
 import asyncio
+import gc
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 
 import pytest
 from asgiref.sync import sync_to_async
@@ -11,6 +13,7 @@ from django.db.backends.signals import connection_created
 import awa
 from awa.apps.worker.running.event_loop import watch_threads
 from awa.contrib.django.tasks import DjangoTasks
+from awa.core.tasks.scopes import application_code
 from tests.fixtures.waiting import eventually
 
 DISCONNECT = "SELECT pg_terminate_backend(pg_backend_pid())"
@@ -27,7 +30,7 @@ def query(statement="SELECT pg_backend_pid()"):
 
 
 @pytest.fixture
-async def opened(django_db, client):
+async def opened(has_pool, client):
     """The connections that Django opens in any thread for the tasks of `client`."""
     client.tasks, opened = DjangoTasks(), []
 
@@ -109,7 +112,10 @@ PLACES = ["batched", "asyncio.run", "middleware", "plain hook", "async hook", "s
 async def test_persistent_connection_is_kept_until_it_is_lost(
     client, opened, conn, monkeypatch, place
 ):
-    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
+    if pool := connection.settings_dict["OPTIONS"].get("pool"):
+        pool["max_size"] = 1
+    else:
+        monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
     monkeypatch.setitem(connection.settings_dict, "CONN_HEALTH_CHECKS", True)
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
     run = await start(client, place)
@@ -164,6 +170,42 @@ async def test_shared_connection_stays_open_for_a_call_that_still_uses_it(opened
         return [{await sync_to_async(query)(), await inner(1), await sync_to_async(query)()}]
 
     assert len(await outer(1)) == len(opened) == 1
+
+
+async def test_lock_survives_the_end_of_the_call_that_opened_the_connection(opened):
+    is_open, is_locked = asyncio.Event(), asyncio.Event()
+
+    async def connect_first():
+        with application_code():
+            await sync_to_async(query)()
+            is_open.set()
+            await is_locked.wait()
+
+    first = asyncio.create_task(connect_first())
+    await is_open.wait()
+    with application_code():
+        await sync_to_async(query)("SELECT pg_advisory_lock(1)")
+        is_locked.set()
+        await first
+        assert await sync_to_async(query)("SELECT pg_advisory_unlock(1)")
+    assert len(opened) == 1
+
+
+@pytest.mark.parametrize("has_pool", ["pool"], indirect=True)
+async def test_connection_of_an_ended_thread_returns_to_the_pool(opened):
+    connection.settings_dict["OPTIONS"]["pool"]["max_size"] = 1
+    with application_code():
+        with ThreadPoolExecutor(1) as thread:
+            session = thread.submit(copy_context().run, query).result()
+        opened.clear()
+        gc.collect()
+    assert await sync_to_async(query)() == session
+
+
+async def test_lost_connection_is_replaced_before_a_transaction(opened):
+    with application_code():
+        assert await sync_to_async(query)(DISCONNECT) is None
+        assert await sync_to_async(transaction.atomic(query))("SELECT 1") == 1
 
 
 async def test_lost_connection_is_replaced_only_outside_of_a_transaction(opened):

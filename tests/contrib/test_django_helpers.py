@@ -85,6 +85,7 @@ def test_job_from_another_program_needs_only_its_keyword_arguments(client, jobs)
 
 
 @pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.usefixtures("has_pool")
 def test_connection_of_a_lifespan_is_closed(client, jobs, fails):
     @client.lifespan
     def warm():
@@ -97,6 +98,7 @@ def test_connection_of_a_lifespan_is_closed(client, jobs, fails):
     used = []
     with pytest.raises(awa.AwaError, match="Trouble") if fails else nullcontext():
         run_job_sync(client, draft(jobs.nothing))
+    connection.close_pool()  # closes only the connections that were returned
     assert [one.closed for one in used] == [True]
 
 
@@ -106,6 +108,7 @@ def test_invalid_retries_are_refused_at_the_definition(jobs):
             retries(**options)(task)
 
 
+@pytest.mark.usefixtures("has_pool")
 def test_connection_and_query_log_end_after_the_middleware_of_the_application(client, jobs):
     @client.middleware
     def audit(job, call_next):

@@ -25,7 +25,7 @@ from awa.contrib.django.library import TaskResultDoesNotExist, TaskResultStatus,
 from awa.contrib.django.tasks import DjangoTasks
 from awa.core.query.hiding.masking import DEFAULT_MASK
 from awa.testing import Ran, assert_enqueued_sync
-from tests.contrib.django_site import use_database
+from tests.contrib.django_site import use_database, use_pool
 
 Work = Callable[..., list[Ran]]
 
@@ -298,10 +298,12 @@ def test_system_checks_report_another_database_engine(jobs: Any) -> None:
 
 @pytest.mark.parametrize("executor", [None, "process"])
 async def test_function_tasks_recover_from_a_lost_django_connection(
-    jobs: Any, client: awa.AsyncClient, database_url: str, executor: Any
+    jobs: Any, client: awa.AsyncClient, database_url: str, executor: Any, has_pool: bool
 ) -> None:
     client.tasks = DjangoTasks()
     client.tasks.process_setup.append(partial(use_database, database_url))
+    if has_pool:
+        client.tasks.process_setup.append(use_pool)
     register = client.task(executor=executor, max_attempts=1)
     tasks = register(jobs.query), register(jobs.query_async)
     await client.start([("default", 1)], roles=["worker"])

@@ -17,8 +17,8 @@ CHECKED = {
     ),
     "contrib/connection_users.py": (
         "single_thread_executor "
-        "BaseDatabaseWrapper.close_if_health_check_failed= BaseDatabaseWrapper.connect= "
-        "django.db.backends.base.base"
+        "_cursor BaseDatabaseWrapper._cursor= BaseDatabaseWrapper.connect= "
+        "BaseDatabaseWrapper.set_autocommit= django.db.backends.base.base"
     ),
     "contrib/django/library.py": "_return_value",
     "contrib/django/threads.py": "thread_sensitive_context",

@@ -6,8 +6,9 @@ A job, hook or batched call can reach threads that Awa doesn't control, and shar
 So each connection knows its *users*. It expires only while it has none, because closing it would
 end their cursors and locks. A lost connection is replaced before a query outside of a transaction.
 
-Django has no signal before a query gets its cursor, so this module wraps the method that checks a
-connection at that moment. If a version lacks it, only the threads of handlers are cleaned up.
+Django has no signal before a query or a transaction begins, so this module wraps `_cursor` and
+`set_autocommit`. Both call a health check, but backends override that one for their pools. If a
+version lacks `_cursor`, only the threads of handlers are cleaned up.
 """
 
 from __future__ import annotations
@@ -37,6 +38,9 @@ class _User:
     def __init__(self) -> None:
         self.has_ended = False
         self.sessions: WeakSet[_Session] = WeakSet()
+        # Garbage collection closes the connection of a thread that has ended, but doesn't return
+        # it to its pool. These references keep such a connection until it is released.
+        self.pooled_connections: set[Any] = set()
         self.lock = threading.Lock()
 
     def __enter__(self) -> None:
@@ -57,6 +61,7 @@ class _User:
                 session.release()
             elif session.is_in_default_thread or not session.thread.is_alive():
                 _start_in_default_thread(session.release)
+        self.pooled_connections.clear()
 
 
 class _ThisThread(threading.local):
@@ -124,6 +129,8 @@ class _Session:
                 if not user.has_ended:
                     self._users.add(user)
                     user.sessions.add(self)
+                    if self._connection.settings_dict["OPTIONS"].get("pool"):
+                        user.pooled_connections.add(self._connection)
                     return
         self._has_unknown_user = True
 
@@ -149,25 +156,31 @@ class _Session:
 def track_connection_users() -> None:
     """Clean up the connections that this process opens from now on."""
     connect = BaseDatabaseWrapper.connect
-    check = getattr(BaseDatabaseWrapper, "close_if_health_check_failed", None)
-    if check is None:
+    if not hasattr(BaseDatabaseWrapper, "_cursor"):
         return
 
     @wraps(connect)
     def connect_and_track(connection: Any) -> None:
-        connection.awa_session = None  # connecting also calls the check
+        connection.awa_session = None  # connecting also calls `set_autocommit`
         connect(connection)
         connection.awa_session = _Session(connection)
 
-    @wraps(check)
-    def prepare_and_check(connection: Any) -> None:
+    BaseDatabaseWrapper.connect = connect_and_track
+    BaseDatabaseWrapper._cursor = _with_preparation(BaseDatabaseWrapper._cursor)
+    BaseDatabaseWrapper.set_autocommit = _with_preparation(BaseDatabaseWrapper.set_autocommit)
+    framework_scopes.append(_User)
+
+
+def _with_preparation(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a method of a connection, so that it first prepares the session for its caller."""
+
+    @wraps(method)
+    def prepare_and_call(connection: Any, /, *args: Any, **kwargs: Any) -> Any:
         if _User.latest is not None and (session := _session_of(connection)) is not None:
             session.prepare()
-        check(connection)
+        return method(connection, *args, **kwargs)
 
-    BaseDatabaseWrapper.connect = connect_and_track
-    BaseDatabaseWrapper.close_if_health_check_failed = prepare_and_check
-    framework_scopes.append(_User)
+    return prepare_and_call
 
 
 def keep_expired_connections() -> None:

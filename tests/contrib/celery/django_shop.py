@@ -11,6 +11,7 @@ sys.modules["django_tasks"] = None  # as if it weren't installed
 
 _given = conninfo_to_dict(os.environ["SHOP_DATABASE_URL"])
 _name = _given.pop("dbname")
+_given["pool"] = os.environ.get("SHOP_CONNECTIONS") == "pool"
 
 INSTALLED_APPS = ["django.contrib.contenttypes", "awa.contrib.django"]
 INSTALLED_APPS += ["django.contrib.auth", "django.contrib.admin"]

@@ -16,10 +16,12 @@ from tests.conventions.walk import ROOT
 pytestmark = pytest.mark.slow
 
 
-def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle):
+@pytest.mark.parametrize("connections", ["direct", pytest.param("pool", marks=pytest.mark.long)])
+def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle, connections):
     sent = [app.send_task("inspect", [{n}], serializer="pickle", queue="mail") for n in range(3)]
     environment = {
         "AWA_DATABASE_URL": "",
+        "SHOP_CONNECTIONS": connections,
         "SHOP_DATABASE_URL": idle.url,
         "DJANGO_SETTINGS_MODULE": "tests.contrib.celery.django_shop",
         "AWA_PROCESS_POOL_SIZE": "1",
@@ -31,9 +33,11 @@ def test_fix_ups_pickle_and_the_limit_of_tasks_per_process(idle):
 
 
 @pytest.mark.long
-def test_task_with_its_own_event_loop_recovers_from_a_lost_connection(idle):
+@pytest.mark.parametrize("connections", ["direct", "pool"])
+def test_task_with_its_own_event_loop_recovers_from_a_lost_connection(idle, connections):
     statements = "SELECT pg_terminate_backend(pg_backend_pid())", "SELECT 1"
     environment = {
+        "SHOP_CONNECTIONS": connections,
         "SHOP_DATABASE_URL": idle.url,
         "DJANGO_SETTINGS_MODULE": "tests.contrib.celery.django_shop",
         "AWA_PROCESS_POOL_SIZE": "1",
