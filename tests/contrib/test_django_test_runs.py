@@ -31,6 +31,56 @@ def test_worker_is_refused_and_the_transaction_survives(under_test, django_db, c
         assert django_db.is_usable()
 
 
+@pytest.fixture
+def worker_settings(under_test, django_db, tmp_path, monkeypatch):
+    """A function that gives new processes the test's database, and more lines of settings."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "site_settings")
+    monkeypatch.setenv("PYTHONPATH", "")  # restores what the command changes
+
+    def write(lines):
+        (tmp_path / "site_settings.py").write_text(
+            "INSTALLED_APPS = ['awa.contrib.django']\n"
+            f"DATABASES = {{'default': {django_db.settings_dict!r}}}\n{lines}"
+        )
+
+    return write
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("alias", "change"),
+    [
+        ("default", {"NAME": "real"}),
+        ("default", {"HOST": "/missing"}),
+        ("default", {"OPTIONS": {"dbname": "real"}}),
+        ("other", {"NAME": "real"}),
+    ],
+)
+def test_worker_is_refused_if_an_alias_has_another_database(worker_settings, alias, change):
+    worker_settings(f"DATABASES[{alias!r}] = DATABASES['default'] | {change!r}")
+    with pytest.raises(CommandError, match=f"'{alias}'"):
+        call_command("awa_worker", "--burst")
+
+
+@pytest.mark.slow
+def test_worker_runs_if_the_settings_name_the_test_database(
+    worker_settings, tmp_path, database_url
+):
+    worker_settings(
+        "INSTALLED_APPS.append('answers')\n"
+        "DATABASES['scratch'] = {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}"
+    )
+    (tmp_path / "answers").mkdir()
+    (tmp_path / "answers/tasks.py").write_text(
+        "import awa\n@awa.shared_task(kind='answer')\ndef answer() -> int: return 42"
+    )
+    with awa.Client(database_url) as client:
+        job = client.insert({}, kind="answer")
+        call_command("awa_worker", "--burst", "--roles=worker")
+        assert client.result(job, 1) == 42
+
+
 def test_command_needs_access_to_its_alias(under_test):
     class WithoutDatabase(SimpleTestCase): ...
 
@@ -90,3 +140,37 @@ def test_process_pool_uses_the_test_database_of_every_alias(tmp_path, database_u
         printed = manage(tmp_path, "test", "site_tests", "--noinput")
         assert real.get_job(job.id).state == "available"
     assert "names: test_{dbname} test_{dbname}".format(**given) in printed
+
+
+FLUSHES = """
+from django.core.mail import get_connection
+from django.core.management import call_command
+from django.test import TransactionTestCase
+from django.test.utils import setup_test_environment, teardown_test_environment
+from awa.contrib.django.worker import client
+
+get_connection("django.core.mail.backends.locmem.EmailBackend")
+call_command("flush", interactive=False)
+print("after a mail:", len(client.list_jobs_sync()))
+
+setup_test_environment()
+call_command("flush", interactive=False)
+teardown_test_environment()
+print("in a shell:", len(client.list_jobs_sync()))
+
+class WithoutRunner(TransactionTestCase):
+    def runTest(self): ...
+
+WithoutRunner().debug()
+print("after a test:", len(client.list_jobs_sync()))
+"""
+
+
+@pytest.mark.slow
+def test_flush_removes_jobs_only_while_a_test_is_running(tmp_path, database_url):
+    given = {"port": "", **conninfo_to_dict(database_url)}
+    (tmp_path / "site_settings.py").write_text(SETTINGS % given)
+    with awa.Client(database_url) as client:
+        client.insert({}, kind="report")
+    printed = manage(tmp_path, "shell", "-c", FLUSHES)
+    assert printed.splitlines()[-3:] == ["after a mail: 1", "in a shell: 1", "after a test: 0"]

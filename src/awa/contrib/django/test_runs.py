@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import sys
+from traceback import walk_stack
 from typing import Any, Final, TypeAlias
 
 from django.conf import ENVIRONMENT_VARIABLE, settings
@@ -17,21 +18,34 @@ from django.db import connections
 Addresses: TypeAlias = dict[str, dict[str, Any]]
 
 _ADDRESS_KEYS: Final = ("NAME", "HOST", "PORT", "USER", "PASSWORD")
+_RUNNER_MODULES: Final = frozenset(
+    {"django.test.runner", "django.test.testcases", "unittest.suite", "_pytest.runner"}
+)
 
 _inherited: Final[Addresses] = {}
 
 
-def is_test_run() -> bool:
-    """Return whether Django's test runner, its test cases or pytest-django are running.
+def may_be_test_run() -> bool:
+    """Return whether to take precautions for tests. They must be harmless in other programs.
 
-    Each creates the outbox. So does the email backend `locmem`, but without `django.test`.
+    Django's test runner, its test cases and pytest-django create the outbox. So do the email
+    backend `locmem`, and `setup_test_environment()` in a shell.
     """
     return "django.test" in sys.modules and hasattr(mail, "outbox")
 
 
+def is_test_running() -> bool:
+    """Return whether a runner is executing Django's tests or their fixtures, in any thread."""
+    return hasattr(mail, "outbox") and any(
+        frame.f_globals.get("__name__") in _RUNNER_MODULES
+        for innermost in sys._current_frames().values()
+        for frame, _ in walk_stack(innermost)
+    )
+
+
 def addresses_under_test() -> Addresses:
     """Return the connection settings of each alias during a test, or an empty dict otherwise."""
-    if not is_test_run():
+    if not may_be_test_run():
         return {}
     return {
         alias: {key: database[key] for key in _ADDRESS_KEYS}

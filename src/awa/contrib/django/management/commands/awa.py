@@ -17,7 +17,8 @@ from awa.apps.commands.main import main
 from awa.apps.commands.script import Script
 from awa.apps.supervisor.link import CONFIG_VARIABLE
 from awa.contrib.django.databases import connection_string, main_database
-from awa.contrib.django.test_runs import is_test_run
+from awa.contrib.django.test_runs import may_be_test_run
+from awa.contrib.django.worker_settings import refuse_other_databases
 from awa.core.errors import respellers
 from awa.toolkit.cli.options import URL_VARIABLES, take_options
 from awa.toolkit.hints import Spelling, script_prefix
@@ -87,7 +88,7 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
         url = connection_string(alias)
     except ImproperlyConfigured as problem:
         raise CommandError(problem) from problem
-    if is_test_run():
+    if may_be_test_run():
         _check_in_test(command, alias)
     # After `call_command`, worker processes don't run manage.py, but must find the same modules.
     os.environ["PYTHONPATH"] = os.pathsep.join(sys.path)
@@ -116,16 +117,6 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
         sys.exit(status)
 
 
-def refuse_worker_in_tests() -> None:
-    """Raise CommandError in a test, whose databases, outbox and mocks no new process has."""
-    if is_test_run():
-        raise CommandError(
-            "A worker can't start in a test, because its processes would load the settings again "
-            "and use the real database. Run the jobs with awa.testing.drain_sync(client) in a "
-            "TransactionTestCase, or with pytest.mark.django_db(transaction=True)."
-        )
-
-
 def _check_in_test(command: list[str], alias: str) -> None:
     """Raise an error if a test's command could reach a real database."""
     global_options, words = take_options(command)
@@ -135,7 +126,7 @@ def _check_in_test(command: list[str], alias: str) -> None:
     ):
         return  # these use no database
     if words[:2] == ["worker", "run"]:
-        refuse_worker_in_tests()
+        refuse_other_databases()
     if global_options.database_url is None:
         # An alias that the test doesn't declare may have no test database. Both Django and
         # pytest-django then raise an error here, which says how to declare it.

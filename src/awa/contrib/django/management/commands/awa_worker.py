@@ -10,12 +10,7 @@ from django.db import connections
 
 from awa.apps.commands import worker
 from awa.contrib.django.databases import main_database
-from awa.contrib.django.management.commands.awa import (
-    ScriptCommand,
-    add_database_option,
-    refuse_worker_in_tests,
-    run_awa,
-)
+from awa.contrib.django.management.commands.awa import ScriptCommand, add_database_option, run_awa
 
 
 class Command(ScriptCommand):
@@ -46,8 +41,9 @@ class Command(ScriptCommand):
                 continue
             values = options[option.name] if option.multiple else [options[option.name]]
             command += [f"{option.opts[0]}={value}" for value in values or () if value is not None]
-        refuse_worker_in_tests()  # before a TestCase loses its connection
-        connections.close_all()
+        for connection in connections.all(initialized_only=True):
+            if not connection.in_atomic_block:  # a TestCase needs its transaction afterwards
+                connection.close()
         run_awa(command, options)
 
 
