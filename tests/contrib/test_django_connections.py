@@ -194,6 +194,7 @@ async def test_lock_survives_the_end_of_the_call_that_opened_the_connection(open
 @pytest.mark.parametrize("has_pool", ["pool"], indirect=True)
 async def test_connection_of_an_ended_thread_returns_to_the_pool(opened):
     connection.settings_dict["OPTIONS"]["pool"]["max_size"] = 1
+    connection.pool.open()  # here, because a pool keeps the connection object that created it
     with application_code():
         with ThreadPoolExecutor(1) as thread:
             session = thread.submit(copy_context().run, query).result()
