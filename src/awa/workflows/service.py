@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from awa.core import context, lazy
+from awa.core.arguments.arrival import PASS_DUMP
 from awa.core.checks import check_actor, check_kind
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
@@ -60,7 +61,7 @@ async def send_signal(
     classes = payloads.payload_classes(payload, text)
     if classes is not None and (change := payloads.change_in_json(payload)):
         hint = "send plain values, or a class without secret, excluded or converted fields"
-        raise invalid_field("payload", change, hint=hint)
+        raise invalid_field("payload", change, hint=f"{hint}; {PASS_DUMP}")
     params = {
         "job_id": job_id,
         "name": check_kind(name, field="name"),

@@ -47,6 +47,8 @@ _SECRET_MASK: Final = "**********"  # what pydantic writes instead of a secret
 _DEPTH_MAX_LEVELS: Final = 300  # deeper than the JSON encoders allow
 
 ZONE_LOST: Final = "with a fixed offset instead of its time zone"
+MODEL_DUMP: Final = 'model_dump(mode="json")'
+PASS_DUMP: Final = f"for a library's model, pass its {MODEL_DUMP} and receive it as a dict"
 _AVOID_TABLE: Final = "a table model skips validation, so use its id, or a model without table=True"
 _ANNOTATE: Final = "annotate it with its type, or pass JSON values"
 
@@ -73,6 +75,11 @@ def report(owner: str, changes: Iterable[Change]) -> None:
     for place, description, remedy in dict.fromkeys(changes):
         subject = f"argument {place.lstrip('.')}" if place else "the arguments"
         warn(ArgumentWarning(f"{subject} of {owner} will arrive {description}; {remedy}"))
+
+
+def with_dump_hint(remedy: str, value: object) -> str:
+    """Add the remedy for a model whose class the application can't change."""
+    return f"{remedy}; {PASS_DUMP}" if hasattr(type(value), "model_dump") else remedy
 
 
 def is_table(kind: object) -> bool:
@@ -111,10 +118,14 @@ def has_text_keys(value: object) -> bool:
 
 
 def are_equal(original: object, read: object) -> bool:
-    """Compare two values, of which one may be an array without a truth value."""
+    """Compare two values, of which one may be an array without a truth value.
+
+    A field of type `BaseModel` is read as an instance of that base class, whose comparison raises
+    AttributeError.
+    """
     try:
         return bool(original == read)
-    except (TypeError, ValueError, RuntimeError):
+    except (TypeError, ValueError, RuntimeError, AttributeError):
         return False
 
 
@@ -127,9 +138,12 @@ def confusions(original: Any, read: Any) -> Iterator[tuple[str, str]]:
     """Yield the changes that are too serious for a warning, each with a hint."""
     name = type(original).__name__
     pairs: list[tuple[object, object]] = []
-    if isinstance(read, pydantic.BaseModel) or dataclasses.is_dataclass(read):
+    if type(read) is pydantic.BaseModel:
+        yield f"an empty BaseModel instead of {name}", PASS_DUMP
+    elif isinstance(read, pydantic.BaseModel) or dataclasses.is_dataclass(read):
         if not isinstance(original, type(read)):
-            yield f"{type(read).__name__} instead of {name}", "add a Literal field to each class"
+            hint = with_dump_hint("add a Literal field to each class", original)
+            yield f"{type(read).__name__} instead of {name}", hint
         elif isinstance(read, pydantic.BaseModel):
             for key, field in type(read).model_fields.items():
                 pair = getattr(original, key, None), getattr(read, key)
@@ -373,7 +387,7 @@ def _other_type(original: object, read: object, place: str) -> Change:
     name, other = type(original).__name__, type(read).__name__
     is_general = type(read) in PLAIN or isinstance(original, type(read))
     remedy = _ANNOTATE if is_general else f"pass it as {other}, or annotate it as {name} only"
-    return Change(place, f"as {other} instead of {name}", remedy)
+    return Change(place, f"as {other} instead of {name}", with_dump_hint(remedy, original))
 
 
 def _other_value(place: str) -> Change:

@@ -85,7 +85,10 @@ class Codec:
                 read = decode(text)
         except pydantic.ValidationError as problem:
             problems = field_problems(problem.errors(include_url=False), show_values=False)
-            raise invalid_fields(f"arguments of {self.name}", problems) from None
+            error = invalid_fields(f"arguments of {self.name}", problems)
+            # With `decode`, an object was accepted, but its own JSON is invalid.
+            error.hint = None if decode is None else arrival.PASS_DUMP
+            raise error from None
         except (TypeError, ValueError) as problem:
             reason = (
                 explained(problem, arguments)
@@ -93,7 +96,7 @@ class Codec:
                 else f"{problem}{at_place(place_of_crash(problem, text, decode))}"
             )
             raise invalid_field("args", f"can't be stored for {self.name}: {reason}") from problem
-        if _HIDDEN_SECRET in text and read != values and "Secret" in repr(values):
+        if _HIDDEN_SECRET in text and not are_equal(read, values) and "Secret" in repr(values):
             raise invalid_field(
                 "args",
                 f"{self.name} would receive asterisks instead of a pydantic secret",

@@ -19,6 +19,7 @@ import orjson
 
 from awa.core import json, lazy
 from awa.core.arguments.arrival import (
+    PASS_DUMP,
     Change,
     changes,
     has_text_keys,
@@ -179,6 +180,7 @@ def _unreadable(args: object, problem: Exception) -> list[Change]:
                 return excluded
     where = errors[0]["loc"][:1] if errors else ()
     remedy = "pass the annotated type, and use one alias for reading and writing"
+    remedy = f"{remedy}; {PASS_DUMP}"
     return [Change("".join(map(str, where)), "in a form that the worker can't read", remedy)]
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Protocol
 
+from awa.core.arguments.arrival import MODEL_DUMP
 from awa.core.tasks.task import Task
 from awa.workflows.calls.defaults import with_defaults
 from awa.workflows.errors import WorkflowError
 from awa.workflows.journal import Entry
 from awa.workflows.replay.state import Replay
-from awa.workflows.values.exact import EXACT_HINT
+from awa.workflows.values.exact import CHANGED
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.storing import ClassChanged, Reader, omitted_in, task_reader
 
@@ -29,18 +30,23 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
     if not text:
         problem = f"the result of step {call.key} was erased"
         replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
+    reader, journal = result_reader_of(replay, call), replay.journal
     try:
-        reader, journal = result_reader_of(replay, call), replay.journal
         if not reader.annotation.has_factories and job_id not in journal.details:
             return reader.read_as(text, classes)
         details = journal.details.get(job_id)
         read = partial(reader.read_as, classes=classes, omitted=omitted_in(details))
         return restored(with_defaults(replay, call.key, reader, text, read), details)
     except ClassChanged as problem:
-        remedy = f"annotate {call.task.kind} with the class that it returns; {EXACT_HINT}"
-        replay.refuse(f"the result of step {call.key} can't be restored: {problem}", remedy)
+        message = f"the result of step {call.key} can't be restored: {problem}"
+        if classes is not None and CHANGED in classes:  # a retry would read the same result
+            hint = f"change {call.task.kind}: {reader.remedy}; then enqueue a new workflow"
+            replay.stop(WorkflowError(message, hint=hint))
+        replay.refuse(message, f"annotate {call.task.kind} with the class that it has returned")
     except ValueError as problem:
         hint = f"give {call.task.kind} a return annotation that accepts the stored result"
+        if reader.annotation.has_models:
+            hint += f"; for a library's model, use dict and return its {MODEL_DUMP}"
         replay.changed(call.key, f"has a result that can't be read, because {problem}", hint)
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, NoReturn, TypeVar, cast, overload
 
 from pydantic_core import to_json
 
+from awa.core.arguments.arrival import PASS_DUMP
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError
 from awa.core.logs import Log
@@ -235,13 +236,15 @@ class _Receive(Call[T_co]):
     def _note_unread(self, replay: Replay, signal: Signal, problem: ValueError) -> None:
         self._unread[signal.id] = signal
         if not signal.was_skipped:
-            signals, reason = replay.journal.signals, to_json(str(problem))
+            is_model = signal.classes is not None and self._reader.annotation.has_models
+            text = f"{problem} ({PASS_DUMP})" if is_model else str(problem)
+            signals, reason = replay.journal.signals, to_json(text)
             signals[signals.index(signal)] = signal._replace(was_skipped=True)
             key = f"{self.key}{OUTCOME}{signal.id}"
             replay.add(Entry(key, "rejected", value=reason, signal_id=signal.id, function=RECEIVE))
             if replay.host is not None:
                 message = "job %d skips signal %d in step %s, and keeps it for later, because %s"
-                log.warning(message, replay.job.id, signal.id, self.key, problem)
+                log.warning(message, replay.job.id, signal.id, self.key, text)
 
     def due_s(self, replay: Replay) -> float | None:
         if self._end is not None:

@@ -26,6 +26,7 @@ class Annotation:
     def __init__(self, schema: Any) -> None:
         nodes = list(nodes_of(schema))
         self.names = {node["cls"].__name__ for node in nodes if node["type"] in _CLASSES}
+        self.has_models = any(node["type"] == "model" for node in nodes)
         self.has_private = any(
             getattr(node.get("cls"), name, None)
             for node in nodes

@@ -11,6 +11,7 @@ from typing import Any
 import pydantic
 from pydantic_core import from_json, to_json
 
+from awa.core.arguments.arrival import are_equal
 from awa.core.arguments.details import details_of, is_model
 from awa.core.arguments.places import at_place
 from awa.core.arguments.unset import Keys, nested_parts
@@ -52,7 +53,7 @@ def change_in_json(value: object) -> str | None:
             try:
                 reader.describe(value, text, omitted)
             except ClassChanged as change:
-                if value != reader.read(text, omitted):
+                if not are_equal(value, reader.read(text, omitted)):
                     name = type(value).__name__
                     return f"its {name} would change in JSON{at_place(change.place)}"
     return None

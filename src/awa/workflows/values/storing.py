@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
-from awa.core.arguments.arrival import are_equal, is_plain, report_tables
+from awa.core.arguments.arrival import MODEL_DUMP, are_equal, is_plain, report_tables
 from awa.core.arguments.details import Details, details_of, restore, zone_of
 from awa.core.arguments.places import at_place, place_of
 from awa.core.arguments.signature import Signature
@@ -33,7 +33,7 @@ from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
-from awa.workflows.values.exact import CHANGED, classes_of, in_zone, is_same
+from awa.workflows.values.exact import CHANGED, EXACT_HINT, classes_of, in_zone, is_same
 from awa.workflows.values.json_type import JsonType
 from awa.workflows.values.private_attributes import differences, private_of, put_private
 from awa.workflows.values.typed import build, rebuild
@@ -161,6 +161,19 @@ class Reader:
         self.adapter, self.read = self._type.adapter, self._type.read
         self.omitted_keys = self._type.omitted_keys
         self.annotation = Annotation(self.adapter.core_schema)
+
+    @property
+    def remedy(self) -> str:
+        """The advice for a function whose result this type doesn't restore."""
+        if self.annotation.has_models:
+            return (
+                f"for a library's model, return its {MODEL_DUMP} and change the return type to "
+                f"dict; for your own classes, return exactly the declared class, and {EXACT_HINT}"
+            )
+        plain = f"return a JSON value, an id or a model's {MODEL_DUMP}"
+        if self._is_typed:
+            return f"{plain}, and make the return type match the result; {EXACT_HINT}"
+        return f"{plain}, or annotate the result with its type"
 
     def _readings(self, text: str | bytes, omitted: Keys | None = None) -> Iterator[Any]:
         """Yield the value of this JSON, and then its value as each member of a union."""
