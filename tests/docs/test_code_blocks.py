@@ -1,10 +1,12 @@
 """The code blocks in the documentation run and print what the page shows."""
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from tests.docs.model_api import model_api
 from tests.docs.outputs import missing_line, renew
 from tests.docs.pages import blocks, name_of, pages
 from tests.docs.sandbox import Sandbox
@@ -25,8 +27,10 @@ def marks_of(page: Path) -> list[pytest.MarkDecorator]:
     "page", [pytest.param(one, marks=marks_of(one)) for one in WITH_CODE], ids=name_of
 )
 async def test_code_blocks_run(page: Path, sandbox: Sandbox) -> None:
-    for block in blocks(page):
-        await sandbox.run(block)
+    uses_sdk = any("import openai" in block.text for block in blocks(page))
+    with model_api() if uses_sdk else nullcontext():
+        for block in blocks(page):
+            await sandbox.run(block)
     if RENEW:
         renew(page, sandbox.outputs)
         return
