@@ -97,7 +97,7 @@ async def test_unrestorable_argument_recommends_model_dump(client, name):
     assert ADVICE in str(error.value)
 
 
-@pytest.mark.parametrize("fields", [{"reason": "new"}, {"parsed": SUMMARY}])
+@pytest.mark.parametrize("fields", [{"parsed": SUMMARY, "reason": "new"}, {"parsed": SUMMARY}])
 async def test_unrestorable_argument_object_recommends_model_dump(client, fields):
     with pytest.warns(awa.ArgumentWarning, match="model_dump"):
         await client.insert(AnyModel.model_construct(**fields))

@@ -123,6 +123,7 @@ def _hints_of(kind: type[Any]) -> dict[str, Any] | None:
         if (
             kind.model_config.keys() - _HARMLESS_CONFIG
             or kind.model_config.get("extra") == "allow"
+            or kind is BaseModel  # a field that may hold any model
             or kind.__pydantic_post_init__
             or kind.__pydantic_custom_init__
             or decorators_of(kind).has_any
