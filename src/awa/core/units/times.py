@@ -5,10 +5,11 @@ reads `03.30` as 3 o'clock and 0.3 seconds.
 """
 
 import re
+from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import Final
 
-from awa.core.units.formatting import UNIT_S
+from awa.core.units.formatting import UNIT_S, offset_of
 
 EXAMPLE: Final = "2026-06-01T12:00:00Z"
 DURATION_EXAMPLES: Final = "90s, 5m, 1h30m, 2d or 1w"
@@ -146,8 +147,12 @@ def _clock(clock: str, zone: str | None) -> time:
 
 
 def _no_offset(shown: str, moment: datetime) -> InvalidTime:
+    """Suggest UTC, and the offset that this machine's zone has on that date."""
     text = moment.isoformat()
-    return InvalidTime(f"{shown} has no UTC offset", f"{text}Z", f"{text}+02:00")
+    forms = [f"{text}Z"]
+    with suppress(ValueError, OverflowError, OSError):  # the system has no offset for that year
+        forms.append(text + offset_of(moment.astimezone()))
+    return InvalidTime(f"{shown} has no UTC offset", *forms)
 
 
 def _corrected(text: str) -> list[str]:
