@@ -95,7 +95,7 @@ async def test_very_deep_filter_is_invalid(api: httpx.AsyncClient, depth: int) -
 
 
 async def test_huge_numbers_and_countless_fields_are_invalid(api: httpx.AsyncClient) -> None:
-    assert fields_of(await api.get("/api/jobs", params={"q": f"args:[{10**30}]"}))
+    assert fields_of(await api.get("/api/jobs", params={"q": f"args:[{10**30 + 1}]"}))
     many = dict.fromkeys(map(str, range(1_000)), 1)
     response = await api.post("/api/batch-ops/preview", json=MOVE | {"filter": many, "spec": many})
     assert fields_of(response) == {"filter", "spec"}

@@ -15,6 +15,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.sources import UNENDED_OR_RUNNING
 from awa.core.checks import check_kind
 from awa.core.json import loads_strictly
+from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, refused
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import quantity
@@ -26,9 +27,9 @@ NAMED_MAX_SIGNALS: Final = 5
 def _check_payload(value: object, info: ValidationInfo) -> object:
     """Return a payload. The text of a form is read as JSON. Errors never repeat the value."""
     try:
-        payload = value if info.context is None else loads_strictly(str(value))
+        payload = restore_floats(value if info.context is None else loads_strictly(str(value)))
         json.dumps(payload, allow_nan=False)
-        text = orjson.dumps(payload)  # as the driver does
+        text = orjson.dumps(shortest_form(payload))
     except (TypeError, ValueError, RecursionError):
         raise refused('expected JSON, such as true, "a text" or {"by": "ada"}') from None
     if len(text) > PAYLOAD_MAX_BYTES or b"\\u0000" in text.replace(b"\\\\", b""):

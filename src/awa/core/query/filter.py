@@ -31,6 +31,7 @@ from awa.core.checks import (
     TAG_MAX_CHARS,
 )
 from awa.core.errors import FieldProblem, ValidationError, invalid_fields, shortened
+from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
@@ -119,8 +120,9 @@ def _json_container(value: object) -> object:
     if not isinstance(value, dict | list):
         raise refused(f"expected a JSON object or list, got {type(value).__name__}")
     try:
-        text = json.dumps(value, allow_nan=False, ensure_ascii=False).encode()
-        orjson.dumps(value)  # as the driver does, which rejects integers beyond 64 bits
+        value = restore_floats(value)
+        text = json.dumps(shortest_form(value), allow_nan=False, ensure_ascii=False).encode()
+        orjson.dumps(value)  # rejects other integers beyond 64 bits, and keys that aren't text
     except (TypeError, ValueError, RecursionError) as problem:
         raise refused(f"is not valid JSON: {problem}") from None
     if b"\\u0000" in text:
