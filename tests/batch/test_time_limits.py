@@ -160,6 +160,7 @@ async def test_preview_counts_completed_jobs_unless_the_history_is_long(conn, mo
     seen = await preview(conn, "cancel", {"kind": "work"}, {})
     assert seen["ineligible"] == {"failed": 2, "running": 3}
     assert outline(seen).left_out[-1].text.startswith("Not counted: any completed jobs")
+    assert seen["uncounted_states"] == ["completed"]
 
 
 @pytest.mark.usefixtures("nothing_is_quick")

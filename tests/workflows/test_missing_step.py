@@ -1,10 +1,13 @@
-"""A rerun from a step fails if workflows match, but none has that step."""
+"""A rerun from a step fails if workflows match, but none of their kind has that step."""
 
 import asyncio
 
 import pytest
+from psycopg import sql
 
 import awa
+from awa.batch.selecting import missing_step
+from awa.core.db import run
 from tests.batch.kit import run_to_end, value
 from tests.workflows.reruns import FLOW, complete, open_orders
 
@@ -72,3 +75,38 @@ async def test_preview_advises_the_state_of_failed_workflows_and_not_their_retry
     await shop.failed()
     warnings = await shop.warnings("rerun", {"kind": "order"}, from_step="note")
     assert ("add state:failed" in warnings, "bulk retry" in warnings) == (True, False)
+
+
+async def assert_only_warns(shop, spec, where, reason):
+    for call in (shop.client.preview_batch_operation, shop.client.submit_batch_operation):
+        result = await call("rerun", spec, filter=where)
+        assert reason in " ".join(result["warnings"])
+    await run_to_end(shop.runner)
+    operation = await shop.client.get_batch_operation(result["id"])
+    assert (operation["state"], operation["processed"], operation["skipped"]) == ("completed", 0, 1)
+
+
+async def test_step_of_another_workflow_counts_only_for_the_same_kind(shop):
+    @shop.client.workflow(kind="export")
+    async def export(is_abroad: bool) -> None:
+        await (shop.mail if is_abroad else shop.invoice).run()
+
+    for is_abroad in (True, False):
+        job = await export.enqueue(is_abroad)
+        await shop.result(job.id)
+    await assert_only_warns(shop, {"from_step": "mail"}, {"ids": [job.id]}, "Other workflows")
+    with pytest.raises(awa.ValidationError, match=STEPS):
+        await shop.client.preview_batch_operation("rerun", {"from_step": "mail"}, FLOW)
+
+
+async def test_slow_search_of_other_workflows_only_warns(shop, monkeypatch):
+    read_value = run.value
+
+    async def until_cancelled(conn, name, *args, **options):
+        if name == "kinds/kind_has_step":
+            await run.rows_of(conn, sql.SQL("SELECT pg_sleep(60)"), {})
+        return await read_value(conn, name, *args, **options)
+
+    monkeypatch.setattr(run, "value", until_cancelled)
+    monkeypatch.setattr(missing_step, "OTHER_WORKFLOWS_MAX_MS", 50)
+    await assert_only_warns(shop, MISSPELT, FLOW, "Check the step's name")

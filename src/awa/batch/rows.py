@@ -394,8 +394,11 @@ class PreviewSummary(TypedDict):
     times: Annotated[Times, "when the jobs are due or have ended, before and after the change"]
     ineligible: Annotated[
         dict[str, int] | None,
-        "jobs that match but can't be changed, by state. A warning names the states that "
-        "weren't counted, and this is then null instead of empty",
+        "jobs that match but can't be changed, by state. With `uncounted_states`, it is partial, "
+        "and null instead of empty",
+    ]
+    uncounted_states: Annotated[
+        list[str], "the states that `ineligible` lacks, because counting them would be slow"
     ]
     unmatched: NotRequired[
         Annotated[Unmatched, "with a list of values or ids: those that select no job, by reason"]
@@ -424,7 +427,8 @@ class Preview(PreviewSummary):
         plan_expires_at: When the token expires.
         estimate: The expected duration, in `duration_s`.
         ineligible: The number of matching jobs that can't be changed, by state, or by reason for an
-            undo. A warning names any states that weren't counted.
+            undo. With `uncounted_states`, it is partial, and None instead of empty.
+        uncounted_states: The states that `ineligible` lacks, because counting them would be slow.
         unchecked: The number of jobs left out because the filter can't evaluate their arguments.
         unmatched: For a list of values or IDs, the entries that select no job.
         consequences: The effects on jobs with ties (constraints such as a hold or a key).

@@ -297,6 +297,7 @@ class Preview(_Preview):  # type: ignore[misc, valid-type]
                 for side in ("before", "after")
             },
             "ineligible": {"running": 50},
+            "uncounted_states": [],
             "warnings": [],
             "estimate": {"duration_s": 2.35, "rate_per_s": 20000.0, "measured": False},
             "plan_token": "awa1.eyJrIjoibW92ZV9xdWV1ZSJ9.c2lnbmVk",

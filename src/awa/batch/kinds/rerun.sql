@@ -68,12 +68,12 @@ SELECT awa.step_name(s.key) AS name, count(DISTINCT s.workflow_id) AS workflows,
 
 -- name: steps_unless_found
 -- Returns whether a matching workflow has a step. If none has, also returns whether any workflow
--- matches, and their steps as `awa workflow show` names them, with repeated calls last.
+-- matches, their kinds, and their steps as `awa workflow show` names them, with repeated calls last.
 -- index: the indexes of {jobs}; workflow_steps (workflow_id, key)
 -- bound: the matching jobs and their journals, up to the first that has the step
 -- params: from_step, max_jobs (whose steps are listed), max_names, and the parameters of the filter
 WITH workflows AS MATERIALIZED (
-    SELECT j.id FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
+    SELECT j.id, j.kind FROM {jobs} j WHERE j.metadata ? '_awa_workflow' AND {filter}
 ), with_step AS MATERIALIZED (
     SELECT FROM workflows w CROSS JOIN LATERAL (
            SELECT FROM awa.workflow_steps s
@@ -82,6 +82,8 @@ WITH workflows AS MATERIALIZED (
      LIMIT 1
 )
 SELECT EXISTS (SELECT FROM with_step) AS is_found, EXISTS (SELECT FROM workflows) AS has_workflows,
+       ARRAY(SELECT DISTINCT w.kind FROM workflows w
+              WHERE NOT EXISTS (SELECT FROM with_step)) AS kinds,
        ARRAY(SELECT s.name || CASE WHEN s.number = '#1' THEN '' ELSE s.number END
                FROM (SELECT id FROM workflows LIMIT %(max_jobs)s) w
               CROSS JOIN LATERAL (
@@ -92,6 +94,19 @@ SELECT EXISTS (SELECT FROM with_step) AS is_found, EXISTS (SELECT FROM workflows
               WHERE NOT EXISTS (SELECT FROM with_step)
               GROUP BY s.name, s.number ORDER BY s.number <> '#1', min(s.id)
               LIMIT %(max_names)s) AS steps
+
+
+-- name: kind_has_step
+-- Returns whether a stored workflow of one of these kinds has a step, whatever its state.
+-- index: one look-up for each journal entry of that step (views/find_job.sql)
+-- bound: all journals, up to the first such workflow; the caller sets a short statement timeout
+-- params: from_step, kinds
+SELECT EXISTS (
+       SELECT FROM (SELECT x.workflow_id FROM awa.workflow_steps x
+                     WHERE awa.names_step(%(from_step)s::text, x.key)
+                       AND awa.is_step(x.type, x.function) OFFSET 0) s
+        CROSS JOIN LATERAL awa.find_job(s.workflow_id) j
+        WHERE j.kind = ANY (%(kinds)s::text[]))
 
 
 -- name: with_step
@@ -115,7 +130,7 @@ SELECT w.id, count(*) OVER () AS total
 -- index: batch_operation_items, finished_jobs and fleet_operations primary keys
 -- bound: the items of the operation
 -- params: id
-(SELECT f.job_id AS id, f.metadata FROM awa.batch_operation_items i
+(SELECT f.job_id AS id, f.kind, f.metadata FROM awa.batch_operation_items i
   CROSS JOIN LATERAL (SELECT x.* FROM awa.finished_jobs x WHERE x.job_id = i.job_id OFFSET 0) f
   WHERE i.operation_id = %(id)s
     AND NOT EXISTS (SELECT FROM awa.fleet_operations p WHERE p.operation_id = %(id)s))

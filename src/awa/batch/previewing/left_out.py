@@ -104,7 +104,7 @@ def _by_state(rows: list[Row]) -> Counts:
     return {row["state"]: row["jobs"] for row in rows}
 
 
-def warning(uncounted: Collection[JobState]) -> str:
+def warning(uncounted: Collection[str]) -> str:
     """Return the sentence about the states that weren't counted."""
     *first, last = sorted(uncounted)
     states = f"{', '.join(first)} or {last}" if first else last

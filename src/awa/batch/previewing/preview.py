@@ -120,8 +120,6 @@ class Part:
     """The kind's own warnings, whose numbers can't be added to the numbers of other databases."""
     why: str | None = None
     """Why it needs an approval, if the reason depends on the selected jobs."""
-    uncounted: frozenset[JobState] = frozenset()
-    """The states that are missing from `ineligible`."""
     of_queues: Sequence[str] = ()
     """Why the jobs would wait in their new queues."""
 
@@ -134,7 +132,7 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     """Count and sample the jobs that the operation would change now.
 
     An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
-    changed. A warning names the states that weren't counted, and it is then None instead
+    changed. `uncounted_states` has the states that weren't counted, and it is then None instead
     of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
     as `submit` does, and `TooSlow`.
     """
@@ -158,15 +156,15 @@ async def preview_jobs(
     """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)
+    warnings = []
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
         if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
-            await missing_step.refuse(databases, operation)
+            warnings += await missing_step.check(databases, operation)
         summary = await whole_preview(
             databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
         )
-    warnings = []
     from_step = getattr(operation.spec, "from_step", None)  # no other command repeats a step
     if advice := operation.spec.advice_for(summary["ineligible"] or {}):
         warnings.append(advice)
@@ -194,7 +192,7 @@ async def whole_preview(
     name_check = await remarks.check(databases, search, without=databases.keys() - parts.keys())
     if name_check.matches_nothing:  # so there was nothing to count
         for name, part in parts.items():
-            parts[name] = replace(part.having(ineligible={}), uncounted=frozenset())
+            parts[name] = part.having(ineligible={}, uncounted_states=[])
     if max_jobs:
         parts.update(await _limited(databases, parts, max_jobs))
     summary = added_up(gathered)
@@ -306,7 +304,7 @@ async def _with_other_states(conn: Connection, part: Part, ineligible: left_out.
     )
     counts |= part.summary["ineligible"] or {}
     by_state = None if uncounted and not counts else dict(sorted(counts.items()))
-    return replace(part.having(ineligible=by_state), uncounted=frozenset(uncounted))
+    return part.having(ineligible=by_state, uncounted_states=sorted(map(str, uncounted)))
 
 
 def added_up(gathered: Gathered[Part]) -> Preview:
@@ -331,7 +329,7 @@ def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
     change = next(iter(parts.values())).change
     if summary["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
         findings.append(_record_size(summary["total_matched"]))
-    if uncounted := {state for part in parts.values() for state in part.uncounted}:
+    if uncounted := summary["uncounted_states"]:
         findings.append(left_out.warning(uncounted))
     findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
     warnings = moves.warnings(summary["moves"]) + summary["warnings"] + findings
@@ -368,6 +366,7 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
         "moves": moves.added_up({name: part["moves"] for name, part in parts.items()}),
         "times": times.added_up(values(rows, "times")),
         "ineligible": total(rows, "ineligible") or ({} if is_complete else None),
+        "uncounted_states": sorted({state for row in rows for state in row["uncounted_states"]}),
         "estimate": {
             "duration_s": max(values(estimates, "duration_s")),
             "rate_per_s": total(estimates, "rate_per_s"),
@@ -489,6 +488,7 @@ async def preview_candidates(
         "moves": queue_moves,
         "times": times.of_groups([] if is_sampled else unskipped_groups.changing),
         "ineligible": reasons,
+        "uncounted_states": [],
         "estimate": duration,
         "cost": "index",
         "costs": [],

@@ -70,21 +70,21 @@ async def submit(
     the jobs takes longer than `plan_max_ms`.
     """
     databases = as_databases(target)
-    filter, of_list = await lists.to_submit(target, filter, options)
+    filter, of_request = await lists.to_submit(target, filter, options)
     if options.get("plan_token") is None:  # otherwise its preview has checked this
-        await missing_step.refuse_request(target, op_kind, filter, spec)
+        of_request += await missing_step.check_request(target, op_kind, filter, spec)
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
     if is_fleet(databases):
         refuse_old_ids(databases, filter)
         row = await Rounds(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, without=row["unreachable"])
-        return await _reported(databases, row, of_list + warnings)
+        return await _reported(databases, row, of_request + warnings)
     async with sole(databases) as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        row = await _reported(conn, row, of_list + warnings)
+        row = await _reported(conn, row, of_request + warnings)
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
 
 
