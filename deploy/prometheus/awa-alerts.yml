@@ -188,7 +188,7 @@ groups:
             awa{{ with $labels.database }} --database {{ . }}{{ end }} dlq depth
             --queue {{ $labels.queue }}. After correcting a cause, retry its dead letters with:
             awa{{ with $labels.database }} --database {{ . }}{{ end }} bulk retry
-            'queue:{{ $labels.queue }} cause:CAUSE'
+            'queue:{{ $labels.queue }} cause:CAUSE -is:copied'
             --dead-letters only
 
       - alert: AwaWorkersDeclaredDead

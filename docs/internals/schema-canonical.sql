@@ -489,6 +489,34 @@ CREATE TABLE awa.rule_jobs (
     found_deferred_at timestamp with time zone,
     CONSTRAINT rule_jobs_outcome_check CHECK ((outcome = ANY (ARRAY['held'::text, 'let_through'::text, 'changed'::text, 'left_alone'::text])))
 );
+CREATE TABLE awa.finished_jobs (
+    job_id bigint NOT NULL,
+    created_at timestamp with time zone NOT NULL,
+    run_at timestamp with time zone,
+    attempted_at timestamp with time zone,
+    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    priority smallint NOT NULL,
+    attempt smallint NOT NULL,
+    max_attempts smallint NOT NULL,
+    route_shard smallint,
+    state text NOT NULL,
+    queue text NOT NULL,
+    kind text NOT NULL,
+    args json NOT NULL,
+    tags text[],
+    metadata jsonb,
+    errors jsonb,
+    unique_key bytea,
+    route_key bytea,
+    concurrency_key text,
+    concurrency_limit smallint,
+    parent_step bigint,
+    replaced_at timestamp with time zone,
+    runtime_id uuid,
+    kept_until timestamp with time zone,
+    kept_as_letter boolean,
+    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
+);
 CREATE TABLE awa.runtimes (
     id uuid NOT NULL,
     state text DEFAULT 'alive'::text NOT NULL,
@@ -549,34 +577,6 @@ CREATE TABLE awa.concurrency_admissions (
     CONSTRAINT concurrency_admissions_place_check CHECK ((place >= 1))
 )
 WITH (fillfactor='70', autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
-CREATE TABLE awa.finished_jobs (
-    job_id bigint NOT NULL,
-    created_at timestamp with time zone NOT NULL,
-    run_at timestamp with time zone,
-    attempted_at timestamp with time zone,
-    finalized_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    priority smallint NOT NULL,
-    attempt smallint NOT NULL,
-    max_attempts smallint NOT NULL,
-    route_shard smallint,
-    state text NOT NULL,
-    queue text NOT NULL,
-    kind text NOT NULL,
-    args json NOT NULL,
-    tags text[],
-    metadata jsonb,
-    errors jsonb,
-    unique_key bytea,
-    route_key bytea,
-    concurrency_key text,
-    concurrency_limit smallint,
-    parent_step bigint,
-    replaced_at timestamp with time zone,
-    runtime_id uuid,
-    kept_until timestamp with time zone,
-    kept_as_letter boolean,
-    CONSTRAINT finished_jobs_state_check CHECK ((state = ANY (ARRAY['completed'::text, 'failed'::text, 'cancelled'::text])))
-);
 CREATE TABLE awa.workflow_chores (
     id bigint DEFAULT nextval('awa.workflow_step_ids'::regclass) NOT NULL,
     workflow_id bigint NOT NULL,
@@ -2603,6 +2603,7 @@ CREATE INDEX batch_operations_first_operation_idx ON awa.batch_operations USING 
 CREATE UNIQUE INDEX batch_operations_idempotency_key_idx ON awa.batch_operations USING btree (idempotency_key) WHERE (idempotency_key IS NOT NULL);
 CREATE INDEX batch_operations_priority_submitted_at_id_idx ON awa.batch_operations USING btree (priority, submitted_at, id) WHERE (state = ANY (ARRAY['pending'::text, 'scanning'::text, 'running'::text, 'paused'::text, 'cancelling'::text]));
 CREATE INDEX batch_operations_renames ON awa.batch_operations USING btree (submitted_at) WHERE ((op_kind = 'set_kind'::text) OR ((spec ->> 'op_kind'::text) = 'set_kind'::text));
+CREATE INDEX batch_operations_reruns ON awa.batch_operations USING btree (id) WHERE (op_kind = 'rerun'::text);
 CREATE INDEX batch_operations_retention_until_idx ON awa.batch_operations USING btree (retention_until) WHERE (retention_until IS NOT NULL);
 CREATE INDEX batch_operations_submitted_at_id_idx ON awa.batch_operations USING btree (submitted_at DESC, id DESC);
 CREATE INDEX batch_operations_undo_of_idx ON awa.batch_operations USING btree (undo_of) WHERE (undo_of IS NOT NULL);

@@ -1,4 +1,4 @@
-"""An older leader never ignores `operation:` or `is:copy`."""
+"""An older leader never ignores `operation:`, `is:copy` or `is:copied`."""
 
 import pytest
 
@@ -38,4 +38,18 @@ async def test_older_leader_fails_operations_and_applies_rules(database_url, con
             await value(conn, copy, WHERE["queue"])
             await client.create_rule("cancel", {}, WHERE | {"ties": ["copy"]})
             await eventually(lambda: client.list_jobs(state="cancelled", **WHERE))
+            assert len(await client.list_jobs(state="available", **WHERE)) == 3
+
+
+async def test_leader_of_0_9_fails_operations_about_copied_jobs(database_url, conn):
+    await add_jobs(conn, 3, **WHERE)
+    with Version(check_out(RELEASES[12]), database_url).working():
+        async with awa.AsyncClient(database_url) as client:
+            await client.create_rule("cancel", {}, WHERE | {"ties": ["copied"]})
+            for field in ("ties", "ties_none"):
+                cancel = await client.submit_batch_operation(
+                    "cancel", {}, WHERE | {field: ["copied"]}
+                )
+                cancel = await client.wait_batch_operation(cancel["id"], timeout=120)
+                assert (cancel["state"], cancel["processed"]) == ("failed", 0), field
             assert len(await client.list_jobs(state="available", **WHERE)) == 3

@@ -7,6 +7,8 @@ from awa.testing import drain
 from tests.workflows.shop import open_shop
 
 FLOW = {"kind": "flow"}
+FAILED = FLOW | {"state": "failed"}
+SPEC = {"from_step": "invoice"}
 
 
 @asynccontextmanager
@@ -58,3 +60,25 @@ async def rerun(shop, step="invoice"):
 async def repeated(shop, step="invoice"):
     await shop.result((await rerun(shop, step))[1])
     return sorted(shop.ran)
+
+
+async def fail(shop, body, queues=("default", "work")):
+    """Run a workflow while charges are declined, and then repair them."""
+
+    async def flow() -> None:
+        await body()
+
+    shop.broken, shop.flow = {0}, shop.client.workflow(kind="flow", max_attempts=1)(flow)
+    job = await shop.flow.enqueue()
+    for queue in queues * 6:
+        await drain(shop.client, queue)
+        await shop.lead()
+    assert await shop.state(job.id) == "failed"
+    shop.broken, shop.ran = set(), []
+    return job.id
+
+
+async def order(shop):
+    await shop.pay.run(awa.current_job().id)
+    await shop.invoice.run()
+    await shop.charge.run(0)

@@ -10,39 +10,15 @@ from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.testing import drain
 from tests.batch.kit import run_to_end, value
-from tests.workflows.reruns import FLOW, open_orders
+from tests.workflows.reruns import FAILED, FLOW, SPEC, fail, open_orders, order
 
 pytestmark = pytest.mark.storage
-FAILED = FLOW | {"state": "failed"}
-SPEC = {"from_step": "invoice"}
 
 
 @pytest.fixture
 async def shop(database_url, conn):
     async with open_orders(database_url, conn) as shop:
         yield shop
-
-
-async def fail(shop, body, queues=("default", "work")):
-    """Run a workflow while charges are declined, and then repair them."""
-
-    async def flow() -> None:
-        await body()
-
-    shop.broken, shop.flow = {0}, shop.client.workflow(kind="flow", max_attempts=1)(flow)
-    job = await shop.flow.enqueue()
-    for queue in queues * 6:
-        await drain(shop.client, queue)
-        await shop.lead()
-    assert await shop.state(job.id) == "failed"
-    shop.broken, shop.ran = set(), []
-    return job.id
-
-
-async def order(shop):
-    await shop.pay.run(awa.current_job().id)
-    await shop.invoice.run()
-    await shop.charge.run(0)
 
 
 async def outcomes(shop, where=FAILED):

@@ -17,6 +17,7 @@ from awa.toolkit.cli.flags import Cursor, Limit, Yes, with_flags
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, confirm
 from awa.toolkit.cli.progress import progress
+from awa.toolkit.cli.retries import confirm_if_copied
 from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
 from awa.toolkit.cli.values import past_time, start_time, wrong
 
@@ -196,6 +197,7 @@ def retry(
         )
 
     async def retry_one(letter: int, session: Session) -> None:
+        await confirm_if_copied(session, letter, yes=yes)
         warnings: list[str] = []
         async with session.connection() as conn:
             job = await service.retry_one(conn, letter, **target, warn=warnings.extend)

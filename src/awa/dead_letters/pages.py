@@ -6,11 +6,12 @@ from dataclasses import replace
 from fastapi import APIRouter, Request, Response
 
 from awa.core.options import check_run_at
-from awa.core.query.advising import remarks
+from awa.core.query.advising import remarks, reruns
 from awa.core.units import formatting
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
 from awa.dead_letters.service import DeadLetterFilter
+from awa.toolkit.console.context import url_for
 from awa.toolkit.console.pages import PageRoute, go, is_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -75,10 +76,16 @@ async def ask_purge(request: Request) -> Response:
 @router.post(PATH + "/retry/one")
 @needs(Right.CHANGE)
 async def retry_one(request: Request) -> Response:
-    """Retry one dead letter."""
-    text = (await read_form(request)).required("id")
+    """Retry one dead letter, or ask first if a rerun has copied it."""
+    form = await read_form(request)
+    text = form.required("id")
     job_id = int(text) if text.isascii() and text.isdecimal() else 0
     async with changing(request) as conn:
+        if not form.get("confirmed") and (warning := await reruns.retry_warning(conn, job_id)):
+            action = url_for(request, PATH + "/retry/one")
+            return render(
+                request, "confirm_retry.html", job_id=job_id, warning=warning, action=action
+            )
         job = await service.retry_one(conn, job_id, actor=actor_of(request).name)
     return go(request, "/jobs/{}", job.id, notice="The job runs again, with all its attempts.")
 

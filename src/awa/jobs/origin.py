@@ -8,6 +8,7 @@ from urllib.parse import quote
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.job import parent_in
+from awa.core.query.advising import reruns
 from awa.core.units.formatting import with_zone
 
 PARENTS_MAX_COUNT: Final = 10
@@ -24,6 +25,7 @@ class Origin(TypedDict):
         "the job that enqueued it, that job's parent and so on, up to 10; `kind` and `state` are "
         "null for a job that is gone or in another database",
     ]
+    copies: Annotated[list[reruns.JobCopy], "the latest 10 copies that reruns have made of it"]
     kept_until: Annotated[datetime | None, "set for a completed job whose task has `keep`"]
     logs_url: Annotated[str | None, "its lines in the log system, if AWA_LOGS_URL is set"]
 
@@ -35,6 +37,7 @@ async def origin_of(conn: Connection, job: Row, logs_url: str | None) -> Origin:
     return {
         "release": runtime["release"] if runtime else None,
         "parents": await run.rows(conn, "jobs/parents", params) if params["id"] else [],
+        "copies": await reruns.copies_of(conn, job["id"]),
         "kept_until": await run.value(conn, "jobs/kept_until", {"id": job["id"]}),
         "logs_url": _filled(logs_url, job) if logs_url else None,
     }
@@ -60,6 +63,8 @@ def describe(origin: Origin) -> list[str]:
     if parents := origin["parents"]:
         chain = (f"job {parent['id']} ({parent['kind'] or 'not found here'})" for parent in parents)
         sentences.append(f"It was enqueued by {', which was enqueued by '.join(chain)}.")
+    if copies := origin["copies"]:
+        sentences.append(reruns.describe(copies))
     if until := origin["kept_until"]:
         sentences.append(f"It is kept at least until {with_zone(until.astimezone())}.")
     if origin["logs_url"]:

@@ -23,7 +23,7 @@ from awa.core.errors import (
 )
 from awa.core.fleet.nodes import node_of
 from awa.core.json import loads_strictly
-from awa.core.query.advising import history, near_matches, remarks, search_values
+from awa.core.query.advising import history, near_matches, remarks, reruns, search_values
 from awa.core.query.filter import JobFilter, is_by_id
 from awa.core.query.finding.count import too_few_to_estimate
 from awa.core.query.searching import search, search_text, search_words
@@ -35,7 +35,7 @@ from awa.jobs.causes.panels import Panels, panels_of
 from awa.jobs.continuing import PAGE_ROWS
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
-from awa.toolkit.console.context import job_url, new_operation_url
+from awa.toolkit.console.context import job_url, new_operation_url, url_for
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
 from awa.toolkit.console.render import render
@@ -287,11 +287,11 @@ async def job_page(request: Request, job_id: str, steps: str | None = None) -> R
     return await _job_page(request, job_number(job_id), steps=steps)
 
 
-Change = Callable[[Request, Connection, int, Form], Awaitable[str]]
+Change = Callable[[Request, Connection, int, Form], Awaitable[str | Response]]
 
 
 def _action(path: str) -> Callable[[Change], None]:
-    """Serve a form of a job's page, which then shows the returned notice or the error."""
+    """Serve a form of a job's page, which then shows the returned notice or page, or the error."""
 
     def add(change_job: Change) -> None:
         @router.post("/jobs/{job_id}/" + path, name=change_job.__name__)
@@ -306,6 +306,8 @@ def _action(path: str) -> Callable[[Change], None]:
                 return await _job_page(
                     request, number, status=status, refusal=refusal, payload=typed.strip()
                 )
+            if isinstance(notice, Response):
+                return notice
             return go_to(request, job_url(request, number, q=_search_of(request)), notice=notice)
 
     return add
@@ -324,8 +326,11 @@ async def cancel(request: Request, conn: Connection, job_id: int, form: Form) ->
 
 
 @_action("retry")
-async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> str:
-    """Run the job now."""
+async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> str | Response:
+    """Run the job now, or ask first if a rerun has copied it."""
+    if not form.get("confirmed") and (warning := await reruns.retry_warning(conn, job_id)):
+        action = url_for(request, "/jobs/{}/retry", job_id)
+        return render(request, "confirm_retry.html", job_id=job_id, warning=warning, action=action)
     warnings: list[str] = []
     job = await jobs.retry_job(conn, job_id, actor=actor_of(request).name, warn=warnings.extend)
     return "\n".join([f"Job {job_id} is back in the queue {job.queue}.", *warnings])

@@ -72,7 +72,9 @@ class JobDetail(TypedDict):
     events: Annotated[list[timeline.Event], "the job's history, oldest first"]
     operations: Annotated[list[Row], "batch operations that included the job"]
     runtime: Annotated[Row | None, "the worker process that runs the job or ran it last"]
-    origin: Annotated[Origin, "the job's `release`, `parents`, `kept_until` and `logs_url`"]
+    origin: Annotated[
+        Origin, "the job's `release`, `parents`, `copies`, `kept_until` and `logs_url`"
+    ]
     callbacks: Annotated[list[Mapping[str, Any]], "the job's callbacks, newest first"]
     unique: Annotated[
         change.UniqueKey | None,

@@ -31,15 +31,21 @@ SELECT DISTINCT ON (t.name) t.name, t.last_error, t.trouble,
 -- whose latest jobs all killed their worker is left out, because those have their own finding.
 -- workflow_kind is the kind of the workflows that most of the latest jobs made fail, if any.
 -- index: finished_jobs_failed_at, finished_jobs primary key; the indexes of awa.failed_workflow_of
+--        and awa.copies_of
 -- bound: max_rows jobs, and the errors of 20 for each kind
 -- params: window_s, max_rows
-SELECT k.kind, k.jobs, k.queues, k.looked, j.*,
+SELECT k.kind, k.jobs, k.copied, k.queues, k.looked, j.*,
+       (SELECT awa.has_rerun_from_step()) AS has_rerun_from_step,
        (SELECT nullif(mode() WITHIN GROUP (ORDER BY coalesce(w.kind, '')), '')
           FROM unnest(k.latest) i, awa.failed_workflow_of(i) w) AS workflow_kind
   FROM (SELECT f.kind, count(*) AS jobs, array_agg(DISTINCT f.queue) AS queues,
+               count(*) FILTER (WHERE (SELECT awa.has_rerun_from_step()) AND f.is_workflow
+                                  AND EXISTS (SELECT FROM awa.copies_of(f.job_id))) AS copied,
                (array_agg(f.job_id ORDER BY f.finalized_at DESC))[:20] AS latest,
                sum(count(*)) OVER ()::bigint AS looked
-          FROM (SELECT e.job_id, e.kind, e.queue, e.finalized_at FROM awa.finished_jobs e
+          FROM (SELECT e.job_id, e.kind, e.queue, e.finalized_at,
+                       e.metadata ? '_awa_workflow' AS is_workflow
+                  FROM awa.finished_jobs e
                  WHERE e.state = 'failed'
                    AND e.finalized_at > now() - make_interval(secs => %(window_s)s)
                  ORDER BY e.finalized_at DESC LIMIT %(max_rows)s) f

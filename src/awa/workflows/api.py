@@ -38,6 +38,7 @@ class Workflow(fields_of(read.WorkflowDetail)):  # type: ignore[misc]
             ],
             "next_cursor": None,
             "unreceived_signals": [],
+            "copies": [],
         }
     )
 

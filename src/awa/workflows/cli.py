@@ -7,6 +7,7 @@ import typer
 
 from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.db.reading import omitting_large, snapshot
+from awa.core.query.advising import reruns
 from awa.core.query.hiding.masking import Mask
 from awa.core.states import state_in_words
 from awa.core.units.formatting import brief, quantity
@@ -52,6 +53,8 @@ def _show(out: Output, workflow: read.WorkflowDetail) -> None:
     steps = quantity(workflow["total_steps"], "step")
     state = state_in_words(workflow["state"])
     out.say(f"Workflow {workflow['id']} ({workflow['kind']}): {state}, {steps}.", style="bold")
+    if copies := workflow["copies"]:
+        out.say(reruns.describe(copies))
     if wait := workflow["waits_for"]:
         timer = f"; its next timer ends at {short_time(wait['until'])}" if wait["until"] else ""
         out.say(f"{wait['description']}{timer}.")

@@ -15,6 +15,7 @@ from awa.core.engine import change as engine
 from awa.core.errors import NotFound
 from awa.core.fleet.gather import gather
 from awa.core.paging import BY_JOB
+from awa.core.query.advising import reruns
 from awa.core.query.hiding.masking import MASKED, NO_MASK, Mask
 from awa.core.states import JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
@@ -107,6 +108,7 @@ class WorkflowDetail(TypedDict):
         steps: One page of steps, oldest first, with the steps of each branch together.
         next_cursor: The cursor for the page of earlier steps, or None if there are none.
         unreceived_signals: The oldest 20 signals that the workflow hasn't received.
+        copies: The `id` and `state` of the latest 10 copies that reruns have made of it.
     """
 
     id: int
@@ -119,6 +121,7 @@ class WorkflowDetail(TypedDict):
     steps: Annotated[list[Step], "oldest first, with the steps of each branch together"]
     next_cursor: Annotated[str | None, "for the steps before these"]
     unreceived_signals: Annotated[list[Row], "the oldest 20"]
+    copies: Annotated[list[reruns.JobCopy], "the latest 10 copies that reruns have made of it"]
 
 
 async def get(
@@ -156,6 +159,7 @@ async def of_job(
         signals = await run.rows(conn, "workflows/unreceived", params)
         wait = (await waits(conn, [job["id"]])).get(job["id"])
         blocked_by = await blockers_of(conn, job["id"]) if wait and wait["children"] else []
+        copies = await reruns.copies_of(conn, job["id"])
         # A step's value or error may repeat a secret, and `job` may be masked already.
         stored = await engine.read_job(conn, job["id"]) if mask.names and rows else None
         _, on_any_page = await hidden_steps(conn, job["id"], None, mask) if stored else (False, [])
@@ -188,6 +192,7 @@ async def of_job(
             signal | {"payload": _masked(mask, signal["name"], signal["payload"])}
             for signal in signals
         ],
+        "copies": copies,
     }
 
 

@@ -74,7 +74,15 @@ class Application:
             await awa.sleep(60)
             await awa.step(record, n, label)
 
-        self.tasks = {"work": work, "index": index, "ask": ask, "nap": nap}
+        async def pack() -> None:
+            pass
+
+        @client.workflow(kind="ship", aliases=["ship_v2"], queue="flows")
+        async def ship(n: int, label: str = "tied", more: int = 0) -> None:
+            await awa.step(pack)
+            await awa.step(record, n, label)
+
+        self.tasks = {"work": work, "index": index, "ask": ask, "nap": nap, "ship": ship}
         self.parent, self.order = parent, order
 
     async def run(self, *queues):
@@ -383,6 +391,21 @@ class Copy(Plain):
         return app.has_run_since(place)
 
 
+class Copied(Plain):
+    """A copy has done the work of the failed workflow, so its retry repeats that work."""
+
+    kind = "ship"
+    states = ("failed", "letter")
+    dedupe_must_keep = None
+
+    async def before_change(self, app, places):
+        await operate(app.conn, app.runner, "rerun", {"from_step": "pack"}, {"state": "failed"})
+        await app.run()
+
+    async def is_harmed(self, app, place):
+        return app.has_run_since(place)
+
+
 SCENES = {
     scene.__name__.lower(): scene
     for scene in (
@@ -390,6 +413,7 @@ SCENES = {
         *(Started, Callback, Compensation, Duplicate, Cancelled, Unique, Limited, Ordered),
         Checkpointed,
         Copy,
+        Copied,
         Sequential,
     )
 }

@@ -71,9 +71,18 @@ _WORKFLOW_STAYS_FAILED: Final = Case(
     "This includes {jobs} whose workflow has failed, and stays failed unless it is retried too. "
     "Retrying a workflow also retries its children. {detail}",
     "$tie AND j.state IN ('failed', 'cancelled') AND awa.closed_step_of(j.id) IS NULL",
-    detail="(SELECT w.id::text FROM awa.failed_workflow_of(j.id) w)",
+    detail="(SELECT w.id::text FROM awa.failed_workflow_of(j.id) w"
+    " WHERE NOT EXISTS (SELECT FROM awa.copies_of(w.id)))",
     lists_details=True,
     detail_in_words=_retry_of_failed,
+    hint=TIES["child"].sql,
+    without_field="from_step",
+)
+_WORKFLOW_HAS_COPY: Final = Case(
+    "This includes {jobs} whose failed workflow a rerun has copied. The copy has its own children, "
+    "so their work can run twice.",
+    f"{_WORKFLOW_STAYS_FAILED.when}"
+    " AND EXISTS (SELECT FROM awa.failed_workflow_of(j.id) w, awa.copies_of(w.id))",
     hint=TIES["child"].sql,
     without_field="from_step",
 )
@@ -91,17 +100,6 @@ _SIGNALS_STAY: Final = replace(
     _ORIGINAL_STAYS_FAILED,
     text="The unreceived signals of {jobs} aren't copied. A copy that needs one waits for it.",
     when=f"EXISTS (SELECT FROM awa.kept_signals(j.id)) AND {_ORIGINAL_STAYS_FAILED.when}",
-)
-_HAS_COPY: Final = Case(
-    "This includes {jobs} that a rerun has copied. Unless the copy was cancelled, the remaining "
-    "steps run twice.",
-    f"{_FAILED_WORKFLOW} AND EXISTS (SELECT FROM awa.batch_operation_items i"
-    " WHERE i.job_id = j.id AND i.state = 'processed' AND i.operation_id = ANY (ARRAY("
-    "SELECT o.id FROM awa.batch_operations o WHERE o.spec ? 'from_step')) OFFSET 0)",
-    noun="failed workflow",
-    hint=_FAILED_WORKFLOW,
-    without_field="from_step",
-    has_search=False,
 )
 
 
@@ -212,6 +210,7 @@ FLOWS: Final[dict[str, Row]] = {
                 without_field="from_step",
             ),
             _WORKFLOW_STAYS_FAILED,
+            _WORKFLOW_HAS_COPY,
             Case(
                 _CHILDREN + "Their copies belong to no workflow.",
                 COMPLETED,
@@ -259,7 +258,6 @@ FLOWS: Final[dict[str, Row]] = {
             ),
             _ORIGINAL_STAYS_FAILED,
             _SIGNALS_STAY,
-            _HAS_COPY,
         ),
         RESTORES: (_COMPENSATED,),
         EDITS: (

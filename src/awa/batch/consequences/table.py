@@ -329,6 +329,21 @@ TABLE: Final[dict[str, Row]] = {
         ),
         STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
     },
+    # A rerun counts the jobs that it copies again in its own findings.
+    "copied": {
+        RERUNS: (
+            Case(
+                "This includes {jobs} that a rerun has copied. Unless the copy was cancelled, the "
+                "remaining steps run twice.",
+                "j.state <> 'completed' AND $tie",
+                noun="workflow",
+                hint="j.state <> 'completed' AND j.metadata ? '_awa_workflow'"
+                " AND (SELECT awa.has_rerun_from_step())",
+                without_field="from_step",
+            ),
+        ),
+        STOPS | MERGES | DELETES | RESTORES | EDITS | MOVES | TIMES: CARRIES,
+    },
     "cancelled": {
         RERUNS: (
             Case(

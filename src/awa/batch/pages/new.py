@@ -28,7 +28,7 @@ from awa.batch.selecting.plan import ParsedOperation
 from awa.batch.submitting.submit import submit
 from awa.core.db.reading import bounded
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.query.advising import near_matches
+from awa.core.query.advising import near_matches, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search_text, search_words
 from awa.core.states import JobState
@@ -63,7 +63,18 @@ async def new_operation(request: Request) -> Response:
     if request.query_params.get("part") == "which":
         async with target_of(request, Use.SEARCH) as target:
             return render(request, "batch/operation/which.html", **await _which(target, operation))
+    if "suggested" in request.query_params:
+        operation = await _without_copied(request, operation)
     return await _page(request, operation, wants_preview="check" in request.query_params)
+
+
+async def _without_copied(request: Request, retry: OperationForm) -> OperationForm:
+    """Narrow the search of a suggested retry, so that it doesn't repeat the work of a rerun."""
+    async with target_of(request, Use.SEARCH) as target:
+        if not await reruns.should_exclude(target, retry.filter):
+            return retry
+    search = f"{retry.q} {reruns.NOT_COPIED}".strip()
+    return read_operation({**request.query_params, "q": search}, datetime.now(UTC))
 
 
 @router.post("/operations/new/check")

@@ -17,6 +17,7 @@ from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.field import Cost, FilterField, Trait
 from awa.core.query.fields import ARG_KEY, FIELDS, IN_LIST, LAST_RUNTIME, OF_RELEASE, fields_with
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
+from awa.core.query.ties import TIES
 from awa.core.states import JobState
 
 __all__ = ["ARG_KEY", "Predicate", "Split", "compile_filter"]
@@ -123,6 +124,11 @@ def compile_filter(
     if whole_rows and job_filter.release is not None:
         release = _RELEASE_OF_MANY if reads_all else _RELEASE_OF_ROW
         texts["release"] = _with_parameter(release, "release")
+    # Suggested retries have this term, and a call of `awa.ties_among` for each job is much slower.
+    if job_filter.ties_none == ["copied"]:
+        texts["ties_none"] = f"{TIES['copied'].sql} IS NOT TRUE"
+    if job_filter.ties == ["copied"]:
+        texts["ties"] = f"{TIES['copied'].sql} IS TRUE"
     for name in () if job_filter.large_args else texts.keys() & COMPARING_FIELDS:
         texts[name] = f"CASE WHEN awa.args_are_small(j.args) THEN {texts[name]} ELSE false END"
     negations = Counter[str]()

@@ -156,6 +156,14 @@ TIES: Final[dict[str, Tie]] = {
         keys=("_awa_rerun_of",),
         named_by=("operation_id",),
     ),
+    # A rerun takes only completed jobs and failed workflows, so other jobs need no look-up.
+    "copied": Tie(
+        "originals that a rerun has copied",
+        "((j.state = 'completed' OR j.metadata ? '_awa_workflow')"
+        " AND EXISTS (SELECT FROM awa.copies_of(j.id)))",
+        singular="an original that a rerun has copied",
+        hint="(SELECT EXISTS (SELECT FROM awa.batch_operations o WHERE o.op_kind = 'rerun'))",
+    ),
     "cancelled": Tie(
         "cancelled", "j.state = 'cancelled'", named_by=("state", "states", *_IS_BY_ID)
     ),

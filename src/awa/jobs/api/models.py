@@ -181,6 +181,7 @@ _DETAIL: dict[str, Any] = {
     "origin": {
         "release": "1.5.0",
         "parents": [{"id": 41002, "kind": "close_order", "state": "completed"}],
+        "copies": [],
         "kept_until": None,
         "logs_url": None,
     },

@@ -12,6 +12,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
 from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
 from awa.core.query import operations
+from awa.core.query.advising import reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import NO_MASK, Mask
@@ -146,6 +147,10 @@ async def explain(
 
     sample, findings = await asyncio.to_thread(compare)
     explanation = _explanation(job_filter, period, drawn, sample, findings, mask=mask)
+    if failing and await reruns.should_exclude(failing, job_filter):
+        remedies: list[Remedy] = [explanation, *explanation["findings"]]
+        for remedy in remedies:
+            remedy["retry"] = remedy["retry"] and f"{remedy['retry']} {reruns.NOT_COPIED}"
     if is_fleet(drawn):
         explanation["unreachable"] = failed.unreachable | succeeded.unreachable
     return explanation

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from awa.core.db.run import Row
-from awa.core.query.advising import remarks
+from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import merged
 from awa.core.query.searching.search_words import word
@@ -47,8 +47,9 @@ def list_causes(
                 database_out.json(remarks.added({"items": merged(groups)[:limit]}, warnings))
             return
         causes = merged(group for _, (groups, _) in parts for group in groups)
+        has_copies = bool(causes) and await session.call(reruns.should_exclude)
         for cause in causes[:limit]:
-            _show(out, cause, terms)
+            _show(out, cause, terms, has_copies=has_copies)
         if causes[limit:]:
             out.say(f"There are {len(causes):,} causes. To see more, raise --limit.", style="dim")
         elif parts and not causes:
@@ -58,7 +59,7 @@ def list_causes(
     run(context, work)
 
 
-def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
+def _show(out: Output, cause: Row, terms: dict[str, Any], *, has_copies: bool) -> None:
     error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
     out.stored(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
     states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
@@ -66,6 +67,8 @@ def _show(out: Output, cause: Row, terms: dict[str, Any]) -> None:
     if cause["last_at"]:
         out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
     search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
+    if has_copies:
+        search += f" {reruns.NOT_COPIED}"
     if cause["variants"]:
         out.say("  The messages differ, and may need different fixes:", style="yellow")
     for variant in cause["variants"]:

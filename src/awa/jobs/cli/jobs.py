@@ -36,10 +36,11 @@ from awa.jobs.cli.unique import UniqueBy, unique_opts
 from awa.jobs.edit import edit_job_args
 from awa.jobs.step_results import without_hidden_steps
 from awa.toolkit.cli.activity import activity
-from awa.toolkit.cli.flags import Limit, with_flags
+from awa.toolkit.cli.flags import Limit, Yes, with_flags
 from awa.toolkit.cli.lists import ListFlags, list_read, with_list
 from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output, StoredText, cell, fields_table, short_time
+from awa.toolkit.cli.retries import confirm_if_copied
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, in_session, require_choice, run
 from awa.toolkit.cli.values import future_time, json_value, wrong
@@ -304,8 +305,9 @@ def _either(argument: str | None, option: list[str] | None, name: str) -> str:
 
 @app.command("retry")
 @in_session
-async def retry(session: Session, job_id: JobId, _yes: UnneededYes = False) -> None:
+async def retry(session: Session, job_id: JobId, yes: Yes = False) -> None:
     """Run a failed, cancelled, scheduled or retryable job now."""
+    await confirm_if_copied(session, job_id, yes=yes)
     warnings: list[str] = []
     async with session.connection() as conn:
         job = await jobs_change.retry_job(conn, job_id, warn=warnings.extend)

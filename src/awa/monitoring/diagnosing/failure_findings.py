@@ -8,6 +8,7 @@ from awa import rules
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.engine.observing import statistics
+from awa.core.query.advising import reruns
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring import offers
@@ -55,6 +56,7 @@ def about_failures(facts: Mapping[str, Any]) -> Iterator[Finding]:
 def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
     """Report each kind by itself, so that one that often fails can't hide the next."""
     window = format_span(FAILED_WINDOW_S)
+    by_kind = {row["kind"]: row for row in kinds}
     for row in _workflows_first(kinds):
         children = [other["kind"] for other in kinds if other["workflow_kind"] == row["kind"]]
         title, detail, retried = "Jobs", "", "the jobs"
@@ -71,21 +73,39 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
         why_hint = _why("kind", row["kind"])
         workflow_kind = row["kind"] if children else row["workflow_kind"]
         kind_term = word("kind", workflow_kind or row["kind"])
+        search = f"{kind_term} state:failed failed:<{FAILED_WINDOW_S // 60}m"
+        to_retry = by_kind.get(workflow_kind, row)
+        # Beyond the limit, there may be copied workflows that weren't counted.
+        if to_retry["copied"] or (at_least and row["has_rerun_from_step"]):
+            search += f" {reruns.NOT_COPIED}"
         yield Finding(
             "jobs_failed",
             Severity.PROBLEM,
             f"{title} of the kind {row['kind']} fail permanently",
             f"In the last {window}: {at_least}{quantity(row['jobs'])}. The latest is job "
             f"{row['job_id']}{error}.{halt if row['halts_key'] else ''}{detail}",
-            f"Read the errors, and retry {retried} when the cause is fixed.{why_hint}",
+            _retry_advice(retried, to_retry) + why_hint,
             f"awa job list --state failed --kind={quote(row['kind'])}",
             queues=tuple(row["queues"][:NAMES_MAX]),
             subject=row["kind"],
             kind=row["kind"],
             offer=offers.breaker(active, row["kind"], row["queue"]) if fits_breaker else None,
             workflow_kind=workflow_kind,
-            search=f"{kind_term} state:failed failed:<{FAILED_WINDOW_S // 60}m",
+            search=search,
         )
+
+
+def _retry_advice(retried: str, failures: Row) -> str:
+    """Advise a retry, except of the workflows whose work a rerun has taken over."""
+    if failures["copied"] == failures["jobs"]:
+        return f"A rerun has copied {retried}, so a retry would do their work twice."
+    advice = f"Read the errors, and retry {retried} when the cause is fixed."
+    if failures["copied"]:
+        advice += (
+            f" A rerun has copied {failures['copied']:,} of them, so add {reruns.NOT_COPIED} to "
+            "the search."
+        )
+    return advice
 
 
 def _why(term: str, name: str) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
+from awa.core.query.advising import reruns
 from awa.core.units.formatting import quantity
 from awa.monitoring.diagnosing.queue_findings import LONG_WAIT_S
 from awa.monitoring.findings import NAMES_MAX, SEPARATE_MAX, Finding, Severity, some
@@ -82,6 +83,9 @@ def _about_cause(group: Row) -> Finding:
         )
     terms, scope = _first_jobs(group)
     finding = partial(finding, search=" ".join(terms))
+    if group["copied"]:
+        scope += f"The retry leaves out {quantity(group['copied'])} that a rerun has copied. "
+        terms = [" ".join([*terms, reruns.NOT_COPIED])]  # alone, it would look like an option
     retry = join(["awa", "bulk", "retry", *terms])
     if group["reason"] == "halted":
         return finding(

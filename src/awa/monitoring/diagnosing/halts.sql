@@ -1,7 +1,7 @@
 -- name: blocked_keys
 -- Returns the sequential keys that stand still, grouped by the reason and the cause of their first
 -- job, with the oldest such job and the number of jobs behind them. Large groups come first.
--- index: the indexes of awa.key_blockers; deferred_jobs_sequential
+-- index: the indexes of awa.key_blockers and awa.copies_of; deferred_jobs_sequential
 -- bound: the blocking jobs, the errors of keys_max of them, and count_max jobs for max_rows groups
 -- params: max_rows, keys_max, count_max, ids_max; failures_min and wait_s, after which a retried job
 --         counts
@@ -17,6 +17,7 @@ WITH blocking AS MATERIALIZED (
            min(b.error ->> 'kind') AS error, count(*) AS keys, array_agg(b.key) AS names,
            min(b.job_id) AS job_id, max(b.failures) AS failures,
            min(b.failures) AS fewest_failures,
+           count(*) FILTER (WHERE EXISTS (SELECT FROM awa.copies_of(b.job_id))) AS copied,
            (array_agg(b.job_id ORDER BY b.job_id))[:%(ids_max)s] AS job_ids,
            array_agg(DISTINCT b.kind) AS kinds, array_agg(DISTINCT b.queue) AS queues
       FROM (SELECT k.*, k.errors -> -1 AS error
@@ -24,7 +25,7 @@ WITH blocking AS MATERIALIZED (
      GROUP BY 1, 2 ORDER BY keys DESC, job_id LIMIT %(max_rows)s
 )
 SELECT c.reason, c.cause, c.error, c.keys, c.job_id, c.failures, c.kinds, c.queues,
-       c.fewest_failures, c.job_ids,
+       c.fewest_failures, c.job_ids, c.copied,
        (SELECT count(*) FROM blocking) AS all_keys,
        (SELECT count(*) FROM (
                SELECT FROM unnest(c.names) k(key) CROSS JOIN LATERAL (

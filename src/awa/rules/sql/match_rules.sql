@@ -30,8 +30,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
     WHEN 'not_in_exclusions' THEN ARRAY['exclude', 'is_workflow', 'large_args', 'near_matches',
         'tag', 'tags_all', 'tags_any', 'tags_none', 'ties', 'ties_none']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'checkpointed', 'child',
-        'compensation', 'copy', 'debounced', 'duplicate', 'expiring', 'grouped', 'halting', 'held',
-        'labelled', 'later', 'limited', 'ordered', 'sequential', 'started', 'tick', 'unique']
+        'compensation', 'copied', 'copy', 'debounced', 'duplicate', 'expiring', 'grouped',
+        'halting', 'held', 'labelled', 'later', 'limited', 'ordered', 'sequential', 'started',
+        'tick', 'unique']
     -- end generated
 END;
 

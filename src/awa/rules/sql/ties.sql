@@ -293,6 +293,8 @@ BEGIN
                    AND (j.errors #>> '{-1,error}') ^@ ANY (ARRAY['duplicate of job ',
                    'superseded by job ', 'its rerun was undone'])
                WHEN 'copy' THEN j.metadata ? '_awa_rerun_of'
+               WHEN 'copied' THEN ((j.state = 'completed' OR j.metadata ? '_awa_workflow')
+                   AND EXISTS (SELECT FROM awa.copies_of(j.id)))
                WHEN 'cancelled' THEN j.state = 'cancelled'
                WHEN 'unique' THEN (awa.stored_keys(j.id)).unique_key IS NOT NULL
                WHEN 'limited' THEN (awa.stored_keys(j.id)).concurrency_key IS NOT NULL

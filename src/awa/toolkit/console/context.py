@@ -91,17 +91,29 @@ def operation_url(request: Request, operation_id: object, **query: object) -> st
 
 
 def new_operation_url(
-    request: Request, text: str = "", *, op_kind: str | None = None, **words: object
+    request: Request,
+    text: str = "",
+    *,
+    op_kind: str | None = None,
+    suggested: bool = False,
+    **words: object,
 ) -> str:
     """Return the link to the form for a batch operation on these jobs.
 
-    A retry needs no input, so its link opens the preview.
+    A retry needs no input, so its link opens the preview. A `suggested` retry leaves out the jobs
+    that a rerun has copied.
     """
     check = 1 if op_kind in ("retry", "retry_from_dlq") else None
     database = words.pop("database", None)
     search = f"{_text(words)} {text}".strip()
     return url_for(
-        request, "/operations/new", q=search, op_kind=op_kind, check=check, database=database
+        request,
+        "/operations/new",
+        q=search,
+        op_kind=op_kind,
+        check=check,
+        suggested=1 if suggested else None,
+        database=database,
     )
 
 

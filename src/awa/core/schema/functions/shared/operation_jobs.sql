@@ -78,6 +78,27 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE
     RETURN CASE WHEN p_metadata ->> '_awa_rerun_of' ~ '^[0-9]{1,18}$'
                 THEN (p_metadata ->> '_awa_rerun_of')::bigint END;
 
+-- Returns the copies that reruns have made of a job, except those that an undo has cancelled. A
+-- deleted copy counts, because it may have done the work. It is inlined.
+-- index: batch_operations_reruns; batch_operation_items and finished_jobs primary keys
+-- bound: one probe for each rerun whose record is kept
+CREATE OR REPLACE FUNCTION awa.copies_of(p_id bigint) RETURNS TABLE (id bigint)
+LANGUAGE sql STABLE PARALLEL SAFE BEGIN ATOMIC
+    SELECT c.id
+      FROM (SELECT awa.changed_job(i.job_id, i.before) AS id FROM awa.batch_operation_items i
+             WHERE i.job_id = p_id AND i.state = 'processed' AND i.operation_id = ANY (ARRAY(
+                   SELECT o.id FROM awa.batch_operations o WHERE o.op_kind = 'rerun')) OFFSET 0) c
+     WHERE (SELECT f.state = 'cancelled' AND f.errors #>> '{-1,error}' ^@ 'its rerun was undone'
+              FROM awa.finished_jobs f WHERE f.job_id = c.id) IS NOT TRUE;
+END;
+
+-- Returns whether a failed job can have a copy. Only a rerun from a step takes failed jobs.
+-- index: batch_operations_reruns
+CREATE OR REPLACE FUNCTION awa.has_rerun_from_step() RETURNS boolean
+LANGUAGE sql STABLE
+    RETURN EXISTS (SELECT FROM awa.batch_operations o
+                    WHERE o.op_kind = 'rerun' AND o.spec ->> 'from_step' IS NOT NULL);
+
 -- Returns the jobs that an operation and its continuations have changed, in ascending order.
 -- index: batch_operation_items primary key
 -- bound: their items
