@@ -14,7 +14,7 @@ from sentry_sdk.scope import add_global_event_processor
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.support.exceptions import REPORT, RemoteTraceback, error_in
+from awa.apps.worker.support.exceptions import error_in
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
 from awa.core.query.hiding.masking import Mask
@@ -22,7 +22,7 @@ from awa.core.tasks.task import CallNext, JobEvent
 from awa.core.telemetry import tracing
 
 # The SDK documents no way to build an event without sending it. Without these functions, a failure
-# in the process pool is reported with the worker's frames, and messages have no stack.
+# in the process pool is reported without its scope, and messages have no stack.
 try:
     from sentry_sdk.serializer import serialize
     from sentry_sdk.utils import current_stacktrace, event_from_exception
@@ -32,6 +32,7 @@ else:
     _CAN_BUILD_EVENTS = True
 
 _REPORTED: Final = "_awa_reported"
+_EVENT: Final = "_awa_event"  # an attribute of an exception from the process pool
 _OPERATION: Final = "queue.process"
 # Each header with its name in a job's trace context, where OpenTelemetry has its own baggage.
 _HEADERS: Final = {"sentry-trace": "sentry-trace", "baggage": "sentry-baggage"}
@@ -199,7 +200,7 @@ def _in_process(job: Job[Any]) -> Iterator[None]:
             problem = error_in(raised) or raised
             event: Any = scope.apply_to_event(_event_of(problem)[0], {}) or {}
             event.get("contexts", {}).pop("trace", None)  # the attempt's trace is in the worker
-            vars(problem)[REPORT] = serialize({k: event[k] for k in _FROM_PROCESS if k in event})
+            vars(problem)[_EVENT] = serialize({k: event[k] for k in _FROM_PROCESS if k in event})
             raise
 
 
@@ -212,8 +213,7 @@ def _capture(problem: BaseException) -> None:
         return
     if _CAN_BUILD_EVENTS:
         event, hint = _event_of(problem)
-        if isinstance(problem.__cause__, RemoteTraceback):
-            event |= problem.__cause__.report or {}
+        event |= vars(problem).get(_EVENT, {})
         sentry_sdk.capture_event(event, hint)
     else:
         sentry_sdk.capture_exception(problem)

@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from contextvars import copy_context
 from functools import partial
 from multiprocessing import spawn
@@ -107,15 +107,17 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
     with asyncio.Runner() as runner, ExitStack() as opened:
         while (work := link.work.get()) is not None:
             frames: list[FrameType] = []
-            try:
-                if isinstance(work, tuple):
-                    source = work[1]
-                    handlers[source.kind], reply = _load(source, runner, opened), Reply(os.getpid())
-                else:
-                    with as_job():
+            # The exception is caught inside, because `contextlib` fails on a frozen dataclass.
+            with nullcontext() if isinstance(work, tuple) else as_job():
+                try:
+                    if isinstance(work, tuple):
+                        source = work[1]
+                        handlers[source.kind] = _load(source, runner, opened)
+                        reply = Reply(os.getpid())
+                    else:
                         reply = Reply(copy_context().run(handlers[work.kind], work))
-            except BaseException as problem:
-                reply, frames = pack_error(problem), frames_of(problem)
+                except BaseException as problem:
+                    reply, frames = pack_error(problem), frames_of(problem)
             sys.stdout.flush()
             if isinstance(work, tuple):
                 link.send("reply", work[0], reply)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import traceback
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -16,16 +16,12 @@ from awa.core.outcome import Decision, RetryAfter, decision_in
 ERROR_MAX_CHARS: Final = 4_000
 TRACEBACK_MAX_CHARS: Final = 8_000
 NO_TRACEBACK: Final = "The traceback can't be formatted"
-# An attribute of an exception in the pool. The worker receives it as `RemoteTraceback.report`.
-REPORT: Final = "_awa_report"
+_ORIGINAL: Final = "_awa_original"  # see `note_original`
 _WORKER: Final = ("awa.apps.worker.", "awa.core.arguments.signature")
 
 
 class RemoteTraceback(Exception):
-    """The cause of an exception from another process. Its text is the traceback there."""
-
-    report: dict[str, Any] | None = None
-    classes: frozenset[str] = frozenset()  # of an exception that had to be replaced by a stand-in
+    """The cause of an exception that was built from a stored error. Its text is the traceback."""
 
 
 class ProcessDied(Exception):
@@ -35,10 +31,9 @@ class ProcessDied(Exception):
     """The signal or exit code in words, if the handler had started."""
 
 
-def class_names(classes: Iterable[type]) -> frozenset[str]:
-    """Return names that identify these classes in the worker and in the processes of its pool."""
-    names = (f"{cls.__module__}:{cls.__qualname__}" for cls in classes)
-    return frozenset(name.replace("__mp_main__:", "__main__:") for name in names)
+def note_original(copy: BaseException, error: dict[str, Any]) -> None:
+    """Have an exception from another process stored as it was there, unless its text changes."""
+    vars(copy)[_ORIGINAL] = text_of(copy), error
 
 
 def error_in(raised: BaseException) -> BaseException | None:
@@ -46,17 +41,14 @@ def error_in(raised: BaseException) -> BaseException | None:
     if (decision := decision_in(raised)) is None:
         return raised
     cause = decision.__cause__ if isinstance(decision, RetryAfter) else None
-    return None if isinstance(cause, RemoteTraceback | Decision) else cause
+    return None if isinstance(cause, Decision) else cause
 
 
 def is_retried(problem: BaseException, listed: tuple[type[BaseException], ...] | None) -> bool:
     """Return whether a task's `autoretry_for` allows a retry. In a group, all errors must."""
     if listed is None or isinstance(problem, (ProcessDied, *listed)):
         return True
-    if isinstance(problem, BaseExceptionGroup):
-        return problem.split(listed)[1] is None
-    cause = problem.__cause__
-    return isinstance(cause, RemoteTraceback) and not cause.classes.isdisjoint(class_names(listed))
+    return isinstance(problem, BaseExceptionGroup) and problem.split(listed)[1] is None
 
 
 def is_from_outside(problem: BaseException) -> bool:
@@ -65,7 +57,7 @@ def is_from_outside(problem: BaseException) -> bool:
     A real Ctrl-C, or a coroutine that is closed with its event loop, interrupts the application's
     code anywhere. The application itself can only raise the same exceptions with `raise`.
     """
-    if not isinstance(problem, KeyboardInterrupt | GeneratorExit):
+    if not isinstance(problem, KeyboardInterrupt | GeneratorExit) or _ORIGINAL in vars(problem):
         return False
     last = problem.__traceback__
     while last is not None and last.tb_next is not None:
@@ -108,6 +100,9 @@ def stored_error(problem: BaseException, message: str | None = None) -> dict[str
     """Return an exception as it is stored with the job: shortened, and without characters that
     jsonb rejects.
     """
+    copied_text, original = vars(problem).get(_ORIGINAL, (None, None))
+    if original is not None and message is None and copied_text == text_of(problem):
+        return dict(original)
     text = message or text_of(problem) or type(problem).__name__
     error = {"error": bounded(text, ERROR_MAX_CHARS), "kind": type(problem).__name__}
     if problem.__traceback__ is not None:
