@@ -147,7 +147,9 @@ class World:
                 self.happen()
 
     async def replay_once(self, workflow, *, is_probed=False):
-        job = SimpleNamespace(id=1, kind="flow", tags=(), metadata={}, args={"world": self})
+        job = SimpleNamespace(
+            id=1, kind="flow", tags=(), metadata={}, progress=None, args={"world": self}
+        )
         handler, self.replays = workflow._task.handler, self.replays + 1
         options = {"host": self, "is_probed": is_probed}
         self.replay = Replay(
@@ -202,6 +204,9 @@ class World:
 
     async def ended_at(self, job_ids):
         return {}
+
+    def starts_steps(self):
+        return True
 
     async def run_step(self, entry, step, call):
         await call()

@@ -53,7 +53,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
 
     def stopping() -> None:
         for worker in workers().values():
-            worker.ledger.stopping = True
+            worker.announce_shutdown(client.settings.shutdown_timeout_s)
 
     def metrics() -> list[Family]:
         next(iter(workers().values())).report_held()  # in a fleet, each reports the totals

@@ -14,7 +14,14 @@ from time import monotonic
 from typing import Final
 from uuid import UUID, uuid4
 
-from awa.apps.worker.attempts.attempt import RETURNED, UNWIND_S, Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import (
+    ENDED,
+    RETURNED,
+    UNWIND_S,
+    Attempt,
+    HeldAttempts,
+    StopReason,
+)
 from awa.apps.worker.attempts.cancellation import drop, read_control
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.idle_check import check_idle_queues
@@ -60,6 +67,8 @@ from awa.core.tasks.task import Event, Hook, Tasks
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
 # after the default timeout.
 FINAL_REPORT_S: Final = 2.0
+# Workflows start steps during this part of the shutdown time. The rest is for finishing them.
+NEW_STEPS_SHARE: Final = 0.5
 
 log = Log("awa.worker")
 
@@ -183,6 +192,11 @@ class Worker:
         for loop in self.queues.values():
             loop.stop()
 
+    def announce_shutdown(self, timeout_s: float) -> None:
+        """Tell handlers and workflows that they have this much time. Any thread may call it."""
+        ledger, until_s = self.ledger, monotonic() + timeout_s * NEW_STEPS_SHARE
+        ledger.stopping, ledger.steps_until_s = True, min(ledger.steps_until_s, until_s)
+
     async def shutdown(
         self, timeout_s: float, last: Callable[[], Awaitable[None]] | None = None
     ) -> int:
@@ -193,12 +207,16 @@ class Worker:
         """
         until_s = monotonic() + timeout_s
         self.end_s = until_s + UNWIND_S + FINAL_REPORT_S
-        self.stopping = self.ledger.stopping = True
+        self.stopping = True
+        self.announce_shutdown(timeout_s)
         self.stop_claiming()
         if self.ledger.open:
             self.heartbeat.soon()  # reports the shutdown
+        running = [attempt for attempt in self.running() if not attempt.ended]
         await end_tasks(self._claiming, max(timeout_s, UNWIND_S))
-        before = self.finisher.returned
+        # With a short timeout, workflows have been handed back meanwhile.
+        early = sum(attempt.state is ENDED and attempt.ending is RETURNED for attempt in running)
+        before = self.finisher.returned - early
         for loop in self.queues.values():
             loop.hand_back()
             loop.runners.close()

@@ -333,6 +333,7 @@ class Step(Call[T_co]):
         self._has_run, step_token = True, CURRENT_STEP.set(self)
         state = state_of(self, replay.workflow) if replay.unreached.displacing else None
         try:
+            replay.admit_step()
             call = partial(self._call, replay, host, entry)
             if tracing.step is nullcontext:
                 await host.run_step(entry, self, call)
@@ -340,6 +341,7 @@ class Step(Call[T_co]):
                 with tracing.step(self.key):
                     await host.run_step(entry, self, call)
         except Stopped:
+            replay.note_stop(None)
             return
         except Exception as problem:
             if not self._note_failure(replay, entry, problem):
@@ -366,6 +368,8 @@ class Step(Call[T_co]):
             del replay.new[self.key]
 
     async def _call(self, replay: Replay, host: Host, entry: Entry, *transaction: object) -> None:
+        if transaction:  # it may have waited for its connection
+            replay.admit_step()
         if self._has_objects and self._arguments is None:
             is_as_called = not replay.running or call_digest(self.args, self.kwargs) == self._digest
             self._arguments = Snapshot((self.args, self.kwargs), is_as_called=is_as_called)
@@ -375,7 +379,7 @@ class Step(Call[T_co]):
             work = self.function(*transaction, *self.args, **self.kwargs)
         else:
             call = partial(self.function, *transaction, *self.args, **self.kwargs)
-            work = awaited(host.call_in_thread(call))
+            work = awaited(host.call_in_thread(call, replay.admit_step))
         timeout_s = self._options._timeout_s
         try:
             result = await (work if timeout_s is None else within(timeout_s, work))

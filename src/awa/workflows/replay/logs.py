@@ -26,8 +26,12 @@ def is_replaying() -> bool:
     if running_loop() is None or asyncio.current_task() is not replay.branches.task:
         return False
     is_unreal = replay.host is None or replay.is_dry_run
-    is_unwinding = isinstance(sys.exception(), Suspended | Stopped)
-    return bool(is_unreal or is_unwinding or replay.is_rerun or replay.events.is_repeated)
+    return bool(is_unreal or is_unwinding() or replay.is_rerun or replay.events.is_repeated)
+
+
+def is_unwinding() -> bool:
+    """Return whether code runs only because the replay ends before the workflow does."""
+    return isinstance(sys.exception(), Suspended | Stopped)
 
 
 @cache

@@ -45,6 +45,7 @@ from awa.workflows.replay.events import Events
 from awa.workflows.replay.late_signals import Listening
 from awa.workflows.replay.names import is_named
 from awa.workflows.replay.originals import Originals
+from awa.workflows.replay.progress import Progress
 from awa.workflows.replay.unreached import CallSignature, Unreached
 
 KEY_MAX_BYTES: Final = 2_000  # of an index entry
@@ -78,6 +79,10 @@ class Host(Protocol):
         self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 
+    async def save_progress(self, progress: dict[str, Any]) -> None: ...
+
+    def starts_steps(self) -> bool: ...
+
     def announce_steps(self) -> Entry | None: ...
 
     def add_followers(self, jobs: list[NewJob]) -> None: ...
@@ -86,7 +91,9 @@ class Host(Protocol):
         self, entry: Entry, step: Any, call: Callable[..., Awaitable[None]]
     ) -> Awaitable[object]: ...
 
-    async def call_in_thread(self, function: Callable[[], Any]) -> Any: ...
+    async def call_in_thread(
+        self, function: Callable[[], Any], admit: Callable[[], None]
+    ) -> Any: ...
 
 
 class Replay:
@@ -116,6 +123,7 @@ class Replay:
         self.clock, self.due_s, self.host = clock, due_s, host
         self.originals = originals
         self.listening = Listening()
+        self.progress = Progress(job)
         self.events = Events(self, journal)
         self.branches = self.events.branches
         self.steps: dict[Any, None] = {}  # the inline steps that wait for their start
@@ -132,6 +140,7 @@ class Replay:
         self.children: dict[str, Any] = {}  # the waits for the children of entries, by key
         self.repeated: dict[Any, Any] = {}  # see `changed_arguments`
         self.shared: dict[int, object] | None = None  # see `lost_changes`
+        self.is_handed_back = False  # its worker is stopping, and has refused a step
         self.open_races = 0
         self.is_racing = False  # the function itself waits in `awa.first`
         self.untimed: dict[Any, None] = {}  # children that have ended in a race, at an unknown time
@@ -176,6 +185,15 @@ class Replay:
             self.new[entry.key] = entry
         if self.new:
             await self.record_entries(host, list(self.new.values()))
+        if (progress := self.progress.catch_up()) is not None:
+            await host.save_progress(progress)
+
+    def admit_step(self) -> None:
+        """Raise Stopped if the worker starts no more steps. The caller may be in another thread."""
+        # After an enqueue in the body, the next replay would fail, so this one has to go on.
+        if self.host is not None and not self.host.starts_steps() and not self.has_enqueued:
+            self.is_handed_back = True
+            raise Stopped
 
     async def record_entries(self, host: Host, entries: list[Entry]) -> None:
         """Record some of the new entries."""

@@ -87,6 +87,8 @@ class _Attempt:
             if (journal := await self.load()).stopping_steps:
                 return self._wait_for_losers(journal, has_waited=previous is None)
             replay = await self._replay(journal, previous)
+            if replay.is_handed_back:
+                attempt.refuse_start()
             previous = replay.outcome
             if replay.outcome in ("returned", "continued"):
                 if not self.verifies or self._recorded == before or replay.has_enqueued:
@@ -127,6 +129,8 @@ class _Attempt:
             await self._conclude(replay)
         finally:
             replay.forget_errors()
+            if (progress := replay.progress.catch_up()) is not None:
+                self._attempt.report(progress)
         return replay
 
     async def _conclude(self, replay: Replay) -> None:
@@ -230,6 +234,14 @@ class _Attempt:
     ) -> list[Signal] | None:
         return await self._store.poll_signals(self._owner, names, known_ids, ends_after_s)
 
+    async def save_progress(self, progress: dict[str, Any]) -> None:
+        self._attempt.report(progress)
+        await self._attempt.flush()
+
+    def starts_steps(self) -> bool:
+        until_s: float = self._attempt.ledger.steps_until_s
+        return monotonic() < until_s
+
     def add_followers(self, jobs: list[NewJob]) -> None:
         attempt = self._attempt
         attempt.set_followers([*(attempt.followers or ()), *jobs], attempt.if_failed)
@@ -273,10 +285,11 @@ class _Attempt:
         self._latest_signal = await work
         self._note_recorded([entry])
 
-    async def call_in_thread(self, function: Callable[[], Any]) -> Any:
+    async def call_in_thread(self, function: Callable[[], Any], admit: Callable[[], None]) -> Any:
         """Call a synchronous step in a thread, with the same wrappers as a synchronous handler."""
 
         def call() -> Any:
+            admit()  # it may have waited for a free thread
             return self._attempt.tasks.call_sync(lambda _: function(), self._job)
 
         return await asyncio.to_thread(watched(call))

@@ -127,7 +127,7 @@ def _select_entries_to_record(replay: Replay) -> None:
     """Reduce `replay.new` to the entries that must be recorded."""
     if replay.is_dry_run:
         replay.new = {key: entry for key, entry in replay.new.items() if entry.is_kept}
-    elif replay.outcome == "stopped" and replay.error is not None:
+    elif replay.outcome == "stopped" and (replay.error is not None or replay.is_handed_back):
         # Start nothing more. If the code doesn't match the journal, also discard its decisions.
         fits = not isinstance(replay.error, WorkflowChanged)
         replay.new = {
@@ -163,8 +163,25 @@ class _Runner:
             await replay.branches.guarded(wait_for_losers(replay))
         # Wait for the running steps, so that they are recorded and don't run again.
         while replay.running:
-            await replay.branches.guarded(self._outlast_steps())
+            if replay.is_handed_back and replay.host is not None:
+                await replay.branches.guarded(self._finish_step(replay.host))
+            else:
+                await replay.branches.guarded(self._outlast_steps())
             self._collect()
+
+    async def _finish_step(self, host: Host) -> None:
+        """Wait for one more step in a stopping worker. Finished steps are recorded first, because
+        the shutdown may cancel the attempt.
+        """
+        replay = self._replay
+        running, expired = set(replay.running.values()), replay.branches.expired
+        for branch, timeout in list(expired):
+            if running.isdisjoint(branch.waits()):  # it is late only because the replay has stopped
+                expired.remove((branch, timeout))
+        while replay.events.deliver_timeout():
+            pass
+        await replay.record_entries(host, [entry for entry in replay.new.values() if entry.is_kept])
+        await asyncio.wait(replay.running, return_when=asyncio.FIRST_COMPLETED)
 
     async def _outlast_steps(self) -> None:
         """Wait for the running steps. After a stop for losers, those are cancelled meanwhile, and

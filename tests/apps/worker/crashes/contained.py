@@ -6,8 +6,8 @@ import time
 
 import awa
 from awa.apps.worker.processes.kind import Application
-from awa.core.tasks.task import Tasks
 from tests.fixtures.documents import fail_or_count
+from tests.fixtures.waiting import eventually
 
 
 async def handle(job):
@@ -24,8 +24,22 @@ async def handle(job):
     return os.getpid()
 
 
+async def outlast_first_half() -> None:
+    job = awa.current_job()
+    job.set_progress(1)
+    await job.flush_progress()
+    await eventually(lambda: job._attempt.ledger.steps_until_s < time.monotonic())
+
+
+async def flow() -> None:
+    await awa.step(outlast_first_half)
+    await awa.step(os.getpid)
+
+
 def load():
-    tasks = Tasks()
+    client = awa.AsyncClient()
+    client.workflow(flow)
+    tasks = client.tasks
     tasks.add(dict, handle, kind="contained")
     return Application(tasks, awa.Settings(), lambda: asyncio.sleep(0, []))
 

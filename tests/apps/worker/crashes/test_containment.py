@@ -250,3 +250,18 @@ async def test_jobs_run_in_the_worker_if_no_second_import_works(isolating, monke
     job = await isolating.insert({"how": ""}, kind="contained")
     assert await isolating.result(job, timeout=60) == os.getpid()
     assert (await isolating.get_job(job.id)).attempt == 1
+
+
+@pytest.mark.long
+async def test_stopping_worker_gets_a_workflow_back_from_its_process(client, conn, monkeypatch):
+    monkeypatch.setattr(KindProcesses, "load", contained.load)
+    flow = client.workflow(contained.flow)
+    await crash(conn, 1, "process", "flow")
+    await client.start(["default"], roles=["worker"])
+    job, worker = await flow.enqueue(), client._node.worker
+    await eventually(lambda: any(attempt.progress for attempt in worker.running()))
+    assert worker.processes.kinds.is_ready("flow")
+    worker.announce_shutdown(0)
+    assert await client.shutdown(600) == 1
+    job = await client.get_job(job.id)
+    assert (job.state, job.attempt) == ("available", 0)

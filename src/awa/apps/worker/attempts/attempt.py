@@ -143,6 +143,7 @@ class Reports(NamedTuple):
     followers: list[NewJob] | None
     saw_stop: bool
     number: int  # a workflow gets its attempts back when it makes progress
+    is_handed_back: bool
 
 
 class Attempt:
@@ -255,7 +256,7 @@ class Attempt:
             self.executor.stop(self, grace_s)
 
     def refuse_start(self) -> NoReturn:
-        """Give up just before the handler. The job is handed back, unless it was stopped."""
+        """Give up before the handler or a step. The job is handed back, unless it was stopped."""
         self._note_stop(StopReason.SHUTDOWN)
         raise asyncio.CancelledError
 
@@ -336,8 +337,7 @@ class Attempt:
 
     def report(self, progress: dict[str, Any]) -> None:
         """Keep the progress for the next heartbeat."""
-        if not is_dry_run():
-            self.progress, self.unsaved = progress, True
+        self.progress, self.unsaved = progress, True
 
     def change_metadata(self, changes: Mapping[str, Any]) -> None:
         """Keep changes of the metadata for the next heartbeat and for the end of the attempt.
@@ -374,7 +374,13 @@ class Attempt:
         unsaved = self.unsaved, self.unsaved_changes
         self.unsaved = self.unsaved_changes = False
         return Reports(
-            *unsaved, self.progress, self.changes, self.followers, self.saw_stop, self.row.attempt
+            *unsaved,
+            self.progress,
+            self.changes,
+            self.followers,
+            self.saw_stop,
+            self.row.attempt,
+            self.why is StopReason.SHUTDOWN,
         )
 
     def apply_reports(self, reports: Reports) -> None:
@@ -384,6 +390,8 @@ class Attempt:
         self.progress, self.changes = reports.progress, reports.changes
         self.followers, self.saw_stop = reports.followers, reports.saw_stop
         self.row.attempt = reports.number
+        if reports.is_handed_back:
+            self._note_stop(StopReason.SHUTDOWN)
 
     def set_followers(
         self, completed: list[NewJob] | None, failed: list[NewJob] | None = None
@@ -450,6 +458,7 @@ class HeldAttempts:
         "processes",
         "runtime_id",
         "start_until_s",
+        "steps_until_s",
         "stopping",
         "thread_calls",
     )
@@ -475,6 +484,7 @@ class HeldAttempts:
         self.processes: ProcessPool | None = None
         self.journals: workflow_parts.Store | None = None
         self.stopping = False  # the worker is shutting down
+        self.steps_until_s = math.inf  # monotonic clock; workflows start no step after it
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []
         # All kinds that this runtime knows, as registered.

@@ -7,6 +7,7 @@ kind that is suspected wrongly works as before. `kind_child.py` is the other sid
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import count
@@ -159,7 +160,7 @@ class InKindProcess(Executor):
         self.has_started = False
         self.calls: list[asyncio.Task[None]] = []
         self._run = run
-        self._passed_on: tuple[object, ...] = None, False, False
+        self._passed_on: tuple[object, ...] = None, False, math.inf, False
 
     def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> Awaitable[object]:
         return self._run(self)
@@ -172,7 +173,8 @@ class InKindProcess(Executor):
 
     def pass_on_stop(self) -> None:
         """Send new reasons to stop to the process, which grants the grace period."""
-        reasons = self.attempt.why, self.attempt.ledger.stopping, self.attempt.is_unwanted
+        attempt, ledger = self.attempt, self.attempt.ledger
+        reasons = attempt.why, ledger.stopping, ledger.steps_until_s, attempt.is_unwanted
         if self.process is not None and reasons != self._passed_on:
             self._passed_on = reasons
             self.process.send("stop", self.number, *reasons)

@@ -104,9 +104,9 @@ class _Server:
                 task = asyncio.create_task(self._run(number, attempt))
                 self._running[number] = _Running(attempt, task)
                 await asyncio.sleep(0)  # a request to stop must find the handler running
-            case "stop", number, why, stopping, is_unwanted if number in self._running:
+            case "stop", number, why, stopping, until_s, is_unwanted if number in self._running:
                 attempt = self._running[number].attempt
-                attempt.ledger.stopping = stopping
+                attempt.ledger.stopping, attempt.ledger.steps_until_s = stopping, until_s
                 attempt.note_workflow(is_cancelled=is_unwanted)
                 if why is not None and attempt.why is None:
                     is_urgent = why in (StopReason.SHUTDOWN, StopReason.DEADLINE)
@@ -176,11 +176,11 @@ class _Server:
 
 def _pack_result(result: object) -> Reply:
     """Return a handler's result with its classes if possible, because workflows keep them."""
+    if isinstance(result, BaseException):
+        return pack_error(result)
     with suppress(Exception):
         pickle.loads(pickle.dumps(result))
         return Reply(result)
-    if isinstance(result, BaseException):
-        return pack_error(result)
     return Reply(json.loads(encode_result(result)))
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 from uuid import UUID
 
 from awa.core.callback import TIMEOUT_DEFAULT_S, CallbackToken
+from awa.core.context import CURRENT_REPLAY
 from awa.core.job import Job, own_metadata, parent_in
 from awa.core.options import JobOptions
 from awa.core.outcome import checked_progress
@@ -77,7 +78,9 @@ class RunningJob(Job[A]):
         return self._attempt.should_stop()
 
     def set_progress(self, percent: float, message: str | None = None) -> None:
-        self._attempt.report(checked_progress(percent, message))
+        progress, replay = checked_progress(percent, message), CURRENT_REPLAY.get()
+        if replay is None or (not replay.is_dry_run and replay.progress.admits(progress)):
+            self._attempt.report(progress)
 
     def update_metadata(self, changes: Mapping[str, Any]) -> None:
         self._attempt.change_metadata(changes)
