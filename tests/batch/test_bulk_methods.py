@@ -167,6 +167,32 @@ async def test_drifted_preview_is_refused(client):
         await client.bulk.submit(preview)
 
 
+async def test_reason_of_a_cancellation_is_also_the_reason_of_its_operation(client):
+    preview = await client.bulk.cancel("kind:news", reason="left", preview=True)
+    operations = [
+        await client.bulk.cancel("kind:news", reason="left"),
+        await client.bulk.submit(preview),
+        await client.bulk.submit(preview, reason="ticket 7"),
+    ]
+    assert [operation["reason"] for operation in operations] == ["left", "left", "ticket 7"]
+    assert all(operation["spec"] == {"reason": "left"} for operation in operations)
+
+
+async def test_search_without_a_preview_warns_about_its_dead_letters(client, caplog):
+    @client.task(kind="news", queue="mail")
+    async def fail():
+        raise awa.TerminalError("refused")
+
+    await client.set_dlq("mail", True)
+    await client.start([("mail", 1)])
+    await client.wait_job(await fail.enqueue(), timeout=60)
+    await client.bulk.retry("kind:news state:cancelled")
+    await client.bulk.retry("kind:news priority:1")
+    assert "For dead letters" not in caplog.text
+    assert "bulk.retry_from_dlq" in (await client.bulk.retry("kind:news"))["warnings"][0]
+    assert "bulk.purge_dlq" in (await client.bulk.discard("kind:news"))["warnings"][0]
+
+
 async def run_snippet(client, filter, spec):
     operation = {"op_kind": "cancel", "filter": filter, "spec": spec}
     code = python_code.submission("client", operation, {})

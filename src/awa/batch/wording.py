@@ -298,7 +298,7 @@ def left_out(operation: Operation) -> list[str]:
     arrived = "arrived or began to wait again" if operation.get("remaining") else "arrived"
     fact = f"{number_of_jobs(jobs)} {arrived} after the preview and {verb} left out."
     if not operation.get("remaining"):  # which has its own offer
-        fact += f" To change {them} too, submit the operation again."
+        fact += f" To change {them} too, preview and submit the operation again."
     return [fact, *remains.sentences(operation)]
 
 

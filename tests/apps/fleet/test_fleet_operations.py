@@ -178,7 +178,8 @@ async def test_max_jobs_is_a_total_and_undo_skips_unchanged_databases(
     await fleet["eu"].start()
     line.cut()
     late = await fleet.set_priority(1, MAIL, max_jobs=14)
-    await fleet.wait_batch_operation(late["id"])
+    for operation in (late, await fleet.bulk.wait(late)):
+        assert "submit_missing_parts" in operation["warnings"][-1]
     line.repair()
     await fleet["us"].start()
     assert "only 4 " in (await service.preview_missing(fleet._databases, late["id"]))["warnings"][0]

@@ -2624,7 +2624,8 @@ class Client:
                   match when it starts.
                 - `reason`: Why you make this change. The timeline shows this text.
                 - `idempotency_key`: A text that identifies the request. Repeating the request with
-                  the same key returns the first operation instead of creating another.
+                  the same key returns the first operation instead of creating another. Write fixed
+                  times in its search, because `age:>1h` is a different request at each call.
                 - `max_rows_per_second`: The maximum number of jobs to process per second, up to
                   1,000,000. There is no limit by default.
                 - `max_jobs`: The maximum number of jobs to select. There is no limit by default.
@@ -2977,7 +2978,8 @@ class Client:
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
             `processed` counts the changed jobs, and `skipped` and `errored` count the jobs that it
-            couldn't change or didn't need to.
+            couldn't change or didn't need to. In a fleet, also check `missing`, which lists the
+            databases that never received the operation.
 
         Raises:
             NotFound: If the operation doesn't exist.

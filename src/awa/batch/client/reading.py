@@ -20,8 +20,10 @@ from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.batch import service
+    from awa.batch.client import omissions
     from awa.batch.watching import outages
 else:
+    omissions = lazy.module("awa.batch.client.omissions")
     outages = lazy.module("awa.batch.watching.outages")
     service = lazy.module("awa.batch.service")
 
@@ -118,7 +120,8 @@ class ReadingMethods(ClientBase):
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
             `processed` counts the changed jobs, and `skipped` and `errored` count the jobs that it
-            couldn't change or didn't need to.
+            couldn't change or didn't need to. In a fleet, also check `missing`, which lists the
+            databases that never received the operation.
 
         Raises:
             NotFound: If the operation doesn't exist.
@@ -137,7 +140,7 @@ class ReadingMethods(ClientBase):
                     f"operation {operation_id} can't be read after {timeout:g} s: {error.message}"
                 ) from error
             if operation["state"] in FINAL_OPERATION_STATES:
-                return operation
+                return omissions.reported(operation)
             remaining_s = deadline_s - monotonic()
             if remaining_s <= 0:
                 raise TimeoutError(

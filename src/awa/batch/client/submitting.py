@@ -12,20 +12,20 @@ from awa.core import lazy
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
+    from awa.batch.client import omissions
     from awa.batch.continuing import continuation
     from awa.batch.previewing import preview
     from awa.batch.submitting import submit
     from awa.batch.undoing import undo
-    from awa.core.query.advising import remarks
     from awa.core.query.filter import JobFilter
     from awa.toolkit import selection
 else:
+    omissions = lazy.module("awa.batch.client.omissions")
     selection = lazy.module("awa.toolkit.selection")
     preview = lazy.module("awa.batch.previewing.preview")
     continuation = lazy.module("awa.batch.continuing.continuation")
     submit = lazy.module("awa.batch.submitting.submit")
     undo = lazy.module("awa.batch.undoing.undo")
-    remarks = lazy.module("awa.core.query.advising.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
 
 Filter: TypeAlias = JobFilter | Mapping[str, Any] | str | None
@@ -112,7 +112,8 @@ class SubmittingMethods(ClientBase):
                   match when it starts.
                 - `reason`: Why you make this change. The timeline shows this text.
                 - `idempotency_key`: A text that identifies the request. Repeating the request with
-                  the same key returns the first operation instead of creating another.
+                  the same key returns the first operation instead of creating another. Write fixed
+                  times in its search, because `age:>1h` is a different request at each call.
                 - `max_rows_per_second`: The maximum number of jobs to process per second, up to
                   1,000,000. There is no limit by default.
                 - `max_jobs`: The maximum number of jobs to select. There is no limit by default.
@@ -146,6 +147,9 @@ class SubmittingMethods(ClientBase):
             'pending'
         """
         jobs = await selection.for_change(self._databases, filter)
+        if isinstance(filter, str) and options.get("plan_token") is None:
+            skipped = await omissions.about_dead_letters(self._databases, op_kind, jobs.filter)
+            jobs = selection.Selection(jobs.filter, [*jobs.warnings, *skipped])
         operation = await submit.submit(
             self._databases,
             op_kind,
@@ -155,7 +159,7 @@ class SubmittingMethods(ClientBase):
             plan_limits=self.settings.plan_limits,
             **options,
         )
-        return remarks.logged(jobs.add_warnings(operation))
+        return omissions.reported(jobs.add_warnings(operation))
 
     async def preview_set_priority(self, priority: int, filter: Filter = None) -> Preview:
         """Show which jobs `set_priority` would change, without changing or locking any.
@@ -391,7 +395,7 @@ class SubmittingMethods(ClientBase):
         operation = await continuation.submit_continuation(
             self._databases, operation_id, plan_limits=self.settings.plan_limits, **overrides
         )
-        return remarks.logged(operation)
+        return omissions.reported(operation)
 
     async def preview_undo_batch_operation(
         self, operation_id: UUID | str, filter: Filter = None, *, also_ran: bool = False
@@ -494,4 +498,4 @@ class SubmittingMethods(ClientBase):
             plan_limits=limits,
             **options,
         )
-        return remarks.logged(jobs.add_warnings(operation))
+        return omissions.reported(jobs.add_warnings(operation))

@@ -22,7 +22,7 @@ class Cancel(Kind):
     title = "Cancel"
     summary = "Cancel the waiting jobs of a search."
     python_help: ClassVar = {
-        "reason": "Stored with each job as its error. The operation's reason goes to `submit`.",
+        "reason": "Stored with each job as its error, and shown in the timeline.",
         "running": "Also cancel running jobs, which can't be undone.",
     }
     help_rank = 2

@@ -320,7 +320,8 @@ async def existing(conn: Connection, params: Row) -> UUID:
     if not row["same"]:
         raise Conflict(
             f"idempotency key {key!r} belongs to another request",
-            hint="use a new key for a new request",
+            hint="use a new key for a new request; to repeat a request, replace relative times "
+            "such as age:>1h with fixed ones",
             details={"id": str(row["id"])},
         )
     operation_id: UUID = row["id"]

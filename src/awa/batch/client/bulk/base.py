@@ -108,7 +108,8 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
 
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
-            `processed`, `skipped` and `errored` count its jobs.
+            `processed`, `skipped` and `errored` count its jobs. In a fleet, also check `missing`,
+            which lists the databases that never received the operation.
 
         Raises:
             NotFound: If the operation doesn't exist.
@@ -209,7 +210,9 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
         async def call() -> Operation | BulkPreview:
             _refuse_unknown(options, spec)
             if not _is_preview(preview, options):
-                return await self._client.submit_batch_operation(op_kind, spec, filter, **options)
+                return await self._client.submit_batch_operation(
+                    op_kind, spec, filter, **_with_reason(options, spec)
+                )
             return _with_summary(await self._client.preview_batch_operation(op_kind, spec, filter))
 
         return cast("OperationResult | PreviewResult", self._run(call()))
@@ -227,7 +230,11 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
         if continued := preview.get("continues"):
             return await self._client.continue_batch_operation(continued, **options)
         return await self._client.submit_batch_operation(
-            preview["op_kind"], spec, preview["filter"], allow_all=allow_all, **options
+            preview["op_kind"],
+            spec,
+            preview["filter"],
+            allow_all=allow_all,
+            **_with_reason(options, spec),
         )
 
     if not TYPE_CHECKING:  # with this method, type checkers would accept any name
@@ -272,6 +279,11 @@ def _is_preview(preview: object, options: Mapping[str, Any]) -> bool:
     if problems:
         raise invalid_fields("options", problems)
     return True
+
+
+def _with_reason(options: Mapping[str, Any], spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Show the reason of a spec in the timeline too, unless the operation has its own."""
+    return {"reason": spec.get("reason"), **options}
 
 
 def _with_summary(preview: Preview) -> BulkPreview:

@@ -119,7 +119,7 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
 
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
-            reason: Stored with each job as its error. The operation's reason goes to `submit`.
+            reason: Stored with each job as its error, and shown in the timeline.
             running: Also cancel running jobs, which can't be undone.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.
