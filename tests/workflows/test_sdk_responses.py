@@ -62,7 +62,7 @@ async def run_workflow(client, path, hint, value):
     return await client.get_job(job.id)
 
 
-@pytest.mark.parametrize("path", ["child"])
+@pytest.mark.parametrize("path", ["step", "child"])
 @pytest.mark.parametrize("name", RESPONSES)
 async def test_unrestorable_result_recommends_model_dump(client, name, path):
     job = await run_workflow(client, path, *RESPONSES[name])

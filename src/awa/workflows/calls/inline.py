@@ -37,7 +37,6 @@ from awa.workflows.replay.unreached import (
 )
 from awa.workflows.replay.wait import RECORDED_S
 from awa.workflows.values.changed_arguments import Snapshot
-from awa.workflows.values.exact import EXACT_HINT
 from awa.workflows.values.identity import (
     STATE,
     StepFunction,
@@ -405,7 +404,7 @@ class Step(Call[T_co]):
         except Exception as problem:  # the work is done, so no error may lead to a retry
             replay.refuse(
                 f"the result of step {self.key} can't be stored: {reason_of(problem)}",
-                f"return a JSON value or an id, or annotate the result with its type; {EXACT_HINT}",
+                self.reader.remedy,
             )
         if details or self.followers or not self._is_plain:
             entry.notes = self._notes(replay, details)
