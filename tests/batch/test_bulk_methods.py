@@ -208,3 +208,10 @@ async def test_snippet_of_the_console_has_no_bare_words(client):
 async def test_snippet_of_the_console_keeps_the_name_of_a_field_as_text(client):
     with pytest.raises(awa.ValidationError):
         await run_snippet(client, {"queue": "mail"}, {"reason=1/0, running": True})
+
+
+async def test_command_shows_an_operation_with_a_number_beyond_64_bits(client, awa):
+    operation = await client.bulk.edit_args('args:{"n":1e22}', set={"n": 1e23})
+    ran = await asyncio.to_thread(awa, "bulk", "show", str(operation["id"]))
+    assert ran.code == 0, ran.err
+    assert str(10**23) in ran.out

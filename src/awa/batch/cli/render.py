@@ -6,7 +6,6 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
-import orjson
 from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
@@ -30,6 +29,7 @@ from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import misses
 from awa.batch.watching.outages import outlasting
 from awa.core.errors import AwaError, TooSlow, ValidationError
+from awa.core.json import to_text
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity, with_login
@@ -113,14 +113,14 @@ def _filter(row: Operation) -> str:
     try:
         return search_text.write(with_named_ids(row["filter"])) or "all jobs"
     except ValidationError:  # SQL can submit any JSON
-        return _compact(row["filter"])
+        return to_text(row["filter"])
 
 
 def _spec(row: Operation) -> str:
     spec: object = row["spec"]
     if not isinstance(spec, dict):
-        return _compact(spec)
-    return ", ".join(f"{name}={_compact(value)}" for name, value in spec.items())
+        return to_text(spec)
+    return ", ".join(f"{name}={to_text(value)}" for name, value in spec.items())
 
 
 def item_columns(items: Sequence[Mapping[str, Any]], width: int) -> list[Column]:
@@ -340,10 +340,6 @@ def _history(events: Sequence[Event]) -> list[RenderableType]:
         for event in events
     ]
     return [StoredText("\n".join(lines), style="dim")] if lines else []
-
-
-def _compact(value: Any) -> str:
-    return orjson.dumps(value, default=str).decode()
 
 
 POLL_INTERVAL_S: Final = 0.2
