@@ -28,7 +28,7 @@ VARYING = {
     "SPANS": r"<SPAN>(?:\s+to\s+<SPAN>)?",
     "RATE": r"<?\b\d[\d,.]*/s\b",
     "PORT": r"(?:(?<=localhost:)|(?<=127\.0\.0\.1:))\d+",
-    # `situations.paused_report` chooses the hour of its daily schedule.
+    # `situations.paused_export` chooses the hour of its daily schedule.
     "HOUR": r"(?<=\(0 )\d+(?= \* \* \*\))",
     # These count jobs while the leader or a worker is still busy with them.
     "SO FAR": r"(?<=Releasing )[\d,]+|\b\d+(?= of \d+ jobs failed| jobs held| jobs delayed)",

@@ -199,31 +199,36 @@ async def night_shift(client: awa.AsyncClient) -> None:
     await client.resume_queue("email", reason="it is back")
 
 
-async def paused_report(client: awa.AsyncClient) -> None:
-    """A daily report has run once and failed once, and was then paused for three days."""
+async def paused_export(client: awa.AsyncClient) -> None:
+    """A daily export has run once and failed once, and was then paused for three days."""
 
     outcomes = [None, awa.TerminalError("the warehouse is down")]
 
-    @client.task(queue="reports")
-    async def report(to: str) -> None:
+    @client.task(queue="exports")
+    async def export(to: str) -> None:
         if error := outcomes.pop(0):
             raise error
 
     # A tick while the page runs would be one more missed tick.
     now = datetime.now(UTC)
     daily = "0 18 * * *" if now.hour in (5, 6) else "0 6 * * *"
-    client.periodic("daily-report", daily, report.draft("ada@example.org"))
+    client.periodic("daily-export", daily, export.draft("ada@example.org"))
     last = latest_tick(daily, "UTC", now)
     first, second, paused = (last - timedelta(days) for days in (4, 3, 2.5))
-    async with client.connection() as conn:
+    # In one transaction, so that the page's leader never sees the schedule unpaused.
+    async with client.connection() as conn, conn.transaction():
         await cron.declare(conn, "shop", client.schedules.values())
         await conn.execute(
-            "UPDATE awa.cron_jobs SET created_at = %s, next_fire_at = %s", [first] * 2
+            "UPDATE awa.cron_jobs SET created_at = %s, next_fire_at = %s WHERE name = %s",
+            [first, first, "daily-export"],
         )
         for tick in first, second:
             await cron.fire_due(conn, tick)
-        await conn.execute("UPDATE awa.cron_jobs SET paused_at = %s, paused_by = 'olga'", [paused])
-    await drain(client)
+        await conn.execute(
+            "UPDATE awa.cron_jobs SET paused_at = %s, paused_by = 'olga' WHERE name = %s",
+            [paused, "daily-export"],
+        )
+    await drain(client, "exports")
 
 
 async def awaiting(client: awa.AsyncClient, signal: str) -> None:

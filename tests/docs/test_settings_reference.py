@@ -9,12 +9,12 @@ from tests.docs.pages import pages, spans
 
 PAGE = "docs/reference/settings.md"
 CONTRIBUTING = "CONTRIBUTING.md"  # has the variables of the tests
-DEPRECATED = "docs/guide/upgrade.md"
+DEPRECATED = spans("docs/guide/upgrade.md") | spans("docs/reference/older-releases.md")
 VARIABLE = re.compile(r"\bAWA_[A-Z][A-Z_]*[A-Z]\b")
 
 
 def test_all_environment_variables_are_documented() -> None:
-    assert variables_in_code() - spans(PAGE) - spans(CONTRIBUTING) - spans(DEPRECATED) == set()
+    assert variables_in_code() - spans(PAGE) - spans(CONTRIBUTING) - DEPRECATED == set()
 
 
 def test_documented_environment_variables_exist() -> None:

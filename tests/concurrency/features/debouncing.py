@@ -1,4 +1,4 @@
-"""The promises of `debounce`, as docs/guide/debounce.md makes them."""
+"""The promises of `debounce`, as docs/guide/unique-jobs.md makes them."""
 
 from datetime import timedelta
 
