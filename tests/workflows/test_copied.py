@@ -8,6 +8,7 @@ import pytest
 from rich.console import Console
 
 from awa import Fleet
+from awa.testing import drain
 from awa.toolkit.cli.output import Output
 from tests.workflows.reruns import FAILED, FLOW, SPEC, fail, open_orders, order
 
@@ -72,6 +73,23 @@ async def test_previews_warn_about_the_original_and_its_children(shop):
     assert "add -is:copied" in await shop.warnings("retry", FAILED)
     of_child = await shop.warnings("retry", {"kind": "charge"})
     assert ("a rerun has copied" in of_child, "bulk retry" in of_child) == (True, False)
+
+
+@pytest.mark.parametrize("op_kind", ["retry", "retry_from_dlq"])
+async def test_retry_without_originals_skips_only_their_children(shop, op_kind):
+    await shop.client.cancel(shop.copy)
+    shop.broken = {0}
+    await shop.flow.enqueue()
+    for queue in ("default", "work") * 6:
+        await drain(shop.client, queue)
+        await shop.lead()
+    of_copied, of_other = await shop.ids("charge")
+    if op_kind == "retry_from_dlq":
+        await shop.operate("move_to_dlq", {"kind": "charge"})
+    where = {"kind": "charge", "ties_none": ["copied"]}
+    assert (await shop.client.preview_batch_operation(op_kind, {}, where))["skipped"] == 1
+    assert (await shop.operate(op_kind, where))["totals"]["skipped"] == {"workflow_copied": 1}
+    assert [await shop.state(of_copied), await shop.state(of_other)] == ["failed", "available"]
 
 
 @pytest.mark.parametrize("group", ["job", "dlq"])

@@ -45,6 +45,7 @@ _REASONS: Final = {
     "children_started": "a child that the retry revived has started",
     "workflow_child": "a child of a workflow",
     "children_open": "with children that haven't ended",
+    "workflow_copied": "its workflow was copied by a rerun",
     "failure_caught": "caught a failure and went on",
     "step_not_found": "without that step",
     "step_overlaps": "its journal doesn't show what ended before the step",

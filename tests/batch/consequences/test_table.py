@@ -28,7 +28,9 @@ from tests.rules import kit as rules
 
 WORK = {"kind": "work"}
 # These aren't in a job's metadata: attributes of Python objects, and markers inside values.
-NOT_METADATA = "cursors error fields nul omitted report reported signature stored type"
+NOT_METADATA = (
+    "cursors error event fields nul omitted original report reported signature stand_in stored type"
+)
 
 
 def said(seen):

@@ -61,6 +61,10 @@ class Case:
     """True if `when` is only the tie, and so many jobs have it that it gets a hint of its own."""
     if_named: bool | None = None
     """True if it only applies when the filter names the tie, and false if only when it doesn't."""
+    if_excludes: str | None = None
+    """The case applies only if the filter leaves out the jobs with this other tie."""
+    unless_excludes: str | None = None
+    """The case doesn't apply if the filter leaves out the jobs with this other tie."""
     in_rules: bool | None = None
     """True if it only applies to rules, and false if only to operations."""
 

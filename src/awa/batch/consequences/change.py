@@ -81,11 +81,14 @@ class Change:
     @cached_property
     def cases(self) -> list[Applied]:
         """The cases that apply."""
+        excluded = () if self.filter is None else self.filter.ties_none or ()
         return [
             applied
             for applied in cases_of(self.spec.effects)
             if applied.case.in_rules in (None, self.is_rule)
             and applied.case.if_named in (None, self._names(applied.tie))
+            and applied.case.if_excludes in (None, *excluded)
+            and applied.case.unless_excludes not in excluded
             and (not applied.case.if_sets or any(map(self._sets, applied.case.if_sets)))
             and (applied.case.with_field is None or self._has(applied.case.with_field))
             and not self._has(applied.case.without_field)

@@ -85,6 +85,16 @@ _WORKFLOW_HAS_COPY: Final = Case(
     " AND EXISTS (SELECT FROM awa.failed_workflow_of(j.id) w, awa.copies_of(w.id))",
     hint=TIES["child"].sql,
     without_field="from_step",
+    unless_excludes="copied",
+)
+# Whoever leaves out an original doesn't want to repeat its work through its children either.
+_SKIPS_CHILDREN_OF_COPIED: Final = replace(
+    _WORKFLOW_HAS_COPY,
+    text="Because of -is:copied, this skips {jobs} whose failed workflow a rerun has copied.",
+    skips="workflow_copied",
+    hint=None,  # so that previews count these skips exactly; only children are looked up
+    if_excludes="copied",
+    unless_excludes=None,
 )
 _FAILED_WORKFLOW: Final = "j.state = 'failed' AND j.metadata ? '_awa_workflow'"
 _ORIGINAL_STAYS_FAILED: Final = Case(
@@ -211,6 +221,7 @@ FLOWS: Final[dict[str, Row]] = {
             ),
             _WORKFLOW_STAYS_FAILED,
             _WORKFLOW_HAS_COPY,
+            _SKIPS_CHILDREN_OF_COPIED,
             Case(
                 _CHILDREN + "Their copies belong to no workflow.",
                 COMPLETED,
