@@ -75,3 +75,23 @@ async def test_code_after_the_last_recorded_call_does_not_lower_progress(client,
     await client.start(["default"])
     await client.result(await flow.enqueue(), timeout=60)
     assert stored == [10, 20, 30]
+
+
+async def test_replay_does_not_flush_earlier_metadata(client):
+    seen = []
+
+    @client.task
+    async def child() -> None: ...
+
+    @client.workflow
+    async def flow(job: awa.Job):
+        for number in range(3):
+            await child.run()
+            job.update_metadata({"done": number})
+            await job.flush_progress()
+            seen.append((await client.get_job(job.id)).metadata["done"])
+
+    await flow.enqueue()
+    await drain(client)
+    assert seen == sorted(seen)
+    assert set(seen) == {0, 1, 2}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from functools import cached_property
 from typing import Any
 
 from awa.core.job import Job
@@ -12,9 +14,15 @@ class Progress:
     """Filters the reports of a workflow's body. Steps report directly."""
 
     def __init__(self, job: Job[Any]) -> None:
-        self._initial = job.progress
+        self._job = job
         self._has_caught_up = False
         self._held: dict[str, Any] | None = None
+        self.has_deferred_flush = False
+
+    @cached_property
+    def _initial(self) -> Mapping[str, Any] | None:
+        """The job's progress before the first report of this replay."""
+        return self._job.progress
 
     def admits(self, report: dict[str, Any]) -> bool:
         """Return whether a report becomes the job's progress now."""
@@ -29,6 +37,11 @@ class Progress:
         is_lower = isinstance(percent, int | float) and report["percent"] < percent
         self._held = report if is_lower else None
         return not is_lower
+
+    def admits_flush(self) -> bool:
+        """Return whether to flush now. A replay would store the metadata of earlier steps again."""
+        self.has_deferred_flush = is_replaying()
+        return not self.has_deferred_flush
 
     def catch_up(self) -> dict[str, Any] | None:
         """Note that the workflow goes on, and return the report that has waited for that."""

@@ -79,7 +79,7 @@ class Host(Protocol):
         self, names: list[str], known_ids: list[int], ends_after_s: float | None
     ) -> list[Signal] | None: ...
 
-    async def save_progress(self, progress: dict[str, Any]) -> None: ...
+    async def save_progress(self, progress: dict[str, Any] | None) -> None: ...
 
     def starts_steps(self) -> bool: ...
 
@@ -185,7 +185,9 @@ class Replay:
             self.new[entry.key] = entry
         if self.new:
             await self.record_entries(host, list(self.new.values()))
-        if (progress := self.progress.catch_up()) is not None:
+        progress = self.progress.catch_up()
+        if progress is not None or self.progress.has_deferred_flush:
+            self.progress.has_deferred_flush = False
             await host.save_progress(progress)
 
     def admit_step(self) -> None:

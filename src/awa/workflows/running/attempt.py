@@ -234,8 +234,9 @@ class _Attempt:
     ) -> list[Signal] | None:
         return await self._store.poll_signals(self._owner, names, known_ids, ends_after_s)
 
-    async def save_progress(self, progress: dict[str, Any]) -> None:
-        self._attempt.report(progress)
+    async def save_progress(self, progress: dict[str, Any] | None) -> None:
+        if progress is not None:
+            self._attempt.report(progress)
         await self._attempt.flush()
 
     def starts_steps(self) -> bool:

@@ -89,7 +89,9 @@ class RunningJob(Job[A]):
         self._attempt.follow_up(args, options)
 
     async def flush_progress(self) -> None:
-        await self._attempt.flush()
+        replay = CURRENT_REPLAY.get()
+        if replay is None or replay.progress.admits_flush():
+            await self._attempt.flush()
 
     async def register_callback(
         self, *, timeout_seconds: float = TIMEOUT_DEFAULT_S
