@@ -163,7 +163,7 @@ class Sandbox:
     def _environment(self, block: Block) -> dict[str, str]:
         programs = str(Path(sys.executable).parent)
         # Background commands get signals, and the first job shows that the installed program works.
-        is_first_job = block.page == "README.md" and "--embedded" in block.text
+        is_first_job = block.page == "README.md" and "worker run" in block.text
         if block.verb != "background" and not is_first_job:
             programs = f"{self._quick_awa}:{programs}"
         return {

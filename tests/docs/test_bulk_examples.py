@@ -29,7 +29,7 @@ UNDO = "bulk undo"
 
 def commands(start):
     """Return the commands of the pages that begin like this, without those options that ask."""
-    found = re.findall(rf"(?:^|`)awa ({start}[^`\n#]*)", text_of(*PAGES), re.M)
+    found = re.findall(rf"(?:^|`)awa (?:--embedded )?({start}[^`\n#]*)", text_of(*PAGES), re.M)
     return sorted({re.sub(r" --(preview|yes|watch)\b", "", text).strip() for text in found})
 
 
