@@ -2,6 +2,8 @@
 
 import threading
 from contextlib import AsyncExitStack
+from secrets import token_hex
+from unittest.mock import Mock
 
 import httpx
 import pytest
@@ -97,3 +99,26 @@ async def test_invalid_result_admits_nobody_and_is_logged(visit, caplog, result)
     web = await visit("zoe", lambda request: result)
     assert (await web.get("/api/queues")).status_code == 500
     assert "TypeError: authenticate" in caplog.text
+
+
+@pytest.mark.parametrize("path", ["/", "/api/queues", "/api/stats/events", "/metrics"])
+async def test_error_refuses_the_request_and_is_logged_without_tokens(visit, caplog, path):
+    def failing(request):
+        raise RuntimeError("no keys") from ValueError(dict(request.headers))
+
+    short, cookie, assertion = token_hex(5), token_hex(8), token_hex(20)
+    web = await visit(short, failing)
+    response = await web.get(path, headers={"cookie": f"sso={cookie}", "x-jwt": assertion})
+    assert (response.status_code, "no keys" in response.text) == (500, False)
+    assert "RuntimeError: no keys" in caplog.text
+    assert [token for token in (short, cookie, assertion) if token in caplog.text] == []
+    for check in ("/healthz", "/readyz"):
+        assert (await web.get(check)).status_code == 200
+
+
+@pytest.mark.parametrize("later", [None, RuntimeError("expired"), HTTPException(401)])
+async def test_event_stream_ends_when_the_user_is_no_longer_accepted(visit, monkeypatch, later):
+    monkeypatch.setattr("awa.toolkit.http.sse.HEARTBEAT_S", 0.01)
+    authenticate = Mock(side_effect=[USERS["zoe"], later])
+    response = await (await visit("zoe", authenticate)).get("/api/stats/events")
+    assert (response.status_code, authenticate.call_count) == (200, 2)

@@ -80,8 +80,22 @@ async def test_bearer_token_takes_precedence_over_a_cookie(browser: httpx.AsyncC
     bearer = {"Authorization": "Bearer viewer-token-0123456789"}
     found = (await browser.get("/api/session", headers=bearer)).json()
     assert (found["actor"], found["csrf_token"], found["expires_at"]) == ("grafana", "", None)
-    wrong = {"Authorization": "Bearer not-known-0123456789"}
-    assert (await browser.get("/api/session", headers=wrong)).status_code == 401
+
+
+@pytest.mark.parametrize("header", ["Basic YTpi", "Bearer id.token.of-a-proxy", "Bearer", ""])
+async def test_session_counts_beside_a_proxys_header_and_needs_its_csrf_token(
+    browser: httpx.AsyncClient, header: str
+) -> None:
+    browser.headers["authorization"] = header
+    assert (await browser.get("/api/session")).status_code == 401
+    await log_in(browser)
+    assert (await browser.get("/rules")).status_code == 200
+    own = await signed(browser)
+    for reason, headers in ("csrf", PAGE), ("foreign", own | {"Sec-Fetch-Site": "cross-site"}):
+        refused = await browser.post("/api/batch-ops", json=MOVE, headers=headers)
+        assert error_of(refused, 403, "forbidden")["details"]["reason"] == reason
+    response = await browser.post("/api/batch-ops", json=MOVE, headers=own)
+    assert response.json()["submitted_by"] == "deploy"
 
 
 async def test_login_link_and_logout_need_no_stored_session(

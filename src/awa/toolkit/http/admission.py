@@ -3,16 +3,16 @@
 All of this happens before the body is read, except for the CSRF field of a form:
 
 1. The Host header must name this server.
-2. The caller is the holder of a bearer token, a user of the application (`host_login.py`) or the
+2. The caller is the holder of an API token, a user of the application (`host_login.py`) or the
    owner of a session. Where a request comes from grants nothing, because a proxy makes every
    visitor look local.
-3. Without a bearer token, a request must come from one of our own pages (`origin.py`), and needs a
-   CSRF token unless it is a GET. Browsers never send a bearer token by themselves.
+3. Without an API token, a request must come from one of our own pages (`origin.py`), and needs a
+   CSRF token unless it is a GET. Browsers never send an API token by themselves, whereas a proxy
+   adds its own Authorization header to forged requests too.
 4. The role must allow what the route requires. A read-only server refuses every change.
 """
 
 import hmac
-from contextlib import suppress
 
 from fastapi import Request
 
@@ -61,34 +61,39 @@ async def authenticate(request: Request) -> Caller:
     """
     access = served(request).access
     refuse_foreign_host(request, access.allowed_hosts)
-    if caller := await _user_of_application(request, access):
+    caller = request.state.caller = await _find_caller(request, access)
+    return caller
+
+
+async def _find_caller(request: Request, access: Access) -> Caller:
+    try:
+        return Caller(_bearer(request, access))
+    except Unauthorized as error:
+        refusal = error
+    # The Authorization header may belong to a proxy or to the application.
+    if user := await _browser_user(request, access):
+        return user
+    raise refusal
+
+
+async def _browser_user(request: Request, access: Access) -> Caller | None:
+    """Return the application's user, or else the owner of the session."""
+    if access.authenticate is not None and (user := await find_user(request, access.authenticate)):
         refuse_foreign_page(request, access.allowed_hosts)
-    elif "authorization" in request.headers:
-        caller = Caller(_bearer(request, access))
-    elif COOKIE in request.cookies:
+        return user
+    if COOKIE in request.cookies:
         refuse_foreign_page(request, access.allowed_hosts)
-        caller = await find_session(request, request.cookies[COOKIE])
-    else:
+        return await find_session(request, request.cookies[COOKIE])
+    return None
+
+
+def _bearer(request: Request, access: Access) -> Actor:
+    if "authorization" not in request.headers:
         raise Unauthorized(
             "an API token is required",
             hint="send the header Authorization: Bearer <token>, or log in",
         )
-    request.state.caller = caller
-    return caller
-
-
-async def _user_of_application(request: Request, access: Access) -> Caller | None:
-    """Ask the application, unless the request has an API token. It may use the same header."""
-    if access.authenticate is None:
-        return None
-    with suppress(Unauthorized):
-        _bearer(request, access)
-        return None
-    return await find_user(request, access.authenticate)
-
-
-def _bearer(request: Request, access: Access) -> Actor:
-    scheme, _, presented = request.headers.get("authorization", "").partition(" ")
+    scheme, _, presented = request.headers["authorization"].partition(" ")
     if scheme.lower() != "bearer" or not presented.strip():
         raise Unauthorized(
             "a bearer token is required",

@@ -1,4 +1,4 @@
-"""The login of the application that has mounted the console.
+"""The login of the application that has mounted the console, or of `awa serve --authenticate`.
 
 Awa has no session for its users. A random cookie takes the session's place in their CSRF tokens, so
 all processes accept them without a shared secret.
@@ -6,14 +6,17 @@ all processes accept them without a shared secret.
 
 import hmac
 import inspect
+import re
 import secrets
+from traceback import format_exception
 from typing import Final
 
 from fastapi import Request, Response
 from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
 
 from awa.core.checks import check_actor
-from awa.core.errors import ValidationError
+from awa.core.errors import AwaError, ValidationError
 from awa.toolkit.http.access import Authenticate, Caller
 from awa.toolkit.http.origin import came_by_https
 from awa.toolkit.http.paths import site_path
@@ -21,20 +24,44 @@ from awa.toolkit.http.tokens import Actor, Role, hash_token
 
 COOKIE: Final = "awa_csrf"
 _ROLES: Final = {role.label: role for role in Role}
+_LONG_WORD: Final = re.compile(r"[\w+/~%-]{16,}")  # such as each part of a JWT
 
 
 async def find_user(request: Request, authenticate: Authenticate) -> Caller | None:
-    """Return the application's user, if there is one. Raises TypeError for an invalid result."""
+    """Return the application's user, if there is one.
+
+    If the function fails or returns an invalid result, raises an AwaError that is safe to log.
+    """
+    try:
+        actor = await _call(authenticate, request)
+    except (HTTPException, AwaError):
+        raise  # the function has chosen the response
+    except Exception as error:
+        failure = AwaError("the function `authenticate` failed, so the request was refused")
+        failure.add_note(_without_credentials("".join(format_exception(error)), request))
+        raise failure from None
+    if actor is None:
+        return None
+    key = hash_token(request.cookies.get(COOKIE) or _new_cookie(request))
+    return Caller(actor, hmac.digest(key, actor.name.encode(), "sha256").hex())
+
+
+async def _call(authenticate: Authenticate, request: Request) -> Actor | None:
     if inspect.iscoroutinefunction(authenticate):
         result: object = authenticate(request)
     else:  # it may query a database
         result = await run_in_threadpool(authenticate, request)
     user = await result if inspect.isawaitable(result) else result
-    if user is None:
-        return None
-    actor = _actor_of(user)
-    key = hash_token(request.cookies.get(COOKIE) or _new_cookie(request))
-    return Caller(actor, hmac.digest(key, actor.name.encode(), "sha256").hex())
+    return None if user is None else _actor_of(user)
+
+
+def _without_credentials(text: str, request: Request) -> str:
+    """Hide the request's tokens in a text. Any header may have one, so all long words count."""
+    words = set(_LONG_WORD.findall(" ".join([*request.headers.values(), request.url.query])))
+    words.update(request.headers.get("authorization", "").split()[-1:])
+    for word in sorted(words, key=len, reverse=True):
+        text = text.replace(word, "[hidden]")
+    return text
 
 
 def _actor_of(user: object) -> Actor:
