@@ -2,14 +2,15 @@
 
 import asyncio
 import gc
-from typing import Annotated, Final, NamedTuple
+import inspect
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import typer
 
 from awa.core.callback import Signer
 from awa.core.db.migrate import wait_for_migration
 from awa.core.deprecated import warn_of_server_variables
-from awa.core.errors import invalid_field
+from awa.core.errors import invalid_field, nearest
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging
@@ -17,7 +18,11 @@ from awa.toolkit.cli.options import options_of, warn_if_password_is_exposed
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import Session, run, whole_fleet
 from awa.toolkit.cli.signals import until_stopped
+from awa.toolkit.cli.values import wrong
 from awa.toolkit.client import ClientBase
+
+if TYPE_CHECKING:
+    from awa.toolkit.http.access import Authenticate
 
 _STOPPED: Final = "Stopped. Active requests were completed."
 
@@ -40,14 +45,25 @@ def serve(
     root_path: Annotated[
         str, typer.Option(help="The path prefix behind a reverse proxy, such as /ops/awa.")
     ] = "",
+    authenticate: Annotated[
+        str | None,
+        typer.Option(
+            metavar="MODULE:FUNCTION",
+            help="For single sign-on: a function that receives each request, and returns the "
+            "user's (name, role) or None.",
+        ),
+    ] = None,
     log_format: LogFormatOption = None,
 ) -> None:
     """Serve the console and the HTTP API until Ctrl-C. API tokens come from AWA_API_TOKENS or
-    AWA_API_TOKENS_FILE. Without them, the server creates one and prints a login link.
+    AWA_API_TOKENS_FILE. Without them or --authenticate, the server creates one and prints a login
+    link.
     """
+    # An empty value, as from an unset variable, must not turn the login link back on.
+    hook = None if authenticate is None else _load_hook(authenticate)
     configure_logging(log_format, debug=options_of(context).debug)
     warn_if_password_is_exposed(options_of(context))
-    chosen = _Options(host, port, read_only, callbacks_only, root_path)
+    chosen = _Options(host, port, read_only, callbacks_only, root_path, hook)
     if urls := whole_fleet(options_of(context), quiet=True):
         try:
             asyncio.run(_serve(Output(as_json=options_of(context).as_json), chosen, urls))
@@ -70,6 +86,29 @@ class _Options(NamedTuple):
     read_only: bool
     callbacks_only: bool
     root_path: str
+    authenticate: "Authenticate | None"
+
+
+def _load_hook(spec: str) -> "Authenticate":
+    """Return the function of MODULE:FUNCTION. Raises ValidationError or ImportFailed."""
+    from awa.apps.commands.importing import load_module
+
+    option, example = "--authenticate", "write it like myapp.login:authenticate"
+    module_name, _, name = spec.partition(":")
+    if not (module_name and name):
+        raise wrong(option, f"{spec!r} doesn't name a module and its function", example)
+    module = load_module(module_name, option, example)
+    if not hasattr(module, name):
+        close = nearest(name, dir(module))
+        hint = f"Did you mean {module_name}:{close}?" if close else example
+        raise wrong(option, f"the module {module_name} has no {name!r}", hint)
+    hook: Authenticate = getattr(module, name)
+    try:
+        inspect.signature(hook, follow_wrapped=False).bind("request")
+    except (TypeError, ValueError):
+        message = f"{spec} isn't a function of one argument"
+        raise wrong(option, message, f"define it as: def {name}(request)") from None
+    return hook
 
 
 async def _serve(out: Output, chosen: _Options, source: ClientBase | dict[str, str]) -> None:
@@ -79,14 +118,16 @@ async def _serve(out: Output, chosen: _Options, source: ClientBase | dict[str, s
 
     warn_of_server_variables()
     tokens = tokens_from_environment()
+    has_login = bool(tokens) or chosen.authenticate is not None
     secret = None
     if chosen.callbacks_only:
-        _refuse_useless(read_only=chosen.read_only, tokens=bool(tokens))
-    elif not tokens:
+        _refuse_useless(read_only=chosen.read_only, has_login=has_login)
+    elif not has_login:
         secret, tokens = temporary_token()
     app = create_app(
         source if isinstance(source, dict) else source.pool,
         tokens=tokens,
+        authenticate=chosen.authenticate,
         read_only=chosen.read_only,
         allowed_hosts=[chosen.host],
         callbacks_only=chosen.callbacks_only,
@@ -122,11 +163,11 @@ async def _serve(out: Output, chosen: _Options, source: ClientBase | dict[str, s
         stop.leave()
 
 
-def _refuse_useless(*, read_only: bool, tokens: bool) -> None:
+def _refuse_useless(*, read_only: bool, has_login: bool) -> None:
     """Raise an error if the server would reject every callback."""
     if read_only:
         raise invalid_field("--read-only", "can't be combined with --callbacks-only")
-    if not tokens and Signer.of(Settings.from_env().callback_secret) is None:
+    if not has_login and Signer.of(Settings.from_env().callback_secret) is None:
         raise invalid_field(
             "--callbacks-only",
             "callbacks can't be authenticated, because neither AWA_CALLBACK_SECRET nor "

@@ -16,6 +16,7 @@ import typer
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
+from awa.apps.commands.importing import import_error, load_module
 from awa.apps.commands.script import Script, warn_if_script_failed
 from awa.apps.commands.supervise import (
     STOPPING,
@@ -36,14 +37,13 @@ from awa.apps.commands.worker_databases import exported_url, select_databases, w
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.supervisor.link import CONFIG_VARIABLE, STAND_IN, ProcessConfig, SupervisorLink
-from awa.apps.worker.attempts.stacks import line_of_import_error
 from awa.apps.worker.support.options import QueueOptions, queue_options
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db.own_pool import release_client_pools
-from awa.core.errors import AwaError, ValidationError, nearest, no_database
+from awa.core.errors import ValidationError, nearest
 from awa.core.telemetry.metrics import read_metrics
 from awa.toolkit.cli.logs import LogFormatOption, configure_logging, format_python_messages
-from awa.toolkit.cli.options import URL_VARIABLES, options_of
+from awa.toolkit.cli.options import options_of
 from awa.toolkit.cli.session import Session, run_client
 from awa.toolkit.cli.signals import stop_on_sigterm, until_stopped
 from awa.toolkit.cli.values import memory_bytes, queue_spec, wrong
@@ -53,12 +53,6 @@ _ARGUMENT = "client"
 _EXAMPLE = "write it like myapp.jobs:client"
 
 
-class ImportFailed(AwaError):
-    """The module raised an error while it was imported."""
-
-    code = "import_failed"
-
-
 def load_client(spec: str) -> AsyncClient:
     """Return the AsyncClient of MODULE:CLIENT. Raises ValidationError."""
     module_name, colon, name = spec.partition(":")
@@ -66,11 +60,11 @@ def load_client(spec: str) -> AsyncClient:
         is_celery = Path(*module_name.split("."), "celery.py").is_file()
         hint = f"Did you mean {module_name}.celery:app?" if is_celery else _EXAMPLE
         raise wrong(_ARGUMENT, f"{spec!r} doesn't name a module and its client", hint)
-    module = _import(module_name)
+    module = load_module(module_name, _ARGUMENT, _EXAMPLE)
     try:
         attribute = getattr(module, name, None)
     except Exception as error:  # Django's client imports the project
-        raise _broken(spec, error) from error
+        raise import_error(spec, error) from error
     if isinstance(attribute, AsyncClient):
         return attribute
     if isinstance(attribute, Client):
@@ -88,41 +82,6 @@ def load_client(spec: str) -> AsyncClient:
         )
         return client
     raise _no_client(module_name, name, attribute, clients)
-
-
-def _import(name: str) -> Any:
-    here = str(Path.cwd())
-    if here not in sys.path:
-        sys.path.insert(0, here)
-    try:
-        return importlib.import_module(name)
-    except ModuleNotFoundError as error:
-        if error.name is not None and (name == error.name or name.startswith(f"{error.name}.")):
-            message = f"there is no module {error.name!r} in {here}"
-            raise wrong(_ARGUMENT, message, _EXAMPLE) from None
-        raise _broken(name, error) from error
-    except Exception as error:
-        raise _broken(name, error) from error
-    except SystemExit as error:
-        if error.code:
-            raise
-        raise ImportFailed(
-            f"importing {name} ended the program, because it called sys.exit()",
-            hint='move that code below if __name__ == "__main__":',
-        ) from error
-
-
-def _broken(name: str, error: Exception) -> AwaError:
-    if isinstance(error, AwaError):
-        return error
-    if isinstance(error, KeyError) and error.args[0] in URL_VARIABLES:
-        return no_database()
-    line = line_of_import_error(error)
-    config = f" ({line})" if line else ""
-    return ImportFailed(
-        f"importing {name} failed: {type(error).__name__}: {error}{config}",
-        hint="run it again with --debug to see the traceback",
-    )
 
 
 def _no_client(module: str, name: str, attribute: object, clients: list[str]) -> ValidationError:
@@ -335,7 +294,7 @@ def _load_application(
     try:
         client._load_tasks()
     except Exception as error:
-        raise _broken("the tasks", error) from error
+        raise import_error("the tasks", error) from error
     set_up_log()
     warn_if_script_failed()
     import_module = partial(importlib.import_module, spec.partition(":")[0])

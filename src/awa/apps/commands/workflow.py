@@ -55,7 +55,8 @@ def check(
 
     Exits with 0 if all fit, with 4 if some don't, and with 1 or 2 if they couldn't be checked.
     """
-    from awa.apps.commands.worker import _broken, load_client
+    from awa.apps.commands.importing import import_error
+    from awa.apps.commands.worker import load_client
     from awa.apps.commands.worker_databases import exported_url, select_databases
 
     options = options_of(context)
@@ -64,7 +65,7 @@ def check(
         try:
             loaded._load_tasks()
         except Exception as error:
-            raise _broken("the tasks", error) from error
+            raise import_error("the tasks", error) from error
         chosen = select_databases(loaded, options)
         run_client(
             chosen, options, lambda session: _check(session, strict or certain), must_fit=False
