@@ -29,9 +29,8 @@ $$;
 -- Returns the attempts that ended in an interval: their number by queue and outcome, and a sample
 -- with their run times.
 -- index: ready_entries_completed; finished_jobs (finalized_at); callbacks (job_id);
---        past_places (left_at)
--- bound: the attempts that ended in the interval, and the jobs that wait for their next attempt;
---        the sample reads p_closures_max of them
+--        past_places (left_at); the job ids of each table of jobs
+-- bound: the attempts that ended in the interval; the sample reads p_closures_max of them
 -- params: slot and p_from are unused
 -- The response to a callback doesn't end an attempt. observing/activity_answered counts those, in both
 -- storages.
@@ -54,11 +53,15 @@ LANGUAGE sql VOLATILE AS $$
            AND NOT EXISTS (SELECT FROM awa.callbacks c WHERE c.job_id = f.job_id
                               AND c.applied_at = f.finalized_at OFFSET 0)
         UNION ALL
-        SELECT d.queue, 'retried', d.kind, NULL FROM awa.deferred_jobs d
-         WHERE d.state = 'retryable' AND d.deferred_at > coalesce(p_since, '-infinity')
-           AND d.deferred_at <= p_until
-           AND NOT EXISTS (SELECT FROM awa.callbacks c WHERE c.job_id = d.job_id
-                              AND c.applied_at = d.deferred_at OFFSET 0)
+        -- A retry may be due at once, so the job can be anywhere by now.
+        SELECT l.queue, 'retried', coalesce(
+                   (SELECT d.kind FROM awa.deferred_jobs d WHERE d.job_id = p.job_id),
+                   (SELECT r.kind FROM awa.ready_entries r WHERE r.job_id = p.job_id LIMIT 1),
+                   (SELECT f.kind FROM awa.finished_jobs f WHERE f.job_id = p.job_id)),
+               extract(epoch FROM p.left_at - p.claimed_at)::float8 * 1000
+          FROM awa.past_places p JOIN awa.lanes l ON l.lane_id = p.lane_id
+         WHERE p.outcome = 'retried'
+           AND p.left_at > coalesce(p_since, '-infinity') AND p.left_at <= p_until
         UNION ALL
         SELECT l.queue, p.outcome::text, NULL, NULL
           FROM awa.past_places p JOIN awa.lanes l ON l.lane_id = p.lane_id
@@ -68,8 +71,8 @@ LANGUAGE sql VOLATILE AS $$
     SELECT e.queue, e.outcome, count(*), NULL::text, NULL::float8, NULL::float8 FROM ended e
      GROUP BY 1, 2
     UNION ALL
-    (SELECT e.queue, e.outcome, NULL, e.kind, 1, e.ms FROM ended e WHERE e.ms IS NOT NULL
-      ORDER BY random() LIMIT p_closures_max);
+    (SELECT e.queue, e.outcome, NULL, e.kind, 1, e.ms FROM ended e
+      WHERE e.ms IS NOT NULL AND e.kind IS NOT NULL ORDER BY random() LIMIT p_closures_max);
 $$;
 
 -- Returns one slot that always has something to read.
