@@ -7,7 +7,8 @@ DECLARE
     t record;
 BEGIN
     DELETE FROM awa.result_slots;
-    -- These triggers would treat the copies as new rules and operations.
+    -- These triggers would treat the copies as new statistics, rules and operations.
+    ALTER TABLE awa.activity DISABLE TRIGGER USER;
     ALTER TABLE awa.rules DISABLE TRIGGER USER;
     ALTER TABLE awa.batch_operations DISABLE TRIGGER begin_hold;
     FOR t IN
@@ -40,6 +41,7 @@ BEGIN
     -- The copies above have added events to the timeline.
     DELETE FROM awa.events;
     INSERT INTO awa.events OVERRIDING SYSTEM VALUE SELECT * FROM awa_canonical.events;
+    ALTER TABLE awa.activity ENABLE TRIGGER USER;
     ALTER TABLE awa.rules ENABLE TRIGGER USER;
     ALTER TABLE awa.batch_operations ENABLE TRIGGER begin_hold;
     FOR t IN
