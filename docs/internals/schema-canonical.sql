@@ -1027,8 +1027,24 @@ CREATE TABLE awa.activity (
     other bigint NOT NULL,
     pickup bigint[] NOT NULL,
     run bigint[] NOT NULL,
+    run_ms double precision,
     CONSTRAINT activity_scope_check CHECK ((scope = ANY (ARRAY['all'::text, 'queue'::text, 'kind'::text])))
 );
+CREATE TABLE awa.activity_history (
+    at timestamp with time zone NOT NULL,
+    seconds double precision NOT NULL,
+    arrived bigint NOT NULL,
+    started bigint NOT NULL,
+    completed bigint NOT NULL,
+    failed bigint NOT NULL,
+    retried bigint NOT NULL,
+    run_ms double precision NOT NULL,
+    step_s integer NOT NULL,
+    scope text NOT NULL,
+    name text NOT NULL,
+    pickup bigint[] NOT NULL
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.activity_state (
     one boolean DEFAULT true NOT NULL,
     until timestamp with time zone,
@@ -1078,6 +1094,14 @@ CREATE VIEW awa.awaited_handlers AS
   WHERE ( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
            FROM awa.runtimes r
           WHERE (r.id = h.runtime_id));
+CREATE TABLE awa.backlog_history (
+    at timestamp with time zone NOT NULL,
+    waiting bigint NOT NULL,
+    step_s integer NOT NULL,
+    is_truncated boolean NOT NULL,
+    queue text NOT NULL
+)
+WITH (fillfactor='50');
 CREATE TABLE awa.batch_operation_events (
     id bigint NOT NULL,
     operation_id uuid NOT NULL,
@@ -2393,6 +2417,8 @@ CREATE TABLE awa.workflow_signal_keys (
     key text NOT NULL COLLATE pg_catalog."C"
 );
 ALTER TABLE ONLY awa.job_results ATTACH PARTITION awa.job_results_kept FOR VALUES IN ('-1');
+ALTER TABLE ONLY awa.activity_history
+    ADD CONSTRAINT activity_history_pkey PRIMARY KEY (step_s, scope, at, name);
 ALTER TABLE ONLY awa.activity
     ADD CONSTRAINT activity_pkey PRIMARY KEY (scope, at, name);
 ALTER TABLE ONLY awa.activity_state
@@ -2405,6 +2431,8 @@ ALTER TABLE ONLY awa.approval_policies
     ADD CONSTRAINT approval_policies_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.attempts
     ADD CONSTRAINT attempts_pkey PRIMARY KEY (lane_seq);
+ALTER TABLE ONLY awa.backlog_history
+    ADD CONSTRAINT backlog_history_pkey PRIMARY KEY (step_s, at, queue);
 ALTER TABLE ONLY awa.batch_operation_events
     ADD CONSTRAINT batch_operation_events_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.batch_operation_holds
@@ -2763,6 +2791,7 @@ CREATE TRIGGER remember_purged AFTER DELETE ON awa.batch_operations FOR EACH ROW
 CREATE TRIGGER report_failed_children AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.report_failed_children();
 CREATE TRIGGER report_waiting AFTER INSERT OR UPDATE OF state ON awa.deferred_jobs FOR EACH ROW WHEN (((new.state = 'scheduled'::text) AND ((new.metadata -> '_awa_awaits'::text) ?| '{steps,signals}'::text[]))) EXECUTE FUNCTION awa.report_waiting();
 CREATE TRIGGER restart_records BEFORE UPDATE OF cron_expr, timezone, start_at, end_at ON awa.cron_jobs FOR EACH ROW WHEN (((((old.cron_expr IS DISTINCT FROM new.cron_expr) OR (old.timezone IS DISTINCT FROM new.timezone)) OR (old.start_at IS DISTINCT FROM new.start_at)) OR ((old.next_fire_at IS NULL) AND (old.end_at < COALESCE(new.end_at, 'infinity'::timestamp with time zone)) AND (old.end_at < clock_timestamp())))) EXECUTE FUNCTION awa.restart_tick_records();
+CREATE TRIGGER roll_up_activity AFTER INSERT ON awa.activity FOR EACH ROW EXECUTE FUNCTION awa.roll_up_activity();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.batch_operation_events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();
 CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON awa.batch_operation_holds FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_hold();
 CREATE TRIGGER stamp BEFORE INSERT ON awa.events FOR EACH ROW WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.stamp_entry();

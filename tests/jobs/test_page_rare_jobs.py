@@ -57,7 +57,7 @@ async def test_kinds_page_says_that_rare_kinds_may_be_missing(
     page = await console.get("/kinds", search="rare")
     assert page.says("rare kinds may be missing")
     assert "/jobs?q=rare&exact=1" in page.links()
-    (tiny,), _, _ = await kinds.listing(world.conn, search="tiny")
+    (tiny,), *_ = await kinds.listing(world.conn, search="tiny")
     assert tiny["counts"]["available"].bound == "at_least"
 
 

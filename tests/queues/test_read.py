@@ -133,7 +133,7 @@ def test_time_until_a_queue_is_empty_is_known_only_if_its_backlog_shrinks(
 
 async def test_counts_by_kind_agree_with_the_view_of_all_jobs(mixed: World) -> None:
     await statistics_task.run_once(mixed.conn, await mixed.now(later_s=60))
-    rows, cursor, _ = await kinds.listing(mixed.conn)
+    rows, cursor, *_ = await kinds.listing(mixed.conn)
     assert cursor is None
     assert [row["kind"] for row in rows] == ["k", "late", "mail", "sms"]
     wanted = await by_force(mixed, "kind")
@@ -144,8 +144,8 @@ async def test_counts_by_kind_agree_with_the_view_of_all_jobs(mixed: World) -> N
 
 
 async def test_kinds_are_paged_and_searched_by_name(mixed: World) -> None:
-    first, cursor, _ = await kinds.listing(mixed.conn, limit=3)
-    rest, end, _ = await kinds.listing(mixed.conn, limit=3, cursor=cursor)
+    first, cursor, *_ = await kinds.listing(mixed.conn, limit=3)
+    rest, end, *_ = await kinds.listing(mixed.conn, limit=3, cursor=cursor)
     assert [row["kind"] for row in (*first, *rest)] == ["k", "late", "mail", "sms"]
     assert end is None
     assert [row["kind"] for row in (await kinds.listing(mixed.conn, search="MA"))[0]] == ["mail"]

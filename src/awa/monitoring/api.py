@@ -127,7 +127,9 @@ async def list_kinds(
 ) -> Response:
     """List kinds by name, with their jobs by state, failure rate and durations."""
     async with reading(request) as conn:
-        items, next_cursor, _ = await kinds.listing(conn, limit=limit, cursor=cursor, search=search)
+        items, next_cursor, *_ = await kinds.listing(
+            conn, limit=limit, cursor=cursor, search=search
+        )
     return with_etag(request, {"items": items, "next_cursor": next_cursor})
 
 

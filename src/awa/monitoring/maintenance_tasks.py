@@ -7,11 +7,12 @@ from awa.core.engine.maintaining.leases import ONCE, MaintenanceTask
 from awa.core.settings import Settings
 from awa.core.telemetry.metrics import has_opentelemetry
 from awa.monitoring import service
+from awa.monitoring.figures import history_tasks
 
 
 def maintenance_tasks(settings: Settings) -> list[MaintenanceTask]:
     """Return the maintenance tasks for monitoring."""
-    return [MaintenanceTask("gauges", 5.0, ONCE, update_gauges)]
+    return [MaintenanceTask("gauges", 5.0, ONCE, update_gauges), *history_tasks.maintenance_tasks()]
 
 
 async def update_gauges(conn: Connection, now: datetime | None = None) -> int:

@@ -173,7 +173,7 @@ async def test_jobs_that_wait_for_their_key_count_as_available(client: awa.Async
         detail = await queues.detail(conn, "email")
         assert detail["depth"]["available"].jobs == 5
         assert detail["by_priority"][2].jobs == 5
-        (kind,), _, _ = await kinds.listing(conn)
+        (kind,), *_ = await kinds.listing(conn)
         assert kind["counts"]["available"].jobs == 5
 
 

@@ -1,6 +1,7 @@
 """The conversion from the canonical storage to lanes keeps all jobs, or changes nothing."""
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from awa.core.db.migrate import check_schema, migrate, storage_of
 from awa.core.errors import Conflict, DatabaseError
 from awa.queues import service as queues
 from tests.fixtures.engine import World
+from tests.fixtures.history import record
 from tests.rules import kit as rules
 
 ALL = (
@@ -93,6 +95,21 @@ async def test_conversion_keeps_the_rights_of_roles(canonical: World) -> None:
     assert await canonical.fetch("""
         SELECT has_table_privilege('pg_monitor', 'awa.jobs', 'SELECT'),
                has_schema_privilege('pg_checkpoint', 'awa', 'USAGE')""") == (True, False)
+
+
+async def test_conversion_keeps_what_the_leader_has_recorded(canonical: World) -> None:
+    for minutes in (2, 1):
+        at = await canonical.now() - timedelta(minutes=minutes)
+        await record(canonical.conn, at, completed=3, waiting=4)
+    await canonical.conn.execute(GONE)
+    names = ("activity", "activity_history", "backlog_history", "queue_paces", "kind_paces")
+    tables = [f"SELECT * FROM awa.{name} t ORDER BY t" for name in names]
+    before = [await rows(canonical, table) for table in tables]
+    await convert_to_lanes(canonical.conn, stale_s=STALE_S)
+    assert [await rows(canonical, table) for table in tables] == before
+    await record(canonical.conn, await canonical.now(), completed=1)
+    week = "SELECT sum(completed) FROM awa.activity_history WHERE scope = 'all' AND step_s = 3600"
+    assert await canonical.fetch(week) == (7,)
 
 
 async def test_conversion_keeps_the_statistics_of_queues(canonical: World) -> None:

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, TypedDict, cast
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.observing import statistics
+from awa.core.engine.observing import history, statistics
 from awa.core.paging import BY_NAME
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, sample
@@ -45,11 +45,16 @@ class KindDetail(Activity):
 
 
 class Listing(NamedTuple):
-    """A page of kinds. If their jobs were `sampled`, a rare kind may be missing."""
+    """A page of kinds. If their jobs were `sampled`, a rare kind may be missing.
+
+    For a range, `totals` has each kind of the page, and `run_s` is the run time of all kinds.
+    """
 
     rows: list[Kind]
     next_cursor: str | None
     sampled: bool
+    totals: dict[str, history.KindTotals]
+    run_s: float
 
 
 async def listing(
@@ -58,13 +63,15 @@ async def listing(
     limit: int = PAGE_DEFAULT_ROWS,
     cursor: str | None = None,
     search: str | None = None,
+    span: history.Range | None = None,
 ) -> Listing:
-    """Return the kinds with a stored job, or with activity in the last hour, by name. `search` is a
-    part of the name, in any case.
+    """Return the kinds with a stored job, or with activity in the last hour or in `span`, by name.
+    `search` is a part of the name, in any case.
     """
     check_page(limit)
     after = BY_NAME.decode(cursor)
     name_part = (search or "").strip().lower()
+    totals = await history.kind_totals(conn, span) if span else {}
     async with bounded(conn, "listing kinds", "try again in a moment"):
         limit_of_count = {"looked_max": count.AT_MOST_JOBS + 1}
         queries: dict[str, Query[Any]] = {
@@ -85,7 +92,7 @@ async def listing(
             jobs[row["name"]]["completed"] = row["jobs"]
         for row in counted + rest.groups:
             queues[row["kind"]].add(row["queue"])
-        names = sorted({*jobs, *queues, *hour} - {""})
+        names = sorted({*jobs, *queues, *hour, *totals} - {""})
         names = [
             name for name in names if (after is None or name > after) and name_part in name.lower()
         ]
@@ -100,7 +107,13 @@ async def listing(
         }
         for name in page
     ]
-    return Listing(rows, following, not all(row["exact"] for row in rest.groups))
+    return Listing(
+        rows,
+        following,
+        sampled=not all(row["exact"] for row in rest.groups),
+        totals={name: totals.get(name, history.no_attempts()) for name in page} if span else {},
+        run_s=sum(total["run_s"] for total in totals.values()),
+    )
 
 
 async def detail(conn: Connection, kind: str) -> KindDetail:

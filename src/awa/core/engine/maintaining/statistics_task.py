@@ -159,6 +159,7 @@ class Note:
     outcomes: dict[str, float] = field(default_factory=lambda: defaultdict(float))
     pickup: list[float] = field(default_factory=lambda: [0.0] * statistics.BUCKETS)
     run: list[float] = field(default_factory=lambda: [0.0] * statistics.BUCKETS)
+    run_ms: float = 0
 
     @property
     def ended(self) -> int:
@@ -178,6 +179,7 @@ class Note:
             self.outcomes[outcome] += jobs
         self.pickup = [a + b for a, b in zip(self.pickup, other.pickup, strict=True)]
         self.run = [a + b for a, b in zip(self.run, other.run, strict=True)]
+        self.run_ms += other.run_ms
 
     def json(self, scope: str, name: str) -> dict[str, Any]:
         """Return the columns of awa.activity."""
@@ -193,6 +195,7 @@ class Note:
             **{column: round(columns[column]) for column in names},
             "pickup": [round(jobs) for jobs in self.pickup],
             "run": [round(jobs) for jobs in self.run],
+            "run_ms": self.run_ms,
         }
 
 
@@ -215,6 +218,7 @@ class Notes:
             self.kinds[row["kind"]].outcomes[row["outcome"]] += row["weight"]
             for note in self._notes_of(row):
                 note.run[bucket] += row["weight"]
+                note.run_ms += max(0.0, row["ms"]) * row["weight"]
 
     def answered(self, rows: Iterable[Row]) -> None:
         """Add jobs that continued after a callback."""

@@ -107,13 +107,13 @@ DELETE FROM awa.activity_totals t WHERE t.slot = ANY (%(slots)s::smallint[])
 -- Stores the statistics of an interval.
 -- params: at, seconds, notes (a JSON list of objects with the other columns)
 INSERT INTO awa.activity (at, scope, name, seconds, arrived, started, completed, failed, retried,
-                          cancelled, other, pickup, run)
+                          cancelled, other, pickup, run, run_ms)
 SELECT %(at)s, n.scope, n.name, %(seconds)s, n.arrived, n.started, n.completed, n.failed, n.retried,
-       n.cancelled, n.other, n.pickup, n.run
+       n.cancelled, n.other, n.pickup, n.run, n.run_ms
   FROM jsonb_to_recordset(%(notes)s::jsonb) n(
        scope text, name text, arrived bigint, started bigint, completed bigint, failed bigint,
        retried bigint, cancelled bigint,
-       other bigint, pickup bigint[], run bigint[])
+       other bigint, pickup bigint[], run bigint[], run_ms float8)
 ON CONFLICT (scope, at, name) DO NOTHING
 
 
