@@ -43,24 +43,24 @@ Search = Annotated[str | None, typer.Option(help="A part of the name.")]
 Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
-    Column("name", "NAME", plain=True, elastic=True),
+    Column("name", "NAME", plain=True),
     Column("cron_expr", "WHEN", plain=True),
-    Column("timezone", "ZONE", plain=True),
-    Column("next", "NEXT (LOCAL TIME)"),
-    Column("queue", "QUEUE", plain=True),
-    Column("last", "LAST JOB"),
-    Column("state", ""),
+    Column("timezone", "ZONE", plain=True, minor=True),
+    Column("next", "NEXT (LOCAL TIME)", optional=True),
+    Column("queue", "QUEUE", plain=True, minor=True),
+    Column("last", "LAST JOB", optional=True),
+    Column("state", "", elastic=True, wrap=True),
 )
 _TICK_COLUMNS: Final = (
     Column("time", "TICK"),
     Column("state", "RESULT"),
     Column("job_id", "JOB", right=True, plain=True),
-    Column("note", "", elastic=True),
+    Column("note", "", elastic=True, wrap=True),
 )
 _SAMPLE_COLUMNS: Final = (
-    Column("name", "NAME", plain=True, elastic=True),
+    Column("name", "NAME", plain=True),
     Column("kind", "KIND", plain=True),
-    Column("queue", "QUEUE", plain=True),
+    Column("queue", "QUEUE", plain=True, minor=True),
 )
 _TIME: Final = "a time, a date, or an age such as 3d. The default zone is the schedule's."
 _OPTIONS = {"since": "--from", "until": "--to", "before": "--before", "ticks": "--ticks"}

@@ -70,25 +70,25 @@ class Selection:
 
 _LETTERS: Final = (
     Column("id", "ID", right=True, plain=True),
-    Column("dlq_at", "SINCE"),
-    Column("kind", "KIND", plain=True, elastic=True),
-    Column("queue", "QUEUE", plain=True, elastic=True),
-    Column("tries", "TRY", right=True, plain=True),
+    Column("dlq_at", "SINCE", minor=True),
+    Column("kind", "KIND", plain=True),
+    Column("queue", "QUEUE", plain=True),
+    Column("tries", "TRY", right=True, plain=True, minor=True),
     Column("fingerprint", "CAUSE", plain=True),
     Column("error", "ERROR", elastic=True),
 )
 _DEPTHS: Final = (
-    Column("queue", "QUEUE", plain=True, elastic=True),
+    Column("queue", "QUEUE", plain=True),
     Column("depth", "DEPTH", right=True),
-    Column("oldest_at", "OLDEST"),
-    Column("newest_at", "NEWEST"),
+    Column("oldest_at", "OLDEST", optional=True),
+    Column("newest_at", "NEWEST", minor=True),
     Column("kept", ""),
 )
 _GROUPS: Final = (
     Column("depth", "DEPTH", right=True),
-    Column("kind", "KIND", plain=True, elastic=True),
+    Column("kind", "KIND", plain=True),
     Column("fingerprint", "CAUSE", plain=True),
-    Column("newest_at", "NEWEST"),
+    Column("newest_at", "NEWEST", minor=True),
     Column("error", "ERROR", elastic=True),
 )
 

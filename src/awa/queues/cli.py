@@ -39,15 +39,15 @@ QueueName = Annotated[
 Reason = Annotated[str | None, typer.Option(help="The reason, shown in the timeline.")]
 
 _COLUMNS: Final = (
-    Column("queue", "QUEUE", plain=True, elastic=True),
+    Column("queue", "QUEUE", plain=True),
     Column("available", "AVAIL", right=True),
-    Column("scheduled", "SCHED", right=True),
-    Column("retryable", "RETRY", right=True),
+    Column("scheduled", "SCHED", right=True, optional=True),
+    Column("retryable", "RETRY", right=True, optional=True),
     Column("running", "RUN", right=True),
-    Column("waiting_external", "WAIT", right=True),
-    Column("completed", "DONE", right=True),
+    Column("waiting_external", "WAIT", right=True, optional=True),
+    Column("completed", "DONE", right=True, minor=True),
     Column("failed", "FAILED", right=True),
-    Column("cancelled", "CANC", right=True),
+    Column("cancelled", "CANC", right=True, minor=True),
     Column("oldest", "OLDEST", right=True),
     Column("limits", "LIMITS", elastic=True, wrap=True),
     Column("paused", "", elastic=True, wrap=True),

@@ -26,12 +26,12 @@ ReleaseName = Annotated[
 Reason = Annotated[str | None, typer.Option(help="Why, shown in the timeline.")]
 
 _COLUMNS: Final = (
-    Column("release", "RELEASE", plain=True, elastic=True, wrap=True),
-    Column("deployed", "DEPLOYED"),
-    Column("last_seen", "LAST SEEN"),
+    Column("release", "RELEASE", plain=True),
+    Column("deployed", "DEPLOYED", optional=True),
+    Column("last_seen", "LAST SEEN", minor=True),
     Column("workers", "WORKERS", right=True),
     Column("crashes", "CRASHES", right=True),
-    Column("queues", "QUEUES", elastic=True),
+    Column("queues", "QUEUES", minor=True),
     Column("paused", "", elastic=True, wrap=True),
 )
 

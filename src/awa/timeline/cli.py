@@ -20,7 +20,7 @@ _TIMES: Final = "2h (ago), 09:00, yesterday 22:00, or a date and time"
 _COLUMNS: Final = (
     Column("when", "WHEN"),
     Column("who", "WHO", elastic=True, wrap=True),
-    Column("what", "WHAT", elastic=True, wrap=True),
+    Column("what", "WHAT", elastic=True, wrap=True, min_width=38),  # fits the id of a rule
 )
 
 

@@ -19,9 +19,9 @@ from awa.workflows import read, signals
 JobId = Annotated[int, typer.Argument(metavar="ID", help="The workflow's job id.")]
 
 _COLUMNS: Final = (
-    Column("step", "STEP", elastic=True),
+    Column("step", "STEP"),
     Column("state", "STATE"),
-    Column("at", "RECORDED"),
+    Column("at", "RECORDED", minor=True),
     Column("details", "DETAILS", elastic=True, wrap=True),
 )
 

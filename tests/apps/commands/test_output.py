@@ -1,5 +1,6 @@
-"""Output fits the terminal. Ids, states and numbers are never shortened."""
+"""Output fits the terminal. Names, ids, states and numbers are never shortened."""
 
+from asyncio import to_thread
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from io import StringIO
@@ -10,8 +11,10 @@ import pytest
 from rich.console import Console
 
 from awa.batch.cli.render import operation_columns, operation_line
+from awa.core.engine.working import runtimes
 from awa.toolkit.cli.output import Column, rows_table
 from tests.fixtures.commands import Awa
+from tests.rules.kit import create
 
 COLUMNS = (
     Column("id", "ID", right=True, plain=True),
@@ -104,3 +107,28 @@ def test_job_list_omits_columns_before_it_cuts_the_kind(awa, monkeypatch, kind: 
     assert row.split()[1:4] == [kind, "webhooks", "available"]
     assert "…" not in header
     assert "ARGUMENTS" in notes[0]
+
+
+@pytest.mark.parametrize("width", [20, 50, 80])
+async def test_lists_never_cut_names(awa, world, monkeypatch, width: int) -> None:
+    name = "invoices-for-the-northern-region"
+    monkeypatch.setattr("awa.toolkit.cli.output.PLAIN_WIDTH", width)
+    await runtimes.register(world.conn, uuid4(), ["worker"], {"mail": 1}, release=name)
+    await to_thread(awa, "cron", "set", name, "30 8 * * 1-5", "--kind", "report")
+    await to_thread(awa, "dlq", "keep", name)
+    await world.enqueue(1, name)
+    await world.finish(await world.claim(queue=name), "failed", error={"error": "down " * 30})
+    lists = [f"{group} list" for group in ("cron", "dlq", "job", "queue", "release")]
+    for command in (*lists, "dlq depth", "job count --by queue"):
+        out = (await to_thread(awa, *command.split())).out
+        assert name in out.split(), out
+        assert max(map(len, out.splitlines()[:2])) <= 80, out
+
+
+async def test_events_keep_the_id_of_a_rule_on_one_line(awa, world, monkeypatch) -> None:
+    monkeypatch.setattr("awa.toolkit.cli.output.PLAIN_WIDTH", 80)
+    rule = await create(world, "hold", kind="k")
+    await to_thread(awa, "queue", "pause", "mail", "--by", "the team that is on call this weekend")
+    out = (await to_thread(awa, "events")).out
+    assert str(rule) in out
+    assert max(map(len, out.splitlines())) <= 80

@@ -60,14 +60,14 @@ _NARROW_COLUMNS: Final = (
 )
 _WIDE_COLUMNS: Final = (
     Column("id", "ID", plain=True),
-    Column("op_kind", "KIND", elastic=True),
+    Column("op_kind", "KIND"),
     Column("state", "STATE"),
     Column("total_matched", "MATCHED", right=True),
     Column("processed", "CHANGED", right=True),
     Column("skipped", "SKIPPED", right=True),
     Column("errored", "ERRORED", right=True),
     Column("submitted", "SUBMITTED"),
-    Column("submitted_by", "BY", elastic=True),
+    Column("submitted_by", "BY", elastic=True, wrap=True),
     *_PURPOSE_COLUMNS,
 )
 _PART_COLUMNS: Final = (DATABASE_COLUMN, *_WIDE_COLUMNS[2:7])
@@ -77,10 +77,10 @@ _ITEM_COLUMNS: Final = (
     Column("job_id", "JOB", right=True, plain=True),
     Column("state", "OUTCOME"),
     Column("reason", "BECAUSE"),
-    Column("processed_at", "AT"),
+    Column("processed_at", "AT", minor=True),
     Column("error", "ERROR", wrap=True, elastic=True),
-    Column("kind", "KIND", elastic=True),
-    Column("arguments", "ARGUMENTS", elastic=True),
+    Column("kind", "KIND"),
+    Column("arguments", "ARGUMENTS", elastic=True, optional=True),
 )
 
 

@@ -75,7 +75,7 @@ def _show_groups(out: Output, counts: Groups) -> None:
         for group in counts["items"]
     ]
     columns = [
-        Column("value", counts["by"].upper(), elastic=True),
+        Column("value", counts["by"].upper()),
         Column("jobs", "JOBS", right=True),
         Column("share", "SHARE", right=True),
         *([Column("error", "ERROR", elastic=True)] if counts["by"] == "cause" else []),

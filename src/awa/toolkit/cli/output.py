@@ -14,6 +14,7 @@ from datetime import datetime
 from textwrap import indent
 from typing import Any, Final, TextIO
 
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, Group, RenderableType
 from rich.markup import escape
 from rich.padding import Padding
@@ -39,7 +40,7 @@ PLAIN_WIDTH: Final = 500
 
 ELASTIC_MIN_WIDTH: Final = 8
 MINOR_MIN_WIDTH: Final = 10
-WRAPPED_MIN_WIDTH: Final = 20
+READABLE_WIDTH: Final = 20
 GAP_WIDTH: Final = 2
 
 about_input: Final = ContextVar[Sequence[str]]("awa_about_input", default=())
@@ -57,9 +58,13 @@ class Column:
     plain: bool = False
     """An id or a name, shown without separators."""
     elastic: bool = False
-    """May be shortened on a narrow terminal."""
+    """May be shortened on a narrow terminal. Not for names and ids, which commands need whole."""
+    min_width: int = ELASTIC_MIN_WIDTH
+    """The width below which an elastic column isn't shortened."""
     minor: bool = False
     """Is shortened if it is elastic, and then left out, before other columns are shortened."""
+    optional: bool = False
+    """Is left out if the table is still too wide without its minor columns."""
 
 
 class StoredText(Text):
@@ -176,8 +181,9 @@ class Output:
         if self.as_json:
             self.json({"items": list(rows)})
         elif rows:
+            columns = [column for column in columns if _least_width(rows, column)]
             shown = _fitting(rows, columns, self.console.width)
-            self.console.print(rows_table(rows, shown, width=self.console.width))
+            self.console.print(rows_table(rows, shown, width=self.console.width), crop=False)
             if omitted := [column.title for column in columns if column not in shown]:
                 self.literally(f"A wider terminal also shows: {', '.join(omitted)}", style="dim")
         else:
@@ -235,10 +241,16 @@ class Output:
 def rows_table(
     rows: Iterable[Mapping[str, Any]], columns: Sequence[Column], *, width: int = PLAIN_WIDTH
 ) -> Table:
-    """Return a table without lines. On a narrow terminal, only elastic columns are shortened."""
+    """Return a table without lines. On a narrow terminal, only elastic columns are shortened.
+
+    If that isn't enough, the table is wider than `width`, and must be printed without cropping.
+    """
     cells = [[_cell_of(row, column) for column in columns] for row in rows]
-    table = Table(box=None, pad_edge=False, header_style="bold")
-    for column, most in zip(columns, _widths(cells, columns, width), strict=True):
+    widths = _widths(cells, columns, width)
+    # Without a width of its own, rich would shorten every column to fit the terminal.
+    total = sum(widths) + (len(columns) - 1) * GAP_WIDTH
+    table = Table(box=None, pad_edge=False, header_style="bold", width=total)
+    for column, most in zip(columns, widths, strict=True):
         table.add_column(
             column.title,
             justify="right" if column.right else "left",
@@ -254,19 +266,25 @@ def rows_table(
 def _fitting(
     rows: Sequence[Mapping[str, Any]], columns: Sequence[Column], width: int
 ) -> list[Column]:
-    """Leave out minor columns, from the right, until the others fit."""
+    """Leave out minor and then optional columns, from the right, until the others fit."""
     needs = {column: _least_width(rows, column) for column in columns}
-    for column in reversed(columns):
-        if column.minor and sum(needs.values()) + (len(needs) - 1) * GAP_WIDTH > width:
+    minor = [column for column in columns if column.minor]
+    optional = [column for column in columns if column.optional]
+    for column in reversed([*optional, *minor]):
+        if sum(needs.values()) + (len(needs) - 1) * GAP_WIDTH > width:
             del needs[column]
     return list(needs)
 
 
 def _least_width(rows: Sequence[Mapping[str, Any]], column: Column) -> int:
-    whole = max(len(column.title), *(_cell_of(row, column).cell_len for row in rows))
-    if column.wrap:
-        return min(whole, WRAPPED_MIN_WIDTH)
-    return min(whole, MINOR_MIN_WIDTH) if column.minor and column.elastic else whole
+    whole = max(len(column.title), *(_width_of(_cell_of(row, column)) for row in rows))
+    if not column.elastic:
+        return whole
+    return min(whole, MINOR_MIN_WIDTH if column.minor else READABLE_WIDTH)
+
+
+def _width_of(text: Text) -> int:
+    return max(map(cell_len, text.plain.split("\n")))
 
 
 def _cell_of(row: Mapping[str, Any], column: Column) -> Text:
@@ -277,7 +295,7 @@ def _cell_of(row: Mapping[str, Any], column: Column) -> Text:
 def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: int) -> list[int]:
     """Return the widths of the columns. Elastic ones share what is left."""
     needs = [
-        max([len(column.title), *(line[index].cell_len for line in cells)])
+        max([len(column.title), *(_width_of(line[index]) for line in cells)])
         for index, column in enumerate(columns)
     ]
     elastic = [index for index, column in enumerate(columns) if column.elastic]
@@ -288,9 +306,11 @@ def _widths(cells: Sequence[Sequence[Text]], columns: Sequence[Column], width: i
             available = free_width - sum(needs[other] for other in elastic if other != index)
             needs[index] = min(needs[index], max(available, MINOR_MIN_WIDTH))
     # Starting with the narrowest, because wider columns can use what it leaves.
-    for rank, index in enumerate(sorted(elastic, key=needs.__getitem__)):
-        share = max(free_width // (len(elastic) - rank), ELASTIC_MIN_WIDTH)
-        needs[index] = min(needs[index], share)
+    elastic.sort(key=needs.__getitem__)
+    for rank, index in enumerate(elastic):
+        reserved = sum(min(needs[later], columns[later].min_width) for later in elastic[rank + 1 :])
+        share = min(free_width // (len(elastic) - rank), free_width - reserved)
+        needs[index] = min(needs[index], max(share, columns[index].min_width))
         free_width -= needs[index]
     return needs
 

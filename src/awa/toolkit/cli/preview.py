@@ -11,7 +11,7 @@ from rich.text import Text
 
 from awa.core.units.formatting import brief
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
-from awa.toolkit.cli.output import PLAIN_WIDTH, Column, StoredText, rows_table, short_time
+from awa.toolkit.cli.output import Column, StoredText, rows_table, short_time
 
 BREAKDOWN_VALUES: Final = 5
 SAMPLE_ROWS: Final = 5
@@ -115,9 +115,10 @@ class _Sample:
         shortened = [column for column in self.columns if column.key not in minor]
         table = rows_table(self.rows, rigid, width=width)
         for columns in (fewer, shortened):
-            if console.measure(table, options=options.update_width(PLAIN_WIDTH)).maximum > width:
+            if (table.width or 0) > width:
                 table = rows_table(self.rows, columns, width=width)
-        yield Padding(table, (0, 0, 0, INDENT), expand=False)
+        uncropped = options.update_width((table.width or 0) + INDENT)
+        yield from console.render(Padding(table, (0, 0, 0, INDENT)), uncropped)
 
 
 def _changes(job: Mapping[str, Any]) -> Iterator[str]:
