@@ -41,7 +41,7 @@ PANELS: Final = {
         "events": ("timeline.cli:events", "List who changed what, when and why."),
     },
     "Run": {
-        "worker": ("apps.commands.worker:app", "Run handlers."),
+        "worker": ("apps.commands.worker:app", "Run, list and check workers."),
         "maintenance": ("apps.commands.maintenance:app", "Run maintenance without handlers."),
         "serve": ("apps.commands.serve:serve", "Serve the console and the HTTP API."),
     },

@@ -34,6 +34,7 @@ from awa.apps.commands.worker_crashes import (
     stand_in,
 )
 from awa.apps.commands.worker_databases import exported_url, select_databases, wait_for_schema
+from awa.apps.commands.worker_list import list_processes
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.supervisor.link import CONFIG_VARIABLE, STAND_IN, ProcessConfig, SupervisorLink
@@ -100,7 +101,7 @@ def _no_client(module: str, name: str, attribute: object, clients: list[str]) ->
     return wrong(_ARGUMENT, message, hint)
 
 
-app = typer.Typer(help="Run handlers.", no_args_is_help=True)
+app = typer.Typer(help="Run, list and check workers.", no_args_is_help=True)
 
 ROLES: Final = ("worker", "maintenance")
 PROCESSES_MAX: Final = 256
@@ -228,6 +229,7 @@ def run(
         )
 
 
+app.command("list")(list_processes)
 app.command("check")(check)
 
 
