@@ -115,3 +115,8 @@ def test_action_that_cannot_be_undone_requires_the_permission_to_delete(
 def test_dumpdata_skips_the_models_without_tables(django_db: Any) -> None:
     call_command("dumpdata", "awa", "--all", stdout=(out := StringIO()))
     assert out.getvalue().strip() == "[]"
+
+
+def test_jobs_of_a_paused_queue_are_marked(client: awa.Client) -> None:
+    client.pause_queue("default")
+    assert browser("view_job").get(JOBS).text.count("available (queue paused)") == 1

@@ -2,8 +2,10 @@
 
 import pytest
 
+from awa.jobs import wait_reasons
 from tests.batch.kit import new_runner, operate
 from tests.growth.meter import COUNTERS, Meter
+from tests.rules.kit import create
 
 pytestmark = pytest.mark.lanes
 
@@ -46,3 +48,14 @@ async def test_lookup_reads_no_earlier_tombstones(world, scattered, view):
         assert await world.fetch(waiting, scattered) == (0,)
         after, _ = await world.fetch(COUNTERS)
     assert after - before < 30 * JOBS
+
+
+async def test_wait_reasons_read_only_the_listed_jobs(world, scattered):
+    await create(world, "hold", kind="k")
+    page = scattered[::50]
+    async with world.rolled_back():
+        before, _ = await world.fetch(COUNTERS)
+        reasons = await wait_reasons.of_jobs(world.conn, page)
+        after, _ = await world.fetch(COUNTERS)
+    assert reasons == {job: ["held by a rule"] for job in page}
+    assert after - before < 30 * len(page)

@@ -239,3 +239,18 @@ async def test_repeated_steps_are_shown_with_their_numbers(client, command):
     await drain(client, reraise=True)
     words = (await command("workflow", "show", job.id)).out.split()
     assert [word for word in words if word.startswith("abs")] == ["abs", "abs#2"]
+
+
+async def test_step_whose_job_is_held_is_marked(client, console):
+    @client.task
+    async def charge() -> None:
+        raise awa.Snooze(3600)
+
+    @client.workflow
+    async def order() -> None:
+        await charge.run()
+
+    job = await order.enqueue()
+    await drain(client)
+    await client.create_rule("hold", {}, {"kind": "charge"})
+    assert (await console.get(f"/jobs/{job.id}")).says("scheduled held by a rule")

@@ -22,9 +22,9 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes, count, walk
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.searching import search
-from awa.core.states import JobState
+from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import Count, totals_by_key
-from awa.jobs import change, read, suggest, table
+from awa.jobs import change, read, suggest, table, wait_reasons
 from awa.toolkit import merge, selection
 from awa.toolkit.fleet import Target, each, takes_target
 
@@ -173,6 +173,8 @@ class Listing(NamedTuple):
     warnings: list[str]
     waits: dict[int, Any]
     """For the ids of workflows, what they wait for."""
+    wait_reasons: dict[int, list[str]]
+    """For the ids of waiting jobs, why they can't start."""
     advice: list[str]
     reach: list[str]
     """If nothing was found, how far back the search could look, and then the retention."""
@@ -195,10 +197,12 @@ async def jobs_for_reader(
             misses = await near_matches.check_page(conn, chosen, job_filter, _found(jobs, limit))
         warnings = await _about_listing(conn, job_filter, jobs)
         is_empty = not (jobs or before_id)
+        waiting_ids = [job.id for job in jobs if job.state in WAITING_STATES]
         return Listing(
             jobs,
             [*warnings, *settled.remarks, *misses],
             await workflows.waits(conn, [job.id for job in jobs]),
+            await wait_reasons.of_jobs(conn, waiting_ids),
             [*await history.other_states(conn, job_filter), *history.advice(job_filter)]
             if is_empty
             else [],

@@ -30,7 +30,7 @@ from awa.core.query.searching import search, search_text, search_words
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count, total
 from awa.jobs import change as jobs
-from awa.jobs import continuing, fleet, headings, read, table, whereabouts
+from awa.jobs import continuing, fleet, headings, read, table, wait_reasons, whereabouts
 from awa.jobs.causes.panels import Panels, panels_of
 from awa.jobs.continuing import PAGE_ROWS
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
@@ -211,6 +211,7 @@ async def _find(
         if query.filter.state == "running":
             await fleet.add_workers(target, page.rows)
         await workflows.add_waits(target, page.rows)
+        await wait_reasons.add(target, page.rows)
         if not page.rows and cursor is None:
             similar = await fleet.similar_searches(target, query)
     except TooSlow as refusal:
@@ -406,6 +407,9 @@ async def _job_page(
         rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
         wait, stack = await whereabouts.wait_of(conn, job), await whereabouts.stack_of(conn, job)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
+        children = [step["children"] for step in workflow["steps"]] if workflow else []
+        child_ids = [child["first_id"] for child in children if child]
+        child_reasons = await wait_reasons.of_jobs(conn, child_ids)
     return render(
         request,
         "jobs/job.html",
@@ -415,6 +419,7 @@ async def _job_page(
         wait=wait,
         stack=stack,
         workflow=workflow,
+        child_reasons=child_reasons,
         parent=workflows.parent_of(job),
         steps_cursor=steps,
         found_by=_search_of(request),

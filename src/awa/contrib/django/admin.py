@@ -41,6 +41,7 @@ from awa.core.settings import Settings
 from awa.core.states import JobState
 from awa.core.units.formatting import counted, quantity
 from awa.jobs import read as jobs
+from awa.jobs import wait_reasons
 from awa.queues import read as queues
 from awa.queues import service
 from awa.toolkit.portal import Portal
@@ -117,6 +118,7 @@ class JobAdmin(_Pages):
             q = query.frozen if every else f"id:{','.join(ids)}"
             return self._redirect("job_operation", action=action, q=q)
         rows, cursor = _run(jobs.page, query.filter, cursor=request.GET.get("cursor"))
+        _run(wait_reasons.add, rows)
         operations, _ = _run(operations_page, limit=OPERATIONS_MAX_ROWS)
         return self._render(
             request,

@@ -137,12 +137,13 @@ JobId = Annotated[int, typer.Argument(metavar="ID", help="The job's id.", show_d
 
 _COLUMNS = (
     Column("id", "ID", right=True, plain=True),
-    Column("kind", "KIND", elastic=True),
-    Column("queue", "QUEUE", elastic=True),
+    Column("kind", "KIND"),
+    Column("queue", "QUEUE"),
     Column("state", "STATE"),
+    Column("wait_reasons", "NOTE", elastic=True, wrap=True, min_width=12),
     Column("priority", "PRIO", right=True, minor=True),
     Column("attempts", "TRY", right=True, minor=True),
-    Column("run_at", "RUN AT"),
+    Column("run_at", "RUN AT", optional=True),
     Column("waits", "WORKFLOW", elastic=True, wrap=True),
     Column("tags", "TAGS", elastic=True, minor=True),
     Column("args", "ARGUMENTS", elastic=True, minor=True),
@@ -186,24 +187,38 @@ def list_jobs(
             pages = await session.parts(
                 fleet.jobs_for_reader, job_filter, limit=limit, before_id=before_id
             )
+        # With the same columns, the databases of a fleet share one table.
+        lines = [line for out, listing in pages if not out.as_json for line in _lines(listing)]
+        columns = [column for column in _COLUMNS if any(line[column.key] for line in lines)]
         for out, listing in pages:
-            _list(context, out, listing, limit)
+            _list(context, out, listing, columns, limit)
 
     run(context, work)
 
 
-def _list(context: typer.Context, out: Output, listing: fleet.Listing, limit: int) -> None:
-    jobs, warnings, waits, advice, reach = listing
-    hints = [*advice, *remarks.by_database({out.database or "": reach[:1]}), *reach[1:]]
+def _lines(listing: fleet.Listing) -> list[dict[str, Any]]:
+    return [
+        {
+            **job_line(job),
+            "waits": listing.waits.get(job.id, {}).get("description"),
+            "wait_reasons": listing.wait_reasons.get(job.id),
+        }
+        for job in listing.jobs
+    ]
+
+
+def _list(
+    context: typer.Context, out: Output, listing: fleet.Listing, columns: list[Column], limit: int
+) -> None:
+    jobs, warnings, reach = listing.jobs, listing.warnings, listing.reach
+    hints = [*listing.advice, *remarks.by_database({out.database or "": reach[:1]}), *reach[1:]]
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:
         page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
         warnings = [*warnings, *list_read(context).values()]
         out.json(remarks.added(page | history.field(hints), warnings))
         return
-    lines = [job_line(job) | {"waits": waits.get(job.id, {}).get("description")} for job in jobs]
-    columns = [column for column in _COLUMNS if any(line[column.key] for line in lines)]
-    out.listing(lines, columns, empty="\n".join(["No jobs found.", *hints]))
+    out.listing(_lines(listing), columns, empty="\n".join(["No jobs found.", *hints]))
     out.warn(warnings)
     if more is not None:
         out.more("--before-id", more)
