@@ -71,3 +71,12 @@ async def test_operator_can_retry_and_not_purge(visit, client):
     form = {"q": "queue:email", "op_kind": "purge_dlq"}
     assert (await program.post("/operations/new", data=form)).status_code == 403
     assert len(await client.list_dlq()) == 5
+
+
+async def test_page_without_dead_letters_counts_the_failed_jobs(console, world):
+    await world.enqueue(2)
+    await world.finish(await world.claim(), "failed", error={"error": "down"})
+    page = await console.get("/dead-letters", queue="default")
+    assert page.says("but 2 failed jobs")
+    assert len(list((await console.follow(page.link("failed"))).all("input", name="id"))) == 2
+    assert not (await console.get("/dead-letters", queue="other")).says("No dead letters, but")

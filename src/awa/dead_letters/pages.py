@@ -7,6 +7,8 @@ from fastapi import APIRouter, Request, Response
 
 from awa.core.options import check_run_at
 from awa.core.query.advising import remarks, reruns
+from awa.core.query.filter import JobFilter
+from awa.core.query.finding.count import count as count_jobs
 from awa.core.units import formatting
 from awa.dead_letters import service
 from awa.dead_letters.api import bulk_of
@@ -29,15 +31,18 @@ NAMES = ("queue", "kind", "fingerprint")
 @needs(Right.READ)
 async def groups(request: Request, queue: str = "") -> Response:
     """Show the groups, the largest first, and the queues that keep dead letters."""
+    failed_jobs = JobFilter.parse({"state": "failed"} | ({"queue": queue} if queue else {}))
     async with reading(request) as conn:
         queues = await service.depth(conn)
         causes = await service.groups(conn, queue=queue or None)
+        failed = None if causes else await count_jobs(conn, failed_jobs)
     total = sum(row["depth"] for row in queues if queue in ("", row["queue"]))
     return render(
         request,
         "dead_letters/dead_letters.html",
         queues=queues,
         groups=causes,
+        failed=failed,
         queue=queue,
         total=total,
     )
