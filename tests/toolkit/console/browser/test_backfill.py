@@ -13,7 +13,7 @@ async def test_paused_schedule_is_resumed_and_backfilled_in_four_steps(
 ) -> None:
     async with site.client.connection() as conn:
         await paused_for_three_ticks(conn)
-    ticks = page.get_by_role("region", name="Ticks")
+    ticks = page.get_by_role("group", name="Ticks")
 
     await visit(page, "cron")
     await follow(page, page.get_by_role("button", name="Resume"))

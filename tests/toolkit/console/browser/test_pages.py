@@ -1,6 +1,4 @@
-"""Every page in both themes, on desktop and phone: no serious accessibility problem, and a
-screenshot.
-"""
+"""Every page in both themes, on desktop and phone: no accessibility problem, and a screenshot."""
 
 import json
 from dataclasses import asdict
@@ -14,7 +12,7 @@ from tests.fixtures.browser import OpenPage
 from tests.fixtures.example_data import create_example_data
 from tests.fixtures.site import site_of
 from tests.fixtures.two_databases import TwoDatabases
-from tests.fixtures.watched import visit
+from tests.fixtures.watched import WIDTHS, visit
 
 CHECK: Final = "check=1&op_kind=move_queue&move_queue.queue=reports"
 PAGES: Final = {
@@ -28,6 +26,7 @@ PAGES: Final = {
     "jobs-mistyped": "jobs?q=queu:email",
     "job-running": "jobs/{running_job}",
     "job-failed": "jobs/{failed_job}",
+    "job-child": "jobs/{child_job}",
     "job-waiting": "jobs/{waiting_job}",
     "job-callback": "jobs/{callback_job}",
     "queues": "queues",
@@ -115,3 +114,15 @@ async def test_pages_of_a_fleet_are_accessible(two: TwoDatabases, open_page: Ope
             await page.wait_for_url("**/operations/*-*")
             wrong += await look_at(page, "fleet-operation")
     assert not wrong
+
+
+@pytest.mark.slow
+async def test_phone_shows_the_end_of_a_rule_above_its_jobs(database_url, open_page):
+    async with site_of(database_url) as site:
+        rule = await site.client.create_rule("hold", {}, {"kind": "send_digest"})
+        page = (await open_page(site)).page
+        await page.set_viewport_size(WIDTHS["phone"])
+        await visit(page, f"rules/{rule['id']}")
+        button = await page.get_by_role("button", name="End the rule").bounding_box()
+        jobs = await page.get_by_role("heading", name="Jobs", exact=True).bounding_box()
+    assert button["y"] < jobs["y"]
