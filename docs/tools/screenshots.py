@@ -10,13 +10,19 @@ import math
 import sys
 from collections.abc import Awaitable, Callable
 from typing import Final
+from urllib.parse import urlencode
 
 from docs.tools.reference import ROOT
 from playwright.async_api import Browser, async_playwright
 
 import awa
+from awa.core.engine.observing.history import DAY, series
 from awa.embedded.temporary import memory_base, temporary_server
+from awa.toolkit.console.time_axis import period_of
 from tests.docs import situations
+from tests.fixtures.engine import World
+from tests.fixtures.history import fill_week
+from tests.fixtures.outage import fail_at
 from tests.fixtures.site import site_of
 from tests.fixtures.watched import launch, opened, visit
 
@@ -54,6 +60,28 @@ async def console(client: awa.AsyncClient) -> str:
     return ""
 
 
+async def history(client: awa.AsyncClient) -> str:
+    """A day of a queue, in which an outage is selected."""
+    async with client.connection() as conn:
+        await fill_week(conn)
+        steps = await series(conn, DAY, queue="email")
+        spike = [step for step in steps if step["seconds"] and step["retried"] > step["completed"]]
+        outage, world = period_of(spike), await World.on(conn)
+        for step in spike:
+            await fail_at(world, step["at"], step["failed"])
+            await world.enqueue(step["completed"], "email")
+            while claimed := await world.claim(1000, "email"):
+                await world.finish(claimed)
+        await conn.execute("UPDATE awa.attempt_closures SET closed_at = %s", [outage.start])
+        await conn.execute(
+            """INSERT INTO awa.events (at, actor, action, subject, details)
+               VALUES (%s, current_user, 'release.deployed', '1.5.0', '{}'),
+                      (%s, current_user, 'release.deployed', '1.5.1', '{}')""",
+            [outage.start, spike[-1]["at"]],
+        )
+    return f"queues/email?range=24h&{urlencode(outage.query)}"
+
+
 async def preview(client: awa.AsyncClient) -> str:
     """The preview of a move."""
 
@@ -87,12 +115,13 @@ async def workflow(client: awa.AsyncClient) -> str:
 
 
 # Each function creates the jobs and returns the path of the page. A picture shows an element in a
-# window of this width, down to this height.
+# window of this width, down to this height at most.
 PICTURES: dict[Prepare, tuple[str, int, int]] = {
     workflow: ("body", 1100, 430),
     preview: ("#check", 800, 586),
     rule: ("body", 1100, 520),
-    console: ("body", 1100, 844),
+    history: ("#history", 1100, HEIGHT_PX),
+    console: ("body", 1100, 1100),
 }
 
 
@@ -110,7 +139,7 @@ async def take(browser: Browser, database_url: str, prepare: Prepare) -> None:
         await page.get_by_text("Connecting", exact=True).wait_for(state="hidden")
         path = ROOT / f"docs/images/{prepare.__name__}.png"
         box = await page.locator(element).bounding_box()
-        await page.screenshot(path=path, clip={**box, "height": height})
+        await page.screenshot(path=path, clip={**box, "height": min(height, box["height"])})
 
 
 async def main(database_url: str, prepare: Prepare) -> None:

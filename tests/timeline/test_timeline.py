@@ -13,7 +13,6 @@ from awa.core.errors import ValidationError
 from awa.timeline import service
 from awa.timeline.service import EventFilter
 from awa.timeline.wording import ACTIONS, describe
-from awa.toolkit.console import charts
 from tests.fixtures.api import TOKENS, fields_of
 from tests.timeline.events import events
 
@@ -158,17 +157,6 @@ async def test_page_filters_events_and_shows_text_as_text(console, client):
     assert "&lt;b&gt;now" in page
     assert "Paused the queue b" not in page
     await console.get("/timeline", 422, since="soon")
-
-
-async def test_chart_has_a_mark_for_each_minute_with_events():
-    minutes = [datetime(2026, 6, 1, 9, minute, tzinfo=UTC) for minute in range(3)]
-    marks = [
-        {"at": minutes[0] + timedelta(seconds=seconds), "actor": "a", "description": f"<{seconds}>"}
-        for seconds in (-1, 61, 119)
-    ]
-    chart = charts.area(minutes, [charts.Series("", [1, 2, 3])], label="", marks=marks)
-    assert chart.count('class="mark"') == 1
-    assert '09:01 UTC a: &lt;61&gt;\n09:01 UTC a: &lt;119&gt;</title><path d="M300 0V100"' in chart
 
 
 def test_command_merges_the_databases_of_a_fleet(bare, two):

@@ -19,12 +19,12 @@ from awa.monitoring.figures import kinds
 from awa.monitoring.findings import in_numbers, report
 from awa.monitoring.fleet import joined
 from awa.toolkit.console import charts, failures
+from awa.toolkit.console.history_card import history_card, range_of
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import reading, served
-from awa.toolkit.http.fleet import target_of
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
 
@@ -33,16 +33,18 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 @needs(Right.READ)
 async def kinds_page(request: Request, search: str = "", cursor: str | None = None) -> Response:
     """Show the kinds. `search` is a part of the name."""
-    search = search.strip()
+    search, span = search.strip(), range_of(request)
     async with reading(request) as conn:
         listing = await kinds.listing(
-            conn, limit=page_rows(request), cursor=cursor, search=search or None
+            conn, limit=page_rows(request), cursor=cursor, search=search or None, span=span
         )
         breaker_fits = await rules.breaker_fits(conn)
     return render(
         request,
         "monitoring/kinds.html",
-        rows=listing.rows,
+        rows=[{**row, "totals": listing.totals[row["kind"]]} for row in listing.rows],
+        span=span,
+        run_s=listing.run_s,
         next_cursor=listing.next_cursor,
         sampled=listing.sampled,
         cursor=cursor,
@@ -60,16 +62,15 @@ async def kind_page(request: Request, name: str) -> Response:
         kind = await kinds.detail(conn, name)
         in_force = await rules.in_force(conn, kind=name)
         breaker_fits = await rules.breaker_fits(conn)
-        marks = await timeline.marks(conn)
-    series = charts.since_known(kind["series"], "completed_per_s")
+    history = await history_card(request, timeline.marks, kind=name)
     return render(
         request,
         "monitoring/kind.html",
         kind=kind,
         rules=in_force,
         breaker_fits=breaker_fits,
-        chart=failures.attempts_chart(series, marks),
-        minutes=len(series),
+        status=history.status,
+        history=history,
         causes=await failures.recent_causes(request, kind=name),
         high_failure_share=FAILURE_SHARE,
     )
@@ -81,16 +82,16 @@ async def overview_page(request: Request) -> Response:
     """Show the overview. Its parts are updated when the figures change."""
     stats = await overview(served(request))
     series = charts.since_known(stats["series"], "started_per_s", least=5)
-    marks = await timeline.marks(target_of(request))
+    history = await history_card(request, timeline.marks)
     if served(request).members:
         return render(
             request,
             "monitoring/fleet.html",
             seen=stats | {"diagnosis": report(joined(stats["diagnosis"]["findings"]))},
             in_numbers=in_numbers,
-            throughput=failures.attempts_chart(series, marks),
+            status=history.status,
+            history=history,
             failed_attempts=failures.failed_attempts,
-            minutes=len(series),
         )
     async with reading(request) as conn:
         breaker_fits = await rules.breaker_fits(conn)
@@ -112,12 +113,10 @@ async def overview_page(request: Request) -> Response:
         waiting=stats["totals"]["available"],
         fullest=max((row["available"].jobs for row in stats["backlog"]), default=0),
         sparks={name: _spark(series, name) for name in ("started", "completed", "failed")},
-        throughput=failures.attempts_chart(series, marks),
+        status=history.status,
+        history=history,
         failing_per_s=failures.failed_attempts(stats["throughput"]),
         causes=await failures.recent_causes(request, keep_s=causes_keep_s),
-        pickup=_pickup(series, marks),
-        minutes=len(series),
-        has_figures=any(minute["started_per_s"] is not None for minute in series),
     )
 
 
@@ -135,18 +134,6 @@ def _spark(series: Sequence[charts.Row], name: str) -> Markup:
         values,
         label=f"{name} per second over the last {len(series)} minutes, at most {most}",
         colour="cbad" if name == "failed" else "c1",
-    )
-
-
-def _pickup(series: Sequence[charts.Row], marks: Sequence[charts.Row]) -> Markup:
-    line = charts.Series("p95", _values(series, "pickup_p95_ms"), "c2")
-    return charts.area(
-        [minute["at"] for minute in series],
-        (line,),
-        label=f"How long jobs waited until a worker claimed them: the 95th percentile, minute by "
-        f"minute over the last {len(series)} minutes",
-        format_value=formatting.milliseconds,
-        marks=marks,
     )
 
 

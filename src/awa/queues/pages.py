@@ -22,8 +22,9 @@ from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.makeup import makeup
 from awa.queues.service import queue_limits
-from awa.toolkit.console import charts, failures
+from awa.toolkit.console import failures
 from awa.toolkit.console.context import database_url, operation_url, queue_url
+from awa.toolkit.console.history_card import history_card
 from awa.toolkit.console.pages import PageRoute, go_to, is_confirmed, must_be_typed
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -110,9 +111,8 @@ async def queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         in_force, shares = await rules.in_force(conn, queue=name), await makeup(conn, name)
-        marks = await timeline.marks(conn, name)
         breaker_fits = await rules.breaker_fits(conn, name)
-    series = charts.since_known(queue["series"], "completed_per_s")
+    history = await history_card(request, timeline.marks, queue=name)
     due = queue["depth"]["available"]
     # A new job passes those that wait for their concurrency key, and those that rules hold.
     ahead = Count(due.jobs - queue["held"].jobs - queue["waiting_for_key"].jobs, due.bound)
@@ -128,9 +128,9 @@ async def queue_page(request: Request, name: str) -> Response:
         queue=queue,
         depth=queue["depth"],
         waiting=_waiting(queue),
-        flow=failures.attempts_chart(series, marks, arrivals=True),
+        status=history.status,
+        history=history,
         headline=batch.headline,
-        minutes=len(series),
         causes=await failures.recent_causes(request, queue=name),
         deepest=max((count.jobs for count in queue["by_priority"].values()), default=0),
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import partial
@@ -146,12 +146,22 @@ async def export(
     return blocks(*await read())
 
 
-async def marks(target: Target, queue: str | None = None) -> list[Event]:
-    """Return the events that can explain a change in a chart: all but the events of single jobs."""
-    conditions = EventFilter(datetime.now(UTC) - MARKS_PERIOD, queue=queue)
-    parts = await each(
-        target, lambda conn: _read(conn, conditions, MARKS_MAX_COUNT, for_chart=True)
-    )
+async def marks(
+    target: Target,
+    queue: str | None = None,
+    bounds: Sequence[datetime] = (),
+    *,
+    max_rows: int = MARKS_MAX_COUNT,
+) -> list[Event]:
+    """Return the events that can explain a change in a chart: all but the events of single jobs.
+
+    `bounds` divide a period into slices, by default one slice around the present. Each database
+    returns the first `max_rows` events of each slice, and lists them newest first.
+    """
+    now = datetime.now(UTC)
+    times = list(bounds) or [now - MARKS_PERIOD, now + MARKS_PERIOD]
+    params = {"starts": times[:-1], "ends": times[1:], "queue": queue, "max_rows": max_rows}
+    parts = await each(target, lambda conn: _events(conn, "timeline/marks", params))
     return [{**event, "actor": actor_words(event)} for part in parts.values() for event in part]
 
 
@@ -160,14 +170,16 @@ async def _read(
     conditions: EventFilter,
     max_rows: int,
     before: tuple[datetime, int] | None = None,
-    *,
-    for_chart: bool = False,
 ) -> list[Event]:
     params: Row = {name: getattr(conditions, name) for name in EventFilter.__slots__}
     params["before_at"], params["before_id"] = before or (None, None)
-    with_jobs = not for_chart and (conditions.action or "job").startswith("job")
-    params |= {"max_rows": max_rows, "with_jobs": with_jobs, "with_any_queue": for_chart}
-    rows = await run.rows(conn, "timeline/list", params)
+    with_jobs = (conditions.action or "job").startswith("job")
+    params |= {"max_rows": max_rows, "with_jobs": with_jobs}
+    return await _events(conn, "timeline/list", params)
+
+
+async def _events(conn: Connection, statement: str, params: Row) -> list[Event]:
+    rows = await run.rows(conn, statement, params)
     await hide_values(conn, ((row["subject"], row["details"]) for row in rows))
     for row in rows:
         row["description"] = describe(row["action"], row["subject"], row["details"])

@@ -133,12 +133,11 @@ def test_axis_of_a_chart_ends_at_a_round_number(highest: float, top: float) -> N
 
 
 def test_chart_has_a_gap_where_data_is_missing() -> None:
-    instants = [NOW + timedelta(minutes=n) for n in range(5)]
     line = charts.Series("Completed", [1.0, 2.0, None, 4.0, 4.0])
-    drawn = str(charts.area(instants, [line], label="<Throughput>", format_value=formatting.rate))
+    drawn = charts.Chart("<Throughput>", "per second", [line]).draw()
     assert drawn.count('class="line"') == 2
     assert "&lt;Throughput&gt;" in drawn
-    assert "10:50 UTC\nCompleted: 1/s" in drawn
+    assert "Completed up to 4" in drawn
     assert "style=" not in drawn
 
 

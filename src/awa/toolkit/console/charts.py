@@ -1,29 +1,26 @@
 """Charts as SVG, without scripts and style attributes.
 
-Charts are stretched to the available width, so they contain no text. The scale is next to them, and
-each column shows its values on hover.
+Charts are stretched to the available width, so they contain no text. The scale is next to them.
 """
 
 import math
-from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Any, Final
 
 from markupsafe import Markup
 
-from awa.core.units.formatting import number
+from awa.core.units.formatting import milliseconds, number
 
 WIDTH: Final = 600
 HEIGHT: Final = 100
-MARK_MAX_EVENTS: Final = 10
 _GRID: Final = Markup("".join(f'<path class="grid-line" d="M0 {y}H600"/>' for y in (0, 50, 100)))
 _STEPS: Final = (1, 1.2, 1.6, 2, 2.4, 3, 4, 5, 6, 8, 10)
+_DURATION_UNITS_MS: Final = {"h": 3_600_000, "min": 60_000, "s": 1000, "ms": 1}
+_NUMBER_UNITS: Final = {"M": 1_000_000, "k": 1000, "": 1}
 
 Values = Sequence[float | None]
 Row = Mapping[str, Any]
-FormatValue = Callable[[float | None], str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +30,55 @@ class Series:
     name: str
     values: Values
     colour: str = "c1"
+
+    @property
+    def peak(self) -> float:
+        """The highest value, or 0 if none is known."""
+        return max(filter(None, self.values), default=0)
+
+    def scaled(self, factor: float) -> "Series":
+        """Return the line in another unit."""
+        values = [None if value is None else value * factor for value in self.values]
+        return Series(self.name, values, self.colour)
+
+
+@dataclass(frozen=True, slots=True)
+class Chart:
+    """Lines with filled areas on a scale from zero. Durations are in milliseconds."""
+
+    title: str
+    unit: str
+    lines: Sequence[Series]
+    is_duration: bool = False
+
+    def draw(self) -> Markup:
+        """Return the scale and the plot."""
+        top, labels = self._scale()
+        lines = Markup("").join(
+            Markup('<g class="{}">{}</g>').format(line.colour, _shape(line.values, top, HEIGHT))
+            for line in self.lines
+        )
+        return Markup(
+            '<div class="chart-y" aria-hidden="true">{}</div>'
+            '<svg class="plot" viewBox="0 0 600 100" preserveAspectRatio="none" role="img" '
+            'aria-label="{}">{}</svg>'
+        ).format(_spans(labels), self._description(), _GRID + lines)
+
+    def _scale(self) -> tuple[float, list[str]]:
+        """Return the top of the scale, which is round in its unit, and the labels from the top."""
+        peak = max(2, *(line.peak for line in self.lines))
+        units = _DURATION_UNITS_MS if self.is_duration else _NUMBER_UNITS
+        unit, size = next(
+            (unit, size) for unit, size in units.items() if axis_top(peak / size) >= 1
+        )
+        top = axis_top(peak / size)
+        suffix = f" {unit}" if self.is_duration else unit
+        return top * size, [number(top) + suffix, number(top / 2) + suffix, "0"]
+
+    def _description(self) -> str:
+        format_value = milliseconds if self.is_duration else number
+        peaks = ", ".join(f"{line.name} up to {format_value(line.peak)}" for line in self.lines)
+        return f"{self.title}, {self.unit}: {peaks}"
 
 
 def since_known(series: Sequence[Row], column: str, least: int = 15) -> Sequence[Row]:
@@ -57,33 +103,6 @@ def sparkline(values: Values, *, label: str, colour: str = "c1") -> Markup:
     ).format(colour, label, colour, body)
 
 
-def area(
-    instants: Sequence[datetime],
-    series: Sequence[Series],
-    *,
-    label: str,
-    format_value: FormatValue = number,
-    marks: Sequence[Row] = (),
-) -> Markup:
-    """Draw lines with filled areas over time, a scale from zero, and the values of each column on
-    hover. `marks` are events of the timeline.
-    """
-    numbers = [value for line in series for value in line.values if value is not None]
-    top = axis_top(max(numbers, default=0))
-    lines = Markup("").join(
-        Markup('<g class="{}">{}</g>').format(line.colour, _shape(line.values, top, HEIGHT))
-        for line in series
-    )
-    body = _GRID + lines + _columns(instants, series, format_value) + _marks(instants, marks)
-    scale = [format_value(value) for value in (top, top / 2, 0)]
-    return Markup(
-        '<div class="chart"><div class="chart-y" aria-hidden="true">{}</div>'
-        '<svg class="plot" viewBox="0 0 600 100" preserveAspectRatio="none" role="img" '
-        'aria-label="{}">{}</svg>'
-        '<div class="chart-x" aria-hidden="true">{}</div></div>'
-    ).format(_spans(scale), label, body, _spans(_times(instants)))
-
-
 def axis_top(highest: float) -> float:
     """Return a round number at or above the highest value, so that half of it is round too."""
     if not highest > 0 or not math.isfinite(highest):
@@ -94,60 +113,6 @@ def axis_top(highest: float) -> float:
 
 def _spans(texts: Sequence[str]) -> Markup:
     return Markup("").join(Markup("<span>{}</span>").format(text) for text in texts)
-
-
-def _columns(
-    instants: Sequence[datetime], series: Sequence[Series], format_value: FormatValue
-) -> Markup:
-    """Return invisible columns that show their values on hover."""
-    step = WIDTH / max(1, len(instants))
-    return Markup("").join(
-        Markup(
-            '<rect class="slot" x="{}" y="0" width="{}" height="100"><title>{}</title></rect>'
-        ).format(
-            _coordinate(index * step), _coordinate(step), _tooltip(at, index, series, format_value)
-        )
-        for index, at in enumerate(instants)
-    )
-
-
-def _marks(instants: Sequence[datetime], events: Sequence[Row]) -> Markup:
-    """Return a line in each column with events, which names them on hover."""
-    by_column: dict[int, list[str]] = {}
-    for event in sorted(events, key=lambda event: event["at"]):
-        if (column := bisect_right(instants, event["at"]) - 1) >= 0:
-            words = f"{_clock(event['at'])} {event['actor']}: {event['description']}"
-            by_column.setdefault(column, []).append(words)
-    return Markup("").join(
-        Markup(
-            '<g class="mark"><title>{0}</title><path d="M{1} 0V100"/><path class="pin" '
-            'd="M{1} 0h0"/></g>'
-        ).format(
-            "\n".join(lines[-MARK_MAX_EVENTS:]), _coordinate((column + 0.5) * WIDTH / len(instants))
-        )
-        for column, lines in by_column.items()
-    )
-
-
-def _tooltip(at: datetime, index: int, series: Sequence[Series], format_value: FormatValue) -> str:
-    figures = [
-        f"{line.name}: {format_value(line.values[index])}"
-        if line.name
-        else format_value(line.values[index])
-        for line in series
-    ]
-    return "\n".join([_clock(at), *figures])
-
-
-def _times(instants: Sequence[datetime]) -> list[str]:
-    if not instants:
-        return []
-    picked = [instants[0], instants[len(instants) // 2], instants[-1]]
-    return [_clock(at) for at in picked]
-
-
-def _clock(at: datetime) -> str:
-    return f"{at.astimezone(UTC):%H:%M} UTC"
 
 
 def _shape(values: Values, top: float, height: float, inset: float = 0) -> Markup:

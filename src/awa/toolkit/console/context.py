@@ -68,8 +68,14 @@ def switch_url(request: Request, name: str | None) -> str:
 
 def sort_url(request: Request, sort: str) -> str:
     """Return the link to the first page of the current list in another order."""
-    query = {k: v for k, v in request.query_params.items() if k not in ("cursor", "part")}
-    return f"{request.url.path}?{urlencode({**query, 'sort': sort})}"
+    return view_url(request, sort=sort)
+
+
+def view_url(request: Request, **changes: str | None) -> str:
+    """Return the link to this page with other parameters. None removes a parameter."""
+    query = {**request.query_params, "cursor": None, "part": None, **changes}
+    given = urlencode({name: value for name, value in query.items() if value is not None})
+    return request.url.path + (f"?{given}" if given else "")
 
 
 def job_url(request: Request, job_id: int, **query: object) -> str:
@@ -215,6 +221,7 @@ def _links(request: Request) -> dict[str, Callable[..., Any]]:
         "switch_url": partial(switch_url, request),
         "queue_url": partial(queue_url, request),
         "sort_url": partial(sort_url, request),
+        "view_url": partial(view_url, request),
         "job_url": partial(job_url, request),
         "jobs_url": partial(jobs_url, request),
         "operation_url": partial(operation_url, request),

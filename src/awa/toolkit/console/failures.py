@@ -4,13 +4,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from fastapi import Request
-from markupsafe import Markup
 
 from awa.core.db.run import Row
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import causes, example
-from awa.core.units import formatting
 from awa.toolkit.console import charts
 from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.context import actor_of, served
@@ -54,26 +52,3 @@ def failed_attempts(rates: charts.Row) -> float | None:
     """Return the failed attempts per second, whether their jobs are retried or not."""
     failed: float | None = rates["failed_per_s"]
     return None if failed is None else failed + rates["retried_per_s"]
-
-
-def attempts_chart(
-    series: Sequence[charts.Row], marks: Sequence[charts.Row], *, arrivals: bool = False
-) -> Markup | None:
-    """Draw completed jobs and failed attempts by minute. Returns None without data."""
-    completed = [minute["completed_per_s"] for minute in series]
-    if all(value is None for value in completed):
-        return None
-    lines = [
-        charts.Series("Completed", completed, "c1"),
-        charts.Series("Failed attempts", [failed_attempts(minute) for minute in series], "cbad"),
-    ]
-    if arrivals:
-        lines.insert(0, charts.Series("In", [minute["in_per_s"] for minute in series], "c2"))
-    names = ", ".join(line.name for line in lines).capitalize()
-    return charts.area(
-        [minute["at"] for minute in series],
-        lines,
-        label=f"{names} per second over the last {len(series)} minutes",
-        format_value=formatting.rate,
-        marks=marks,
-    )

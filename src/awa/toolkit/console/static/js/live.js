@@ -6,9 +6,9 @@
 //
 // Each event fetches the parts again, at most once per second, and changed ones are replaced.
 // Without events (buffering proxies, too many streams) it polls every few seconds. A part isn't
-// replaced while it is in use: a focused field, an open menu, or a selected row. A part that
-// contains [data-live-done] ends the updates. They pause in a hidden tab, except with
-// [data-live-background], where the title of the tab reports the end.
+// replaced while it is in use: a focused field, an open menu, a selected row, or a chart in which a
+// period is being selected. A part that contains [data-live-done] ends the updates. They pause in a
+// hidden tab, except with [data-live-background], where the title of the tab reports the end.
 
 import { $, $$ } from "./dom.js";
 
@@ -20,6 +20,7 @@ const listeners = new Set();
 export const onSwap = (listener) => listeners.add(listener);
 
 const isHeld = (part) =>
+  part.closest("[data-selecting]") ||
   $$("input.reason", part).some((field) => field.value) ||
   part.matches(":has([data-menu][open], .pick input:checked)") ||
   (part.contains(document.activeElement) &&

@@ -1,5 +1,6 @@
 // Behaviour of all pages.
 
+import { startCharts } from "./charts.js";
 import { startCopying } from "./copy.js";
 import { $, $$, on } from "./dom.js";
 import { onSwap, startLive } from "./live.js";
@@ -73,4 +74,5 @@ startMenus();
 startSearchKey();
 startSuggestions();
 startForms();
+startCharts();
 startLive();
