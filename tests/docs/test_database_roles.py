@@ -10,9 +10,11 @@ import pytest
 import awa
 from awa.core.db import catalog, run
 from awa.core.engine.maintaining import maintenance_tasks
+from awa.core.engine.observing import history
 from tests.conftest import STORAGE
 from tests.docs.roles import GUIDE, PURPOSES, as_role, url_as
 from tests.fixtures.commands import Awa
+from tests.fixtures.history import record
 from tests.fixtures.maintenance_tasks import maintenance_task
 from tests.fixtures.refusals import details
 from tests.fixtures.waiting import eventually
@@ -156,6 +158,17 @@ def test_viewer_cannot_disguise_its_advisory_lock(granted: str) -> None:
 async def test_runtime_can_delete_expired_sessions(granted: str) -> None:
     async with as_role(granted, "jobs_runtime") as client, client.connection() as conn:
         assert await maintenance_task("session-retention")(conn) == 0
+
+
+async def test_runtime_records_the_history_and_a_viewer_reads_it(granted: str) -> None:
+    async with as_role(granted, "jobs_runtime") as client, client.connection() as conn:
+        await record(conn, datetime.now(UTC) - timedelta(minutes=5), completed=3)
+        await maintenance_task("backlog")(conn)
+        await maintenance_task("statistics-retention")(conn)
+    async with as_role(granted, "jobs_viewer") as client, client.connection() as conn:
+        for span in history.RANGES.values():
+            assert sum(step["completed"] or 0 for step in await history.series(conn, span)) == 3
+            assert (await history.kind_totals(conn, span))["k"]["completed"] == 3
 
 
 def test_producer_has_no_rights_on_any_table(granted: str) -> None:

@@ -77,3 +77,18 @@ INSERT INTO awa.activity (at, scope, name, seconds, arrived, started, completed,
                           cancelled, other, pickup, run)
 SELECT now() - interval '20 minutes' - (now() - in_day) / 100, 'queue', 'default', 10, 1, 1, 1, 0,
        0, 0, 0, '{1}', '{1}' FROM old;
+-- The history has a fixed number of steps, so it grows with the number of queues.
+INSERT INTO awa.activity_history (step_s, scope, at, name, seconds, arrived, started, completed,
+                                  failed, retried, run_ms, pickup)
+SELECT s.step_s, scope, awa.history_step(s.step_s, s.at),
+       CASE scope WHEN 'all' THEN '' WHEN 'kind' THEN 'k' ELSE id::text END,
+       10, 1, 1, 1, 0, 0, 1, '{1}'
+  FROM old, unnest('{all,queue,kind}'::text[]) scope,
+       LATERAL (VALUES (600, in_day), (3600, in_week)) s(step_s, at)
+    ON CONFLICT DO NOTHING;
+INSERT INTO awa.backlog_history (step_s, at, queue, waiting, is_truncated)
+SELECT s.step_s, awa.history_step(s.step_s, s.at), queue, 1, false
+  FROM old, unnest(ARRAY['', id::text]) queue,
+       LATERAL (VALUES (60, now() - (now() - in_day) / 24), (600, in_day), (3600, in_week))
+               s(step_s, at)
+    ON CONFLICT DO NOTHING;

@@ -17,6 +17,7 @@ import awa
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.core.db import run
 from awa.core.db.pool import Pool, make_pool
+from awa.core.engine.observing import history
 from awa.core.engine.working import runtimes
 from awa.toolkit.http.throttle import Recent
 from tests.fixtures.api import AS_LOCAL, LOCAL, local_app
@@ -89,6 +90,7 @@ async def reads_of_routine_work(url: str, plans: str) -> Counter[Cost]:
             await run_maintenance(meter, world, "quiet", now=None)
             await leave_work_for_the_leader(world, url)
             await run_maintenance(meter, world, "busy", now=await world.now(later_s=30))
+            await read_ranges(meter, world)
         await watch(meter, pool)
     return meter.reads
 
@@ -159,6 +161,14 @@ async def run_maintenance(meter: Meter, world: World, name: str, now: datetime |
         with meter.step(f"{name} round, {maintenance_task.name}"):
             async with conn.transaction():
                 await maintenance_task.run_once(conn, now=now)
+
+
+async def read_ranges(meter: Meter, world: World) -> None:
+    """Read what the pages of a queue and of the kinds show for each range."""
+    for span in history.RANGES.values():
+        with meter.step(f"range {span.name}"):
+            await history.series(world.conn, span, queue="default")
+            await history.kind_totals(world.conn, span)
 
 
 async def watch(meter: Meter, pool: Pool) -> None:

@@ -8,7 +8,9 @@ from psycopg import sql
 
 import awa
 from awa.core.db import run
+from awa.core.db.reading import clock
 from awa.testing.databases import empty
+from tests.fixtures.history import record
 
 TABLES = "SELECT relname FROM pg_class WHERE relnamespace = 'awa'::regnamespace AND relkind = 'r'"
 
@@ -27,6 +29,7 @@ async def test_only_the_rows_of_the_migration_remain(database_url: str) -> None:
         await client.cancel((await client.insert({}, kind="mail")).id)
         await client.create_rule("hold", {}, {"kind": "mail"})
         await client.submit_batch_operation("cancel", {}, {"kind": "mail"})
+        await record(conn, await clock(conn), completed=1, waiting=1)
         await empty(client)
         assert await filled_tables(conn) == migrated
         # No table refuses it, including those that this test hasn't filled.

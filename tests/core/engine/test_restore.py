@@ -13,11 +13,13 @@ from psycopg import errors as pg
 
 from awa.core.db import run
 from awa.core.db.migrate import migrate
+from awa.core.engine.observing import history
 from awa.core.errors import DatabaseError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from awa.embedded.postgres import Server
 from awa.monitoring.diagnosing.installation import examine
 from tests.fixtures.engine import World
+from tests.fixtures.history import record
 from tests.fixtures.restores import all_waiting_are_served_once, carry_over
 
 AGED_BY = 500
@@ -61,10 +63,12 @@ async def test_restore_into_a_new_cluster_loses_no_job_and_runs_none_twice(
     aged: World, young_url: str, binaries: PostgresBinaries, tmp_path: Path, database_url: str
 ) -> None:
     await scatter(aged, database_url)
+    await record(aged.conn, await aged.now(later_s=-300), completed=3)
     before = await aged.audit()
     carry_over(binaries, database_url, young_url, tmp_path / "dump")
     there = await restored(young_url)
     await all_waiting_are_served_once(there, before)
+    assert (await history.kind_totals(there.conn, history.WEEK))["k"]["completed"] == 3
     await there.conn.close()
 
 
