@@ -1,0 +1,2 @@
+-- Store statistics without adding them to the history.
+alter table awa.activity disable trigger roll_up_activity
