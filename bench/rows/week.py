@@ -19,8 +19,8 @@ import httpx
 from awa.core.db.pool import connection, make_pool
 from awa.core.db.run import Connection
 from awa.core.engine.maintaining import statistics_task
-from awa.core.engine.observing.history import DAY, HOUR, WEEK
 from awa.monitoring.figures import history_tasks
+from awa.toolkit.history import DAY, HOUR, WEEK
 from awa.toolkit.http.throttle import Recent
 from bench.figures import in_turns, median
 from bench.lines import Figure, Line, at_most

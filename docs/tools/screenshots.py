@@ -16,9 +16,9 @@ from docs.tools.reference import ROOT
 from playwright.async_api import Browser, async_playwright
 
 import awa
-from awa.core.engine.observing.history import DAY, series
 from awa.embedded.temporary import memory_base, temporary_server
 from awa.toolkit.console.time_axis import period_of
+from awa.toolkit.history import DAY, series
 from tests.docs import situations
 from tests.fixtures.engine import World
 from tests.fixtures.history import fill_week

@@ -10,7 +10,7 @@ import pytest
 import awa
 from awa.core.db import catalog, run
 from awa.core.engine.maintaining import maintenance_tasks
-from awa.core.engine.observing import history
+from awa.toolkit import history
 from tests.conftest import STORAGE
 from tests.docs.roles import GUIDE, PURPOSES, as_role, url_as
 from tests.fixtures.commands import Awa

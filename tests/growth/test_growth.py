@@ -17,8 +17,8 @@ import awa
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.core.db import run
 from awa.core.db.pool import Pool, make_pool
-from awa.core.engine.observing import history
 from awa.core.engine.working import runtimes
+from awa.toolkit import history
 from awa.toolkit.http.throttle import Recent
 from tests.fixtures.api import AS_LOCAL, LOCAL, local_app
 from tests.fixtures.engine import World

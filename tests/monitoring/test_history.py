@@ -7,10 +7,10 @@ import pytest
 from psycopg import AsyncConnection
 
 from awa.core.engine.maintaining import statistics_task
-from awa.core.engine.observing import history
-from awa.core.engine.observing.history import DAY, HOUR, WEEK
 from awa.core.errors import DatabaseError, ValidationError
 from awa.monitoring.figures import history_tasks, kinds
+from awa.toolkit import history
+from awa.toolkit.history import DAY, HOUR, WEEK
 from tests.fixtures.engine import World
 from tests.fixtures.history import KINDS, PEAK_JOBS, QUEUES, fill_week, record
 

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from awa.core.engine.observing.history import RANGES, WEEK
 from awa.toolkit.console.periods import Period
+from awa.toolkit.history import RANGES, WEEK
 from tests.fixtures.history import record
 from tests.fixtures.outage import fail_at
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.core.engine.observing import history
+from awa.toolkit import history
 from tests.fixtures.waiting import eventually
 from tests.upgrades.releases import OLDER_COMMIT, Version, check_out, newer
 

@@ -13,11 +13,11 @@ from psycopg import errors as pg
 
 from awa.core.db import run
 from awa.core.db.migrate import migrate
-from awa.core.engine.observing import history
 from awa.core.errors import DatabaseError
 from awa.embedded.binaries import PostgresBinaries, find_binaries
 from awa.embedded.postgres import Server
 from awa.monitoring.diagnosing.installation import examine
+from awa.toolkit import history
 from tests.fixtures.engine import World
 from tests.fixtures.history import record
 from tests.fixtures.restores import all_waiting_are_served_once, carry_over

@@ -11,7 +11,7 @@ from awa.core.db.reading import bounded, run_query
 from awa.core.db.run import Connection
 from awa.core.engine.maintaining import statistics_task
 from awa.core.engine.maintaining.leases import ONCE, STATEMENT_MAX_MS, MaintenanceTask
-from awa.core.engine.observing.history import RANGES
+from awa.toolkit.history import RANGES
 
 BACKLOG_INTERVAL_S: Final = 20.0
 EXPIRE_INTERVAL_S: Final = 300.0

@@ -7,11 +7,12 @@ from typing import Any, Final, NamedTuple, TypedDict, cast
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_kind, check_page
 from awa.core.db.reading import Query, bounded, clock_query, run_queries
 from awa.core.db.run import Connection, Row
-from awa.core.engine.observing import history, statistics
+from awa.core.engine.observing import statistics
 from awa.core.paging import BY_NAME
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, sample
 from awa.core.units.formatting import STATES, Count
+from awa.toolkit import history
 
 QUEUES_MAX: Final = 20
 
@@ -112,7 +113,7 @@ async def listing(
         following,
         sampled=not all(row["exact"] for row in rest.groups),
         totals={name: totals.get(name, history.no_attempts()) for name in page} if span else {},
-        run_s=sum(total["run_s"] for total in totals.values()),
+        run_s=sum((total["run_s"] for total in totals.values()), start=0.0),
     )
 
 

@@ -7,9 +7,9 @@ from typing import Final
 
 from fastapi import Request
 
-from awa.core.engine.observing import history
 from awa.core.errors import ValidationError
 from awa.core.units import formatting
+from awa.toolkit import history
 from awa.toolkit.console import charts, periods, time_axis
 from awa.toolkit.console.charts import Chart, Row, Series
 from awa.toolkit.console.failures import failed_attempts

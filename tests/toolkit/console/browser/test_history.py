@@ -6,8 +6,8 @@ from axe_playwright_python.async_playwright import Axe
 from playwright.async_api import Page, expect
 
 import awa
-from awa.core.engine.observing.history import DAY
 from awa.toolkit.console.periods import Period
+from awa.toolkit.history import DAY
 from tests.fixtures.accessibility import look_at
 from tests.fixtures.browser import OpenPage
 from tests.fixtures.engine import World

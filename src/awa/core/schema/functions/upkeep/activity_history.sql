@@ -23,7 +23,7 @@ BEGIN
                                            completed, failed, retried, run_ms, pickup)
     SELECT s.step_s, NEW.scope, awa.history_step(s.step_s, middle), NEW.name, NEW.seconds,
            NEW.arrived, NEW.started, NEW.completed, NEW.failed, NEW.retried, total_ms, NEW.pickup
-      FROM (VALUES (600), (3600)) s(step_s)  -- DAY and WEEK in observing/history.py
+      FROM (VALUES (600), (3600)) s(step_s)  -- DAY and WEEK in toolkit/history.py
         ON CONFLICT (step_s, scope, at, name) DO UPDATE
        SET seconds = h.seconds + excluded.seconds, arrived = h.arrived + excluded.arrived,
            started = h.started + excluded.started, completed = h.completed + excluded.completed,

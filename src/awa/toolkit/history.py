@@ -17,7 +17,7 @@ from awa.core.db.reading import bounded, clock
 from awa.core.db.run import Connection, Row
 from awa.core.engine.observing import statistics
 from awa.core.errors import ValidationError, invalid_field
-from awa.core.fleet.gather import Target, gather, is_member
+from awa.core.fleet.gather import Target, as_databases, gather, is_member
 
 _OUTCOMES: Final = ("completed", "failed", "retried")
 _RATES: Final = {"in_per_s": "arrived"} | {
@@ -77,7 +77,7 @@ async def series(
     scope, name = _subject(queue, kind)
     outcome = await gather(target, lambda _, conn: _read_steps(conn, span, scope, name))
     now = max((max(steps) for steps in outcome.results.values()), default=datetime.now(UTC))
-    databases = outcome.results | {database: {} for database in outcome.errors}
+    databases = {name: outcome.results.get(name, {}) for name in as_databases(target)}
     return [
         {"at": at, "until": at + timedelta(seconds=span.step_s)}
         | _figures({database: steps.get(at) or _Step() for database, steps in databases.items()})
@@ -89,7 +89,7 @@ async def kind_totals(target: Target, span: Range) -> dict[str, KindTotals]:
     """Return the totals of the kinds that ran in a range. Kinds without statistics of their own
     share the name "". Raises TooSlow, or the error of a database that can't be read.
     """
-    statement = "observing/history_hour_kinds" if span == HOUR else "observing/history_steps_kinds"
+    statement = "toolkit/history_hour_kinds" if span == HOUR else "toolkit/history_steps_kinds"
 
     async def read(_: str, conn: Connection) -> list[Row]:
         async with bounded(conn, "reading the statistics", "try again in a moment"):
@@ -140,12 +140,12 @@ def _subject(queue: str | None, kind: str | None) -> tuple[str, str]:
 async def _read_steps(
     conn: Connection, span: Range, scope: str, name: str
 ) -> dict[datetime, _Step]:
-    statement = "observing/history_hour" if span == HOUR else "observing/history_steps"
+    statement = "toolkit/history_hour" if span == HOUR else "toolkit/history_steps"
     async with bounded(conn, "reading the statistics", "try again in a moment"):
         starts = span.starts(await clock(conn))
         params = _period(span, starts) | {"scope": scope, "name": name}
         recorded = await run.rows(conn, statement, params)
-        peaks = [] if scope == "kind" else await run.rows(conn, "observing/history_backlog", params)
+        peaks = [] if scope == "kind" else await run.rows(conn, "toolkit/history_backlog", params)
     steps = {at: _Step() for at in starts}
     # In the hour that repeats when summer time ends, local times never equal those of other zones.
     for row in recorded:
