@@ -342,6 +342,13 @@ def _queues(client: AsyncClient, specs: list[dict[str, Any]]) -> list[dict[str, 
     return [{"queue": name} for name in sorted(named or {QUEUE_DEFAULT})]
 
 
+def _own_queues(client: AsyncClient) -> set[str]:
+    """Return the queues that the application uses."""
+    if hasattr(client, "_complete_queues"):  # Celery also declares queues without tasks
+        return {spec["queue"] for spec in _queues(client, [])}
+    return client.tasks.queues()
+
+
 def _announce(
     session: Session[AsyncClient],
     queues: Sequence[QueueOptions],
@@ -356,6 +363,10 @@ def _announce(
     if max_workers is not None:
         running["max_workers"] = max_workers
     words = _words(queues, roles, max_workers)
+    if "worker" in roles and (left_out := sorted(_own_queues(session.client) - widths.keys())):
+        running["left_out_queues"] = left_out
+        words = f"{words} Left out by --queue: {', '.join(left_out)}."
+    words = f"{words} Ctrl-C stops."
     if config is not None and config.processes > 1:
         running["processes"] = config.processes
         words = f"{config.processes} processes, each {words[:1].lower()}{words[1:]}"
@@ -379,4 +390,4 @@ def _words(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: in
     if "maintenance" in roles:
         parts.append("running maintenance when elected")
     words = " and ".join(parts)
-    return f"{words[:1].upper()}{words[1:]}. Ctrl-C stops."
+    return f"{words[:1].upper()}{words[1:]}."
