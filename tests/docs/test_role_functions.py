@@ -13,6 +13,7 @@ from awa.testing import drain
 from tests.docs.roles import PURPOSES, as_role, url_as
 
 EVERYBODY = {"celery_read", "fleet_name", "fleet_names", "fleet_roster", "schedule_times"}
+EVERYBODY |= {"applied_migrations", "needs_repair", "needs_recovery"}
 PRODUCER = EVERYBODY | {
     *("enqueue", "enqueue_alike", "enqueue_defaults", "enqueue_many", "send_signal"),
     *("set_schedule", "unset_schedule"),

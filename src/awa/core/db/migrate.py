@@ -16,7 +16,16 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from awa.core.db import catalog, citus, concurrently, formats, run, schema_locks, schema_name
+from awa.core.db import (
+    catalog,
+    citus,
+    concurrently,
+    formats,
+    migration_rights,
+    run,
+    schema_locks,
+    schema_name,
+)
 from awa.core.db.catalog import CANONICAL, LANES, STORAGES, Storage
 from awa.core.db.concurrently import UNFINISHED, is_concurrent
 from awa.core.db.errors import mapped_errors
@@ -58,7 +67,7 @@ async def migrate(
     match the current storage. Raises SchemaNotMigrated if the schema needs a newer program, and
     ValidationError for a different storage. Raises DatabaseError for a server older than PostgreSQL
     15, for the schema of another program, and if a new schema would hide a table, unless it
-    `is_replacement` for one that did.
+    `is_replacement` for one that did. Only a migration with work to do needs the owner.
     """
     _check_server(conn)
     attempt = partial(_migrate, conn, storage, is_replacement)
@@ -116,7 +125,9 @@ async def _migrate(
     async with conn.transaction():
         await _run_script(conn, catalog.text("db/refuse_foreign"))
         await _run_script(conn, catalog.text("db/migrations_table"))
-        existing = await storage_of(conn)
+        rights = await migration_rights.of_other_role(conn)
+        applied = await migration_rights.read_applied(conn, rights)
+        existing = _storage_in(applied)
         if existing is None and await citus.is_coordinator(conn):
             log.warning(
                 "this database is the coordinator of Citus, and jobs that it stores only run if "
@@ -124,11 +135,17 @@ async def _migrate(
                 citus.USE_THE_NODES,
             )
         chosen = _choose_storage(storage, existing)
-        before = await _version(conn) if existing else None
-        missing = await _missing(conn, chosen)
+        before = _version_of(applied) if existing else None
+        missing = _missing(applied, chosen)
         immediate = [name for name in missing if not _is_concurrent(name)]
         remaining = [name for name in missing if name not in immediate]
-        if immediate or (not await is_newer(conn) and await run.value(conn, "db/needs_repair")):
+        must_define = bool(immediate) or (
+            _version_of(applied) <= SCHEMA_VERSION and await run.value(conn, "awa.needs_repair")
+        )
+        if rights is not None and (missing or must_define):
+            work = "upgrade Awa's schema" if missing else "repair Awa's functions and views"
+            raise migration_rights.needs_owner(rights, work)
+        if must_define:
             scripts = _scripts(
                 immediate, chosen, postpones=existing is not None and LAST_BLOCKING in immediate
             )
@@ -142,7 +159,7 @@ async def _migrate(
             await _run_script(conn, script)
             if not (existing or is_replacement):
                 await _run_script(conn, schema_name.refusal_of_shadowing())
-        await run.value(conn, "awa.recover_after_restore")
+        await migration_rights.recover_after_restore(conn, rights)
     return chosen, before, missing, remaining
 
 
@@ -204,20 +221,34 @@ async def _apply_concurrently(conn: Connection, name: str, storage: Storage) -> 
 
 async def pending(conn: Connection, storage: Storage | None = None) -> list[str]:
     """Return what `migrate` would apply, without changing anything."""
+    return await _pending(conn, storage, await migration_rights.of_other_role(conn))
+
+
+async def _pending(conn: Connection, storage: Storage | None, rights: Row | None) -> list[str]:
     if not await run.value(conn, "db/schema_exists"):
         await schema_name.check_not_foreign(conn)
         return _in_order(list(_checksums(storage or LANES)), storage or LANES)
-    return await _missing(conn, _choose_storage(storage, await storage_of(conn)))
+    applied = await migration_rights.read_applied(conn, rights)
+    return _missing(applied, _choose_storage(storage, _storage_in(applied)))
 
 
 async def required(conn: Connection) -> list[str]:
-    """Return the pending migrations without which this program can't work."""
-    return [name for name in await pending(conn) if not _is_concurrent(name)]
+    """Return the pending migrations without which this program can't work.
+
+    Unlike `pending`, it fails for a producer, so that a worker or server with that role stops here.
+    """
+    return [
+        name for name in await _pending(conn, storage=None, rights=None) if not _is_concurrent(name)
+    ]
 
 
 async def storage_of(conn: Connection) -> Storage | None:
     """Return the storage of the schema, or None if there is no schema."""
-    applied = {row["name"] for row in await run.rows(conn, "db/applied")}
+    return _storage_in(await run.rows(conn, "db/applied"))
+
+
+def _storage_in(rows: list[Row]) -> Storage | None:
+    applied = {row["name"] for row in rows}
     for storage in STORAGES:
         if applied & _own_migrations(storage):
             return storage
@@ -286,8 +317,7 @@ def render_sql(storage: Storage = LANES) -> str:
     return "\n".join(["BEGIN;", *first, script, last, "COMMIT;\n"])
 
 
-async def _missing(conn: Connection, storage: Storage) -> list[str]:
-    rows = await run.rows(conn, "db/applied")
+def _missing(rows: list[Row], storage: Storage) -> list[str]:
     if _version_of(rows) > SCHEMA_VERSION:
         _check_program(rows)
         return []

@@ -146,14 +146,18 @@ SELECT m.name, m.checksum, m.applied_at, coalesce((to_jsonb(m) ->> 'version')::i
 SET LOCAL check_function_bodies = off
 
 
--- name: needs_repair
--- Returns whether functions and views must be defined again although they are of this version. A
--- restore can open the functions that need a right to everybody, and can reword a view.
-SELECT EXISTS (SELECT FROM awa.guarded_functions() f
-                WHERE has_function_privilege('public', f, 'EXECUTE'))
-    OR EXISTS (SELECT kind, name, digest, server FROM awa.schema_objects
-                WHERE kind IN ('function', 'view')
-               EXCEPT SELECT kind, name, digest, server FROM awa.present_objects())
+-- name: migration_rights
+-- Returns who owns Awa's tables, and how the current role can read the applied migrations. It needs
+-- no right in the schema, and returns no row before the first migration.
+SELECT current_user AS role, pg_catalog.pg_get_userbyid(c.relowner) AS owner,
+       pg_catalog.pg_has_role(c.relowner, 'USAGE') AS is_owner,
+       pg_catalog.has_schema_privilege(n.oid, 'USAGE') AS may_use_schema,
+       pg_catalog.has_table_privilege(c.oid, 'SELECT') AS may_read_table,
+       pg_catalog.has_function_privilege(p.oid, 'EXECUTE') AS may_call_function
+  FROM pg_catalog.pg_namespace n
+  JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = 'schema_migrations'
+  LEFT JOIN pg_catalog.pg_proc p ON p.pronamespace = n.oid AND p.proname = 'applied_migrations'
+ WHERE n.nspname = 'awa'
 
 
 -- name: migrations_table
@@ -190,15 +194,23 @@ EXCEPTION WHEN insufficient_privilege THEN
              THEN 'ask an administrator to run: CREATE SCHEMA awa AUTHORIZATION %I'
              ELSE 'ask an administrator to run: ALTER SCHEMA awa OWNER TO %I' END, current_user);
 END $$;
-CREATE TABLE IF NOT EXISTS awa.schema_migrations (
-    name           text PRIMARY KEY,
-    checksum       text NOT NULL,
-    applied_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
-    -- The schema version of the program that applied it, and of the oldest program that can work
-    -- with the schema since then.
-    version        int NOT NULL DEFAULT 0,
-    oldest_program int NOT NULL DEFAULT 0
-);
+-- Here too, IF NOT EXISTS alone would need a right that only the owner has.
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_tables WHERE schemaname = 'awa' AND tablename = 'schema_migrations')
+    THEN
+        RETURN;
+    END IF;
+    CREATE TABLE IF NOT EXISTS awa.schema_migrations (
+        name           text PRIMARY KEY,
+        checksum       text NOT NULL,
+        applied_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
+        -- The schema version of the program that applied it, and of the oldest program that can
+        -- work with the schema since then.
+        version        int NOT NULL DEFAULT 0,
+        oldest_program int NOT NULL DEFAULT 0
+    );
+END $$;
 
 
 -- name: note_objects

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any, Final
 
 from awa.core import json
-from awa.core.db import migrate, run
+from awa.core.db import migrate, migration_rights, run
 from awa.core.db.catalog import Storage
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
@@ -86,27 +86,55 @@ async def migrate_all(
     if planned and planned.effects:
         on_growth(planned)
     applied: dict[str, list[str]] = {}
-    numbers: dict[str, int | None] = {}
     for name, borrow in databases.items():
         try:
             async with responsive(borrow) as conn:
                 applied[name] = await migrate.migrate(conn, storage, report=partial(report, name))
-                numbers[name] = await node_number(conn)
         except AwaError as error:
             error.message = f"database {name}: {without_name(error.message, name)}"
-            error.details = {**(error.details or {}), "database": name, "migrated": list(numbers)}
+            error.details = {**(error.details or {}), "database": name, "migrated": list(applied)}
             raise
-    if (conflict := duplicate(numbers)) is not None:
-        raise conflict
-    if planned is None and (planned := await growth.preview(databases)).effects:
-        on_growth(planned)
-    received = await controls.hand_over(databases)
-    await _join(databases, numbers, is_upgrade=any(applied.values()))
+    is_upgrade = any(applied.values())
+    if not is_upgrade and (settled := _settled_numbers(await rosters_of(databases))):
+        return {name: {"applied": [], "node": settled[name]} for name in databases}
+    try:
+        numbers = (await gather(databases, lambda _, conn: node_number(conn))).check_all().results
+        if (conflict := duplicate(numbers)) is not None:
+            raise conflict
+        if planned is None and (planned := await growth.preview(databases)).effects:
+            on_growth(planned)
+        received = await controls.hand_over(databases)
+        await _join(databases, numbers, is_upgrade=is_upgrade)
+    except AwaError as error:
+        if sqlstate(error) == INSUFFICIENT_PRIVILEGE:
+            (await gather(databases, lambda _, conn: _require_owner(conn))).check_all()
+        raise
     return {
         name: {"applied": applied[name], "node": numbers[name]}
         | ({"received": received[name]} if received[name] else {})
         for name in databases
     }
+
+
+def _settled_numbers(rosters: Mapping[str, Roster]) -> Numbers | None:
+    """Return the node numbers if the membership needs no change. Every role can read rosters."""
+    latest = _states(agreed(rosters).values())
+    numbers = {}
+    for name, stored in rosters.items():
+        own = stored.own
+        if own is None or own.name != name or own.is_removed or _states(stored.entries) != latest:
+            return None
+        numbers[name] = own.node
+    return numbers
+
+
+def _states(entries: Iterable[Entry]) -> set[object]:
+    return {(e.node, e.name, e.generation or 0, e.is_draining, e.is_removed) for e in entries}
+
+
+async def _require_owner(conn: Connection) -> None:
+    if rights := await migration_rights.of_other_role(conn):
+        raise migration_rights.needs_owner(rights, "change the fleet's members")
 
 
 async def pending_in_all(databases: Databases, storage: Storage | None) -> Gathered[list[str]]:
@@ -178,12 +206,7 @@ async def _join(databases: Databases, numbers: dict[str, int | None], *, is_upgr
 async def _record(
     databases: Databases, rosters: Mapping[str, Roster], entries: list[Entry], *, is_upgrade: bool
 ) -> None:
-    """Store the roster where needed. Roles that don't own the schema may migrate a ready fleet."""
-
-    def states(roster_entries: Iterable[Entry]) -> set[object]:
-        return {
-            (e.node, e.name, e.generation or 0, e.is_draining, e.is_removed) for e in roster_entries
-        }
+    """Store the roster where needed."""
 
     async def store(name: str, conn: Connection) -> None:
         async with conn.transaction():
@@ -192,7 +215,9 @@ async def _record(
             await run.count(conn, "fleet/record_roster", {"entries": document})
 
     document = json.dumps([entry._asdict() for entry in entries]).decode()
-    if is_upgrade or any(states(stored.entries) != states(entries) for stored in rosters.values()):
+    if is_upgrade or any(
+        _states(stored.entries) != _states(entries) for stored in rosters.values()
+    ):
         (await gather(databases, store)).check_all()
 
 

@@ -8,6 +8,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     schema_owner constant oid := (SELECT n.nspowner FROM pg_namespace n WHERE n.nspname = 'awa');
     needed record;
+    previous text;
 BEGIN
     IF (purpose IN ('producer', 'viewer', 'operator', 'runtime')) IS NOT TRUE THEN
         RAISE EXCEPTION 'purpose must be producer, viewer, operator or runtime, got %', purpose
@@ -31,6 +32,16 @@ BEGIN
         EXECUTE format('GRANT %s ON %s %s TO %I',
                        needed.privilege, needed.kind, needed.names, role_name);
     END LOOP;
+    SELECT g.purpose INTO previous FROM awa.granted_roles g WHERE g.name = role_name;
+    IF previous <> purpose
+       AND EXISTS (SELECT * FROM awa.rights_of(previous)
+                   EXCEPT SELECT * FROM awa.rights_of(purpose)) THEN
+        RAISE NOTICE 'the role % now has the rights of %, which replace its rights as %',
+            role_name, purpose, previous
+            USING HINT = format('to give it both, add a second role: CREATE ROLE %1$I; '
+                                'SELECT awa.grant_role(%1$L, %2$L); GRANT %1$I TO %3$I;',
+                                role_name || '_' || previous, previous, role_name);
+    END IF;
     INSERT INTO awa.granted_roles VALUES (role_name, purpose)
     ON CONFLICT (name) DO UPDATE SET purpose = excluded.purpose;
 END $$;
@@ -54,10 +65,11 @@ RETURNS TABLE (privilege text, kind text, name text)
 LANGUAGE sql VOLATILE AS $$
     SELECT 'EXECUTE', 'FUNCTION', p.oid::regprocedure::text FROM pg_proc p
      WHERE p.oid IN (SELECT awa.guarded_functions())
-       AND CASE p_purpose
-           WHEN 'viewer' THEN p.proname ~ '^(fleet_|celery_read|schedule_times)'
-           WHEN 'producer' THEN p.proname ~ '^(fleet_|celery_|enqueue|send_signal)'
-                                OR p.proname ~ '^(schedule_times|(un)?set_schedule)$'
+       AND CASE
+           WHEN p.proname IN ('applied_migrations', 'needs_repair', 'needs_recovery') THEN true
+           WHEN p_purpose = 'viewer' THEN p.proname ~ '^(fleet_|celery_read|schedule_times)'
+           WHEN p_purpose = 'producer' THEN p.proname ~ '^(fleet_|celery_|enqueue|send_signal)'
+                                            OR p.proname ~ '^(schedule_times|(un)?set_schedule)$'
            ELSE true END
     UNION ALL
     SELECT unnest(CASE
