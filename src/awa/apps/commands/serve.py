@@ -2,7 +2,9 @@
 
 import asyncio
 import gc
+import importlib
 import inspect
+import sys
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import typer
@@ -108,6 +110,8 @@ def _load_hook(spec: str) -> "Authenticate":
     except (TypeError, ValueError):
         message = f"{spec} isn't a function of one argument"
         raise wrong(option, message, f"define it as: def {name}(request)") from None
+    if "django.db" in sys.modules:  # no request of Django's replaces a lost connection here
+        importlib.import_module("awa.contrib.connection_users").track_connection_users()
     return hook
 
 

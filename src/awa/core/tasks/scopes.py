@@ -1,7 +1,8 @@
 """Tell a framework when a piece of the application's code begins and ends.
 
-Such a piece is a job with its middleware, a hook or a batched call, with its calls in other
-threads. The scopes apply to the whole process, because a batched function has no client.
+Such a piece is a job with its middleware, a hook, a batched call or a server's `authenticate`, with
+its calls in other threads. The scopes apply to the whole process, because a batched function has no
+client.
 """
 
 from __future__ import annotations

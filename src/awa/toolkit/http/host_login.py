@@ -17,6 +17,7 @@ from starlette.exceptions import HTTPException
 
 from awa.core.checks import check_actor
 from awa.core.errors import AwaError, ValidationError
+from awa.core.tasks.scopes import application_code
 from awa.toolkit.http.access import Authenticate, Caller
 from awa.toolkit.http.origin import came_by_https
 from awa.toolkit.http.paths import site_path
@@ -33,7 +34,8 @@ async def find_user(request: Request, authenticate: Authenticate) -> Caller | No
     If the function fails or returns an invalid result, raises an AwaError that is safe to log.
     """
     try:
-        actor = await _call(authenticate, request)
+        with application_code():
+            actor = await _call(authenticate, request)
     except (HTTPException, AwaError):
         raise  # the function has chosen the response
     except Exception as error:
