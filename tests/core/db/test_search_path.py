@@ -115,6 +115,7 @@ def test_only_functions_for_producers_and_views_run_as_the_owner(rows: Rows) -> 
         "fleet_names",
         "fleet_roster",
         "record_placement",
+        *("applied_migrations", "needs_recovery", "needs_repair"),
     )
     public = (
         "attempt_at",

@@ -21,6 +21,5 @@ $$;
 
 -- Returns whether awa.recover_after_restore has work to do.
 CREATE OR REPLACE FUNCTION awa.needs_recovery() RETURNS boolean
-LANGUAGE sql VOLATILE SECURITY DEFINER AS $$
-    SELECT awa.was_restored();
-$$;
+LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    RETURN awa.was_restored();
