@@ -49,7 +49,9 @@ async def stays_text(page: Page, text: str, *, shown: bool) -> None:
     """Check that the text created no element, ran no script, and is shown unchanged."""
     assert await page.evaluate("window.hit") is None
     assert await page.locator("img[src=x], main svg[onload], script:not([src])").count() == 0
-    links: list[str] = await page.locator("a").evaluate_all("all => all.map((one) => one.protocol)")
+    links: list[str] = await page.locator("a").evaluate_all(
+        "all => all.map((link) => new URL(link.getAttribute('href'), document.baseURI).protocol)"
+    )
     assert set(links) <= {"http:"}
     if shown:
         words = await page.locator("main").inner_text()
