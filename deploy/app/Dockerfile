@@ -1,0 +1,15 @@
+# One image for the migration, the workers and the console. Only the first stage has git.
+FROM python:3.13-bookworm AS build
+ARG AWA_REPOSITORY
+ARG AWA_COMMIT
+WORKDIR /srv/shop
+COPY install.sh requirements.txt ./
+RUN sh install.sh "$AWA_REPOSITORY" "$AWA_COMMIT"
+COPY shop.py enqueue.py sso.py grant_roles.py migrate.sh ./
+
+FROM python:3.13-slim-bookworm
+COPY --from=build /srv/shop /srv/shop
+WORKDIR /srv/shop
+ENV PATH=/srv/shop/.venv/bin:/usr/local/bin:/usr/bin:/bin
+ENV PYTHONUNBUFFERED=1
+USER 65534
