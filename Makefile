@@ -10,6 +10,8 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.made
 DEMO_STAMP := $(VENV)/.made-demo
 SITE_STAMP := $(VENV)/.made-site
+DEPLOYMENT_STAMP := $(VENV)/.made-deployment
+DEPLOYMENT_TOOLS := $(CURDIR)/.cache/deployment-tools
 LOWEST := .cache/venv-lowest
 NEWEST := .cache/venv-newest
 # Python compiles what it imports, which is a small part of what is installed.
@@ -69,6 +71,10 @@ $(STAMP): pyproject.toml constraints.txt | $(BIN)/pip
 # The reference imports all modules, including those for other libraries.
 $(SITE_STAMP): $(STAMP)
 	$(INSTALL) -e '.[site]'
+	@touch $@
+
+$(DEPLOYMENT_STAMP): $(STAMP)
+	$(INSTALL) -e '.[dev-deployment]'
 	@touch $@
 
 .PHONY: setup
@@ -174,7 +180,13 @@ essential: $(STAMP) ## Run the long tests that every change has to pass, on Post
 
 .PHONY: long
 long: $(STAMP) ## Run the other long tests, on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "long and not essential and not soak" $(ARGS)
+	$(ON_PG15) $(PYTEST) -m "long and not essential and not deployment and not soak" $(ARGS)
+
+.PHONY: deployment
+deployment: $(DEPLOYMENT_STAMP) ## Validate and run the files in deploy; installs nginx and other programs
+	.ci/deployment-tools "$(DEPLOYMENT_TOOLS)"
+	$(ON_PG15) PATH="$(DEPLOYMENT_TOOLS)/bin:$$PATH:/usr/sbin" AWA_TEST_DEPLOYMENT=required \
+	    $(REPEAT) $(BIN)/python -m pytest -m deployment tests/deployment $(ARGS)
 
 .PHONY: pg15
 pg15: $(STAMP) ## Run the selected tests of SQL on PostgreSQL 15 (PG15_BIN)
@@ -233,12 +245,12 @@ newest: ## Run the tests of internals with the newest Python and dependencies, w
 ci: site test rest essential pg15 canonical lowest ## Run everything that a change has to pass
 
 .PHONY: ci-full
-ci-full: ci long pg15-rest canonical-rest newest compat ## Run everything that a release has to pass
+ci-full: ci long pg15-rest canonical-rest newest compat deployment ## Run everything that a release has to pass
 
 .PHONY: constraints
 constraints: ## Update constraints.txt to the newest versions
 	rm -rf .cache/constraints && $(PYTHON) -m venv .cache/constraints
-	env -u PIP_CONSTRAINT -u PIP_BUILD_CONSTRAINT .cache/constraints/bin/python -m pip install --quiet hatchling editables -e '.[server,embedded,dev,site]'
+	env -u PIP_CONSTRAINT -u PIP_BUILD_CONSTRAINT .cache/constraints/bin/python -m pip install --quiet hatchling editables -e '.[server,embedded,dev,dev-deployment,site]'
 	.cache/constraints/bin/python -m pip list --format=freeze --exclude-editable --exclude pip --exclude setuptools > constraints.txt
 	rm -rf .cache/constraints
 
