@@ -84,6 +84,7 @@ async def test_role_without_the_right_gets_the_statement_that_prepares_its_schem
     url = make_conninfo(empty_database_url, options=f"-c role={role}")
     with pytest.raises(DatabaseError, match="permission denied") as refused:
         await call(migrate, url)
+    assert refused.value.hint.startswith("migrate as the role that should own the schema")
     sql(empty_database_url, refused.value.hint.partition("run: ")[2])
     assert await call(migrate, url)
 

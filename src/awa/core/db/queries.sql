@@ -190,9 +190,11 @@ BEGIN
     END IF;
 EXCEPTION WHEN insufficient_privilege THEN
     RAISE insufficient_privilege USING MESSAGE = SQLERRM, HINT = format(
+        'migrate as the role that should own the schema. If that is %1$I, '
+        'ask an administrator to run: %2$s %1$I',
+        current_user,
         CASE WHEN to_regnamespace('awa') IS NULL
-             THEN 'ask an administrator to run: CREATE SCHEMA awa AUTHORIZATION %I'
-             ELSE 'ask an administrator to run: ALTER SCHEMA awa OWNER TO %I' END, current_user);
+             THEN 'CREATE SCHEMA awa AUTHORIZATION' ELSE 'ALTER SCHEMA awa OWNER TO' END);
 END $$;
 -- Here too, IF NOT EXISTS alone would need a right that only the owner has.
 DO $$
