@@ -12,8 +12,8 @@ x-app: &app
   build:
     context: app
     args:
-      AWA_REPOSITORY: ${AWA_REPOSITORY:?set it to the URL of the git repository of Awa}
-      AWA_COMMIT: ${AWA_COMMIT:?set it to the full hash of a commit}
+      AWA_REPOSITORY: ${AWA_REPOSITORY:?set it in .env to the URL of the git repository of Awa}
+      AWA_COMMIT: ${AWA_COMMIT:?set it in .env to the full hash of a commit}
 
 x-worker: &worker
   <<: *app
@@ -50,6 +50,11 @@ services:
     depends_on:
       migrate: {condition: service_completed_successfully}
     network_mode: service:nginx
+    healthcheck:
+      test: [CMD, python, -c, "import sys, urllib.request; urllib.request.urlopen(sys.argv[1])",
+             "http://127.0.0.1:8080/healthz"]
+      interval: 15s
+      start_period: 60s
     stop_grace_period: 30s
 
   oauth2-proxy:

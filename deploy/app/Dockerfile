@@ -5,7 +5,9 @@ ARG AWA_COMMIT
 WORKDIR /srv/shop
 COPY install.sh requirements.txt ./
 RUN sh install.sh "$AWA_REPOSITORY" "$AWA_COMMIT"
-COPY shop.py enqueue.py sso.py grant_roles.py migrate.sh ./
+COPY . ./
+# COPY keeps the modes of your files, but the programs run as another user.
+RUN chmod -R a+rX .
 
 FROM python:3.13-slim-bookworm
 COPY --from=build /srv/shop /srv/shop

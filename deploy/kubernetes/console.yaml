@@ -16,6 +16,8 @@ spec:
         runAsUser: 65534
         fsGroup: 65534
         seccompProfile: {type: RuntimeDefault}
+      # Requests still arrive while the pod leaves the Service, so each container stops 5 s late.
+      terminationGracePeriodSeconds: 35
       containers:
         - name: console
           image: shop
@@ -28,6 +30,7 @@ spec:
           readinessProbe:
             httpGet: {path: /healthz, port: 8080}
             timeoutSeconds: 5
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
         - name: oauth2-proxy
           image: quay.io/oauth2-proxy/oauth2-proxy:v7.15.1
           command: [/bin/oauth2-proxy, --config=/etc/shop/oauth2-proxy.cfg,
@@ -37,11 +40,15 @@ spec:
           volumeMounts: [{name: oauth2-proxy, mountPath: /etc/shop}]
           readinessProbe:
             httpGet: {path: /metrics, port: 4181}
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
         - name: nginx
           image: nginx:1.28
           command: [/usr/sbin/nginx, -c, /etc/shop/nginx.conf, -p, /tmp, -e, stderr]
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: nginx, mountPath: /etc/shop}]
+          readinessProbe:
+            httpGet: {scheme: HTTPS, path: /ping, port: 8443}
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
       volumes:
         - {name: oauth2-proxy, secret: {secretName: oauth2-proxy-files}}
         - {name: nginx, secret: {secretName: nginx-files}}

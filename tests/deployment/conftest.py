@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.deployment.preparing import commit_source, follow_dockerfile
+from tests.deployment.preparing import commit_source, copy_files, follow_dockerfile
 from tests.fixtures.watched import find_browser
 
 TOOLS = """
@@ -35,5 +35,9 @@ def build_arguments(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 def application(tmp_path_factory: pytest.TempPathFactory, build_arguments: dict[str, str]) -> Path:
     """The image's working directory, where pip has built and installed a wheel of Awa."""
     folder = tmp_path_factory.mktemp("application")
-    follow_dockerfile(folder, build_arguments)
+    context = copy_files(tmp_path_factory.mktemp("context")) / "app"
+    # A team has added a package, with umask 027.
+    (context / "billing").mkdir(0o750)
+    (context / "billing/tasks.py").touch(0o640)
+    follow_dockerfile(context, folder, build_arguments)
     return folder

@@ -22,8 +22,9 @@ def output(*command: str | Path, cwd: Path, **variables: str) -> str:
 
 
 def copy_files(parent: Path) -> Path:
-    """Copy `deploy`, without any real secrets that the checkout has."""
-    return shutil.copytree(DEPLOY, parent / "deploy", ignore=shutil.ignore_patterns("secrets"))
+    """Copy `deploy`, without any real secrets or installation that the checkout has."""
+    local = shutil.ignore_patterns("secrets", ".env", ".venv")
+    return shutil.copytree(DEPLOY, parent / "deploy", ignore=local)
 
 
 def create_secrets(folder: Path, **variables: str) -> None:
@@ -56,7 +57,7 @@ def commit_source(folder: Path) -> dict[str, str]:
     return {"AWA_REPOSITORY": f"file://localhost{folder}", "AWA_COMMIT": commit}
 
 
-def follow_dockerfile(folder: Path, build_arguments: dict[str, str]) -> None:
+def follow_dockerfile(context: Path, folder: Path, build_arguments: dict[str, str]) -> None:
     """Carry out the Dockerfile's first stage, with `folder` as its working directory."""
     declared = {}
     for name, rest in instructions()[1:]:
@@ -68,7 +69,7 @@ def follow_dockerfile(folder: Path, build_arguments: dict[str, str]) -> None:
             case "COPY":
                 *sources, target = rest.split()
                 for source in sources:
-                    shutil.copy(DEPLOY / "app" / source, folder / target)
+                    output("cp", "-Rp", source, folder / target, cwd=context)
             case "RUN":
                 output("sh", "-c", rest, cwd=folder, **declared)
             case _:

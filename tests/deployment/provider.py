@@ -43,6 +43,13 @@ def running_provider(log_path: Path) -> Iterator[str]:
             process.kill()
 
 
+def set_viewer(issuer: str, user: str, **claims: int) -> None:
+    """Add or replace a viewer, whose next ID tokens have these claims."""
+    viewer = {"email": user, "email_verified": True, "groups": ["awa-viewers"]}
+    url = f"{issuer}/users/{user}"
+    httpx.put(url, json=viewer | claims, trust_env=False, timeout=60).raise_for_status()
+
+
 def id_token(issuer: str, user: str, client_id: str = CLIENT_ID) -> str:
     """Sign in to a client, and return the ID token that it would get."""
     callback = {"redirect_uri": f"https://{CONSOLE_HOST}/oauth2/callback"}

@@ -2,6 +2,7 @@
 
 import re
 import ssl
+import time
 from collections import Counter
 from contextlib import closing
 from urllib.parse import urlsplit
@@ -28,6 +29,7 @@ from tests.deployment.provider import (
     VIEWER,
     id_token,
     running_provider,
+    set_viewer,
 )
 from tests.deployment.variants import VARIANTS, load
 from tests.fixtures.steps import COMPLETED, change_all, find_jobs, follow, move_to
@@ -37,6 +39,7 @@ from tests.fixtures.watched import ARGUMENTS, WAIT_MS, find_browser, shoot, visi
 pytestmark = [pytest.mark.long, pytest.mark.deployment]
 
 JOBS = 600  # more than the policy allows without an approval
+only_compose = pytest.mark.parametrize("deployment", ["compose"], indirect=True)
 
 
 @pytest.fixture(scope="module")
@@ -116,11 +119,22 @@ async def browser(deployment):
         yield launched
 
 
-async def sign_in(browser: Browser, user: str, path: str = "/") -> Page:
+async def open_page(browser: Browser, path: str) -> Page:
     page = await browser.new_page(base_url=f"https://{CONSOLE_HOST}", ignore_https_errors=True)
     page.set_default_timeout(WAIT_MS)
     await visit(page, path)
-    await follow(page, page.get_by_role("button", name=user).first)
+    return page
+
+
+async def authorize(page: Page, user: str) -> None:
+    """Fill in the provider's form."""
+    await page.locator("input[name=sub]").fill(user)
+    await follow(page, page.get_by_role("button", name="Authorize", exact=True))
+
+
+async def sign_in(browser: Browser, user: str, path: str = "/") -> Page:
+    page = await open_page(browser, path)
+    await authorize(page, user)
     return page
 
 
@@ -189,6 +203,41 @@ async def test_user_without_a_known_group_signs_in_but_sees_nothing(browser):
     await shoot(page, "deployment-outsider")
     await expect(page.locator("body")).to_contain_text("awa-viewers")
     await visit(page, "/api/jobs", 403)
+
+
+@only_compose
+async def test_expired_id_token_leads_to_a_new_sign_in_and_back(deployment, issuer, browser):
+    user, path = "expiring@example.test", "/jobs?limit=20&q=queue%3Aemail+args.note%3A%22a%26b%22"
+    page = await open_page(browser, "/")
+    set_viewer(issuer, user, exp=int(time.time()) + 10)
+    await authorize(page, user)
+    # The overview's own updates notice the expiry.
+    await page.wait_for_url(re.compile("/login"), timeout=WAIT_MS + 90_000)
+
+    set_viewer(issuer, user)
+    await visit(page, path)
+    await follow(page, page.get_by_role("link", name="Continue"))
+    assert page.url.startswith(issuer)
+    await authorize(page, user)
+    assert page.url == f"https://{CONSOLE_HOST}{path}"
+    await expect(page.locator(".nav")).to_be_visible()
+
+
+@only_compose
+async def test_refusal_of_every_new_token_causes_no_loop(deployment, issuer, browser):
+    user = "refused@example.test"
+    set_viewer(issuer, user, iat=int(time.time()) + 3600)  # only the console checks this claim
+    page = await sign_in(browser, user)
+    await follow(page, page.get_by_role("link", name="Continue"))
+    await authorize(page, user)
+    assert urlsplit(page.url).path == "/login"
+
+
+@only_compose
+def test_console_passes_its_health_check(deployment):
+    _, program, *arguments, url = load("compose.yaml")["services"]["console"]["healthcheck"]["test"]
+    url = url.replace("127.0.0.1", deployment.address("console"))
+    output(f".venv/bin/{program}", *arguments, url, cwd=deployment.application, no_proxy="*")
 
 
 async def test_signed_in_user_still_needs_a_csrf_token(browser):

@@ -26,8 +26,15 @@ def test_dockerfile_installs_the_given_commit(application, build_arguments):
     assert json.loads(origin.read_text())["vcs_info"]["commit_id"] == build_arguments["AWA_COMMIT"]
 
 
+def test_dockerfile_makes_added_modules_readable_for_other_users(application):
+    assert (application / "billing").stat().st_mode & 0o007 == 0o005
+    assert (application / "billing/tasks.py").stat().st_mode & 0o007 == 0o004
+
+
 def test_compose_resolves_the_variables_that_the_tests_use(folder, build_arguments):
-    config = output("docker-compose", "config", "--format=json", cwd=folder, **build_arguments)
+    lines = [f"export {name}={value}\n" for name, value in build_arguments.items()]
+    (folder / ".env").write_text("".join(lines))
+    config = output("docker-compose", "config", "--format=json", cwd=folder)
     services = json.loads(config)["services"]
     assert services["migrate"]["build"]["args"] == build_arguments
     for program in compose():

@@ -107,7 +107,10 @@ def _containers(pod: dict[str, Any], host: str) -> Iterator[Program]:
             host=host,
             stop_timeout_s=pod["spec"].get("terminationGracePeriodSeconds", 30),
             dns_names=headless_services,
-            probes=[f"http://127.0.0.1:{probe['port']}{probe['path']}" for probe in probes],
+            probes=[
+                f"{probe.get('scheme', 'HTTP').lower()}://127.0.0.1:{probe['port']}{probe['path']}"
+                for probe in probes
+            ],
             **(_application_image() if image == "shop" else {"image": image}),
         )
 
