@@ -244,3 +244,12 @@ async def test_unknown_range_and_invalid_subjects_are_refused(conn):
     for subject in ({"queue": "q", "kind": "k"}, {"queue": ""}, {"kind": "\0"}):
         with pytest.raises(ValidationError):
             await history.series(conn, HOUR, **subject)
+
+
+async def test_short_period_without_a_leader_is_a_gap_and_inflates_no_rate(conn, read_at):
+    await record(conn, EARLIER, seconds=50, completed=50)
+    await record(conn, EARLIER + timedelta(seconds=50), seconds=120, completed=10)
+    await record(conn, EARLIER + timedelta(seconds=170), seconds=10, completed=120)
+    steps = [step for step in await history.series(conn, HOUR) if step["at"] >= EARLIER]
+    assert [step["completed_per_s"] for step in steps[:3]] == [1, None, 1]
+    assert sum(await known(conn, HOUR, "completed")) == 180

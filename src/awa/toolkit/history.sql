@@ -4,7 +4,7 @@
 -- bound: two rows for each interval of the period
 -- params: step_s, first (the start of a step), scope, name
 -- A queue or kind has no row for an interval in which it was idle, but the interval still counts.
-SELECT awa.history_step(%(step_s)s, i.at - make_interval(secs => i.seconds / 2)) AS at, i.seconds,
+SELECT awa.history_step(%(step_s)s, awa.counted_at(i.at, i.seconds)) AS at, i.seconds,
        a.arrived, a.started, a.completed, a.failed, a.retried, a.pickup
   FROM awa.activity i
   LEFT JOIN LATERAL (SELECT * FROM awa.activity n
@@ -48,7 +48,7 @@ SELECT a.name, sum(a.completed)::bigint AS completed, sum(a.failed + a.retried):
        sum(coalesce(a.run_ms, awa.histogram_total_ms(a.run))) / 1000 AS run_s
   FROM awa.activity a
  WHERE a.scope = 'kind' AND a.at >= %(first)s
-   AND a.at - make_interval(secs => a.seconds / 2) >= %(first)s
+   AND awa.counted_at(a.at, a.seconds) >= %(first)s
  GROUP BY a.name
 
 
