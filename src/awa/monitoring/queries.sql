@@ -207,6 +207,7 @@ SELECT current_user AS role, p.purpose, ARRAY(
            SELECT DISTINCT split_part(r.name, '(', 1) FROM awa.rights_of(p.purpose) r
             WHERE r.name <> 'awa.http_sessions'
               AND r.name !~ 'fleet_(name|roster)|celery_read|schedule_times'
+              AND r.name !~ 'applied_migrations|needs_(repair|recovery)'  -- only for awa migrate
               AND NOT CASE r.kind
                   WHEN 'TABLE' THEN has_table_privilege(r.name, r.privilege)
                   WHEN 'FUNCTION' THEN has_function_privilege(r.name, r.privilege)
