@@ -1,6 +1,7 @@
 """Times and durations as people type them, and the hints for those that are refused."""
 
 import re
+import time
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
@@ -53,7 +54,16 @@ def test_usual_forms_have_the_right_value(read):
         assert read(text) == utc(meant), text
 
 
-def test_each_suggested_form_is_accepted_and_means_what_was_typed(read):
+@pytest.fixture
+def two_hours_east():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "EET-2")
+        time.tzset()
+        yield
+    time.tzset()
+
+
+def test_each_suggested_form_is_accepted_and_means_what_was_typed(read, two_hours_east):
     for text, meant in {
         "2037-01-05": ["2037-01-05T00:00", "2037-01-04T22:00"],
         "20370105": ["2037-01-05T00:00", "2037-01-04T22:00"],
