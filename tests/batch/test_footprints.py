@@ -1,10 +1,13 @@
 """Which operations can disturb or feed others, judged by their kinds and filters."""
 
+from dataclasses import replace
+
 import pytest
 
 from awa.batch.kinds import KINDS
 from awa.batch.running.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
+from awa.core.query.fields import FIELDS
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import add_jobs, operate, rows, undone
 
@@ -148,3 +151,9 @@ async def test_kind_and_its_undo_change_only_what_they_declare(conn, runner, kin
     done = await check(operate(conn, runner, kind, SPECS[kind], where), footprint(kind, where))
     if KINDS[kind].undoable and done["processed"]:
         await check(undone(conn, runner, done), footprint(f"undo {kind}", where))
+
+
+@pytest.mark.parametrize("name", ["ties", "ties_none"])
+def test_ties_depend_on_the_concurrency_key_whatever_the_timeline_calls_them(name, monkeypatch):
+    monkeypatch.setitem(FIELDS, name, replace(FIELDS[name], topic="relations"))
+    assert "concurrency_key" in footprint("cancel", {name: ["copied"]}).reads

@@ -420,3 +420,17 @@ def test_wildcard_that_would_be_misread_is_refused(term: str) -> None:
 
 def test_refusal_of_any_key_suggests_the_term_for_it() -> None:
     assert refused("kind:post -key:*")[0]["suggestion"] == "kind:post -is:limited"
+
+
+@pytest.mark.parametrize(
+    ("field", "fraction", "words"),
+    [
+        ("run_at_gte", "", "due at {} or later"),
+        ("run_at_gte", ".000001", "due after {}"),
+        ("run_at_lt", "", "due before {}"),
+        ("run_at_lt", ".000001", "due at {} or earlier"),
+    ],
+)
+def test_each_bound_of_a_time_has_its_words(field, fraction, words):
+    (phrase,) = search_text.phrases({field: f"2026-06-01T10:20:30{fraction}Z"})
+    assert phrase == words.format("2026-06-01 10:20:30 UTC")

@@ -267,7 +267,7 @@ def _columns(name: str, value: Any) -> frozenset[str]:
     if Trait.ARGS in FIELDS[name].traits:  # `anywhere` reads the state only to find the result
         return frozenset({"args"})
     columns = re.findall(r"\bj\.(\w+)", FIELDS[name].sql)
-    if FIELDS[name].topic == "ties":  # the key is looked up by the job's id
+    if Trait.TIES in FIELDS[name].traits:  # the key is looked up by the job's id
         columns.append("concurrency_key")
     return frozenset("state" if column == "finalized_at" else column for column in columns)
 

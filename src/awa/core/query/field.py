@@ -57,6 +57,8 @@ class Trait(Flag):
     """Only running or ended jobs match, so `hold_jobs` has nothing to hold."""
     KEY = auto()
     """The condition reads only `j.concurrency_key`, which the views lack and `sql.py` looks up."""
+    TIES = auto()
+    """The condition looks up the job's ties by its id. They depend on its concurrency key."""
     OWN_MATCH = auto()
     """The SQL of rules has its own code for the field, instead of a copy of the condition."""
 

@@ -66,7 +66,7 @@ _error = partial(
     topic="error",
     scan=_READS_ERRORS,
 )
-_ties = partial(FilterField, traits=Trait.PUBLIC, rule_type="text[]", topic="ties")
+_ties = partial(FilterField, traits=Trait.PUBLIC | Trait.TIES, rule_type="text[]", topic="ties")
 _key = partial(
     FilterField,
     traits=Trait.PERSONAL | Trait.SCOPE | Trait.KEY | Trait.IN_URL,
@@ -81,16 +81,15 @@ def _time(
     name: str, sql: str, verb: str, term: str, *, singular: str = "", **more: Any
 ) -> dict[str, FilterField]:
     """Return both bounds of a time. `sql` has a gap for the comparison."""
-    bounds = (("gte", ">=", "at {} or later"), ("lt", "<", "before {}"))
     return {
         f"{name}_{suffix}": FilterField(
             sql.format(f"{operator} $value"),
-            f"{verb} {when}",
+            f"{verb} {{}}",
             f"{term}:{operator}{{}}",
-            singular=f"{singular or verb} {when}",
+            singular=f"{singular or verb} {{}}",
             **more,
         )
-        for suffix, operator, when in bounds
+        for suffix, operator in (("gte", ">="), ("lt", "<"))
     }
 
 

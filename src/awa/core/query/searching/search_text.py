@@ -68,11 +68,8 @@ def _phrase(name: str, value: Any, *, singular: bool) -> str:
         case "args_contains":
             text = json.dumps(value, ensure_ascii=False)
             return f"whose arguments contain {shortened(text, SHOWN_MAX_CHARS)}"
-        case _ if isinstance(value, datetime) and value.microsecond == 1:
-            phrase = template.replace("at {} or later", "after {}")
-            return phrase.replace("before {}", "at {} or earlier").format(
-                _moment(value.replace(microsecond=0))
-            )
+        case _ if isinstance(value, datetime):
+            return template.format(_time_bound(value, is_lower=name.endswith("_gte")))
         case _:
             return template.format(
                 _in_words(value, is_name="“" not in template and name != "args_match")
@@ -89,10 +86,15 @@ def _names(values: list[str], conjunction: str = "or") -> str:
 
 
 def _in_words(value: object, *, is_name: bool) -> str:
-    if isinstance(value, datetime):
-        return _moment(value)
     values = value if isinstance(value, list) else [shortened(str(value), SHOWN_MAX_CHARS)]
     return _names(values) if is_name else _list_text(values)
+
+
+def _time_bound(value: datetime, *, is_lower: bool) -> str:
+    if value.microsecond == 1:  # a filter has only >= and <, so this is how it stores > and <=
+        moment = _moment(value.replace(microsecond=0))
+        return f"after {moment}" if is_lower else f"at {moment} or earlier"
+    return f"at {_moment(value)} or later" if is_lower else f"before {_moment(value)}"
 
 
 def _moment(value: datetime) -> str:
