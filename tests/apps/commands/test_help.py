@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from awa.apps.commands import older
+from awa.batch.cli.bulk_options import options_of_kind
 from awa.batch.cli.spelling import command_name
 from awa.batch.kinds import KINDS
 from tests.docs.commands import check_command, commands
@@ -65,3 +66,17 @@ def test_help_command_prints_the_same_page_as_the_option(bare, words):
 def test_help_works_without_docstrings():
     command = [sys.executable, "-OO", "-m", "awa", "queue", "--help"]
     assert "pause" in subprocess.check_output(command, text=True)
+
+
+@pytest.mark.parametrize("name", [name for name, kind in KINDS.items() if kind.for_dead_letters])
+def test_command_that_takes_dead_letters_does_not_promise_to_skip_them(bare, name):
+    text = " ".join(bare("bulk", command_name(name), "--help").out.lower().split())
+    assert "--dead-letters" in text
+    assert not re.search("dead letters (remain|are skipped)", text)
+
+
+def test_options_that_take_a_duration_do_not_ask_for_seconds():
+    options = [option for kind in KINDS.values() for option in options_of_kind(kind)]
+    titles = {option.title for option in options if option.form == "duration"}
+    assert titles
+    assert [title for title in titles if "second" in title.lower()] == []

@@ -137,9 +137,7 @@ def _spec(
 def _help(kind: type[Kind]) -> str:
     summary = kind.summary or f"{kind.title}: change the jobs of a search."
     summary = f"{summary} {kind.command_note}".rstrip()
-    details = " ".join((inspect.getdoc(kind) or "").split())
-    if kind.for_dead_letters:
-        details = re.sub(r" Dead letters [a-z ]+\.$", "", details)
+    details = kind.command_details or " ".join((inspect.getdoc(kind) or "").split())
     return f"{summary}\n\n{details}" + ("" if kind.undoable else " This can't be undone.")
 
 

@@ -26,6 +26,11 @@ _MORE_PAIRS: Final = re.compile(r"[,\n]\s*[^\s=,]+\s*=")
 # `--queue` and `--kind` select jobs in other commands, so a destination is `--to`.
 _NAMES: Final = {"queue": "--to", "kind": "--to", "tags": "--tag"}
 _OLDER_NAMES: Final = {"run_at": "--at"}
+# The titles of these fields ask for seconds, but their options take a duration with a unit.
+_DURATION_TITLES: Final = {
+    "shift_seconds": "Or delay by",
+    "spread_seconds": "Period over which to distribute the jobs",
+}
 # For each form of value: its type in Python, its name in the help, and how to write it. All
 # are lists, so that a second value is noticed.
 _FORMS: Final[dict[str, tuple[Any, str | None, str]]] = {
@@ -223,7 +228,7 @@ def options_of_kind(kind: type[Kind]) -> list[SpecOption]:
             kind,
             name,
             form := _form(name, field_schema),
-            _title(field_schema, form),
+            _DURATION_TITLES.get(name) or _title(field_schema, form),
             name in schema.get("required", ()),
         )
         for name, field_schema in schema["properties"].items()
@@ -252,4 +257,4 @@ def _title(schema: Mapping[str, Any], form: str) -> str:
         return f"{title}: {schema['oneOf'][-1]['title'].lower()}" if "oneOf" in schema else title
     if form == "choice":
         return f"{title}: {' or '.join({**schema, **schema.get('anyOf', [{}])[0]}['enum'])}"
-    return title.replace("Seconds", "Period").replace("Or seconds", "Or this much")
+    return title

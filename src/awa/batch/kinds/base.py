@@ -116,6 +116,8 @@ class Kind(BaseModel):
     """The first sentence of the command's and the method's help. The default is the title."""
     command_note: ClassVar[str] = ""
     """A sentence after the summary that applies only to the command."""
+    command_details: ClassVar[str] = ""
+    """Replaces the docstring in the help of a command that can also take dead letters."""
     python_help: ClassVar[Mapping[str, str]] = {}
     """The help in `client.bulk` for fields whose title and description only suit a form."""
     command_name: ClassVar[str | None] = None

@@ -134,6 +134,7 @@ class Discard(EndedKind):
     changes = Changes(to=[GONE])
     title = "Discard"
     summary = "Delete the failed and cancelled jobs of a search."
+    command_details = "Failed and cancelled jobs are deleted. Their earlier rows remain."
     verb = ("Delete", "Deleting", "deleted")
     icon = "close"
     effect = Effect.DELETES
@@ -170,6 +171,7 @@ class PurgeDlq(Discard):
     name = "purge_dlq"
     title = "Purge dead letters"
     summary = "Delete the dead letters of a search."
+    command_details = ""
     eligible = EndedKind.eligible
     for_dead_letters = None
     source = DEAD_LETTERS

@@ -39,6 +39,7 @@ class Retry(Kind):
     summary = "Retry the failed and cancelled jobs of a search."
     python_help: ClassVar = {"available": "Also include jobs whose retry is already due."}
     command_note = "Offers its dead letters too."
+    command_details = "Failed and cancelled jobs run again, and retryable ones run now."
     help_rank = 1
     verb = ("Retry", "Retrying", "retried")
     icon = "retry"
