@@ -2,7 +2,8 @@
 
 import logging
 import stat
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,6 +11,8 @@ from awa.core.errors import respelled, respellers, text_of
 
 NAME: Final = "awa"
 _FIELDS: Final = "_awa_fields"
+# Not a context variable, because all threads of the process write to the log.
+_database_adders: Final[list[Callable[[str], str]]] = []
 
 
 class Log(logging.LoggerAdapter[logging.Logger]):
@@ -24,7 +27,7 @@ class Log(logging.LoggerAdapter[logging.Logger]):
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         """Log a message. If that fails, write it to stderr."""
-        if respellers:
+        if respellers or _database_adders:
             msg = _respelled_format(msg) if args and type(msg) is str else _respelled(msg)
             args = tuple(map(_respelled, args))
         if "extra" in options:
@@ -43,14 +46,29 @@ class Log(logging.LoggerAdapter[logging.Logger]):
                     logging.lastResort.handle(record)
 
 
+@contextmanager
+def adding_database(add: Callable[[str], str]) -> Iterator[None]:
+    """Let this function add the database to the commands that the log suggests, in the block."""
+    _database_adders.append(add)
+    try:
+        yield
+    finally:
+        _database_adders.remove(add)
+
+
+def as_typed(text: str) -> str:
+    """Return a text for the log, with the database and the prefix in its commands."""
+    return respelled(_database_adders[-1](text) if _database_adders else text)
+
+
 def _respelled_format(template: str) -> str:
     """Respell a format string. A percent sign in an inserted path or URL isn't a placeholder."""
-    return respelled(template.replace("%", "\0")).replace("%", "%%").replace("\0", "%")
+    return as_typed(template.replace("%", "\0")).replace("%", "%%").replace("\0", "%")
 
 
 def _respelled(part: object) -> object:
     """Respell a text. Named values, such as a job's error, are data and stay as they are."""
-    return respelled(part) if type(part) is str else part
+    return as_typed(part) if type(part) is str else part
 
 
 def _set_fields(record: logging.LogRecord) -> bool:

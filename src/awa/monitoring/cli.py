@@ -64,8 +64,7 @@ def doctor(
     installed += about_versions()
     if test_notices:
         installed += asyncio.run(check_receivers(Settings.from_env()))
-    findings = [finding.with_commands(in_same_database) for finding in (*installed, *running)]
-    _show(Output(as_json=options.as_json), by_severity(findings))
+    _show(Output(as_json=options.as_json), by_severity([*installed, *running]))
     if any(finding.severity is Severity.PROBLEM for finding in installed):
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
 
@@ -80,7 +79,8 @@ def _show(out: Output, findings: list[Finding]) -> None:
     diagnosis = report(findings if out.as_json else joined(findings))
     findings = diagnosis["findings"]
     if out.as_json:
-        out.json({**diagnosis, "findings": [asdict(finding) for finding in findings]})
+        completed = [asdict(finding.with_commands(in_same_database)) for finding in findings]
+        out.json({**diagnosis, "findings": completed})
         return
     for finding in findings:
         out.show(_lines(finding))

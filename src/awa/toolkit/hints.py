@@ -54,13 +54,15 @@ _QUOTED: Final = (
     r'|(?<![\w\\])"(?:[^"\\\n]|\\.)*"(?!\w)'  # as in JSON and searches
     r"|“(?:[^“”]|“[^“”]*”)*”"  # as in sentences
 )
+# A database can be called `awa` too, so the value of an option never starts a command.
+_KEPT: Final = rf"""{_QUOTED}|--database(?:-url)?[ =][^\s'"“]+"""
 _NEEDS_OPTION: Final = r"(?![\w -]* --(?:database|embedded|help)\b)"
 _IN_DATABASE: Final = rf"(?= (?:{'|'.join(PER_DATABASE)})\b)"
 _IN_MEMBER: Final = re.compile(
-    rf"{_QUOTED}|(?P<start>\bawa{_IN_DATABASE}(?! (?:{'|'.join(_EVERYWHERE)}))){_NEEDS_OPTION}"
+    rf"{_KEPT}|(?P<start>\bawa{_IN_DATABASE}(?! (?:{'|'.join(_EVERYWHERE)}))){_NEEDS_OPTION}"
 )
 _IN_INSTALLATION: Final = re.compile(
-    rf"{_QUOTED}|(?P<start>\bawa(?:{_IN_DATABASE}| (?:{'|'.join(_PER_INSTALLATION)})\b))"
+    rf"{_KEPT}|(?P<start>\bawa(?:{_IN_DATABASE}| (?:{'|'.join(_PER_INSTALLATION)})\b))"
     r"(?! --drain| --remove)" + _NEEDS_OPTION  # which need the fleet
 )
 _OFFERED: Final = re.compile(r"(?:^ *|: )awa ", re.MULTILINE)
@@ -68,7 +70,7 @@ _ADVICE_FIELDS: Final = ("warnings", "hints")
 _ALL_COMMANDS: Final = "|".join((*PER_DATABASE, *_PER_INSTALLATION, *_OTHER_COMMANDS))
 _BARE_PROGRAM: Final = rf"(?<![\w./-])(?<!-m )awa(?= (?:--\w|(?:{_ALL_COMMANDS})\b))"
 _WITH_DATABASE: Final = re.compile(
-    rf"{_QUOTED}|(?P<start>{_BARE_PROGRAM})(?! (?:celery|demo|dev|help)\b){_NEEDS_OPTION}"
+    rf"{_KEPT}|(?P<start>{_BARE_PROGRAM})(?! (?:celery|demo|dev|help)\b){_NEEDS_OPTION}"
 )
 
 
@@ -93,7 +95,7 @@ class Spelling(NamedTuple):
         if "awa " not in text:
             return text
         return re.sub(
-            rf"{re.escape(self.prefix)}|{_QUOTED}|(?P<program>{_BARE_PROGRAM})",
+            rf"{re.escape(self.prefix)}|{_KEPT}|(?P<program>{_BARE_PROGRAM})",
             lambda match: self.prefix if match["program"] else match[0],
             _inserted(_WITH_DATABASE, text, self.option) if self.option else text,
         )

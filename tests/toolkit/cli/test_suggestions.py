@@ -1,6 +1,8 @@
 """Every kind of output keeps a suggested command whole, and in the chosen database."""
 
+import os
 import sys
+from unittest.mock import patch
 
 import pytest
 from rich.console import Group
@@ -10,12 +12,13 @@ from rich.text import Text
 from awa.batch.cli.preview import outline_lines
 from awa.batch.previewing.outline import Note, Outline
 from awa.core.errors import Conflict
+from awa.core.logs import Log
 from awa.toolkit.cli.errors import Interrupted, report_error
 from awa.toolkit.cli.options import take_options
 from awa.toolkit.cli.output import Output
-from awa.toolkit.cli.suggestions import suggesting
+from awa.toolkit.cli.suggestions import INHERITED_URL, pass_on, suggesting
 from awa.toolkit.console.render import sentence
-from awa.toolkit.hints import command, with_option
+from awa.toolkit.hints import Spelling, command, with_option
 from tests.fixtures.suggestions import suggested
 
 WORDS = ["bulk", "cancel", """key:shop:100:a error:"it's [b]awa job x" """ + "tag:long " * 70]
@@ -42,6 +45,35 @@ def test_suggestion_is_printed_whole_with_the_chosen_database(way, choice, capsy
     with suggesting(take_options(choice.split())[0]):
         WAYS[way]()
     assert suggested("".join(capsys.readouterr())) == [*choice.replace(":pw", "").split(), *WORDS]
+
+
+@pytest.mark.parametrize(
+    "choice", ["--embedded", "--database eu", "--database-url postgresql://a:pw@h/d%20b"]
+)
+def test_log_suggests_the_chosen_database(choice, caplog):
+    with suggesting(take_options(choice.split())[0]):
+        Log("awa").warning("run: awa job retry %d", 1)
+    Log("awa").warning("run: awa job retry %d", 2)
+    option = choice.replace(":pw", "")
+    assert caplog.messages == [f"run: awa {option} job retry 1", "run: awa job retry 2"]
+
+
+def test_worker_process_suggests_the_database_of_its_supervisor(caplog):
+    with patch.dict(os.environ):
+        with suggesting(take_options(["--embedded"])[0]):
+            pass_on()
+        with suggesting(take_options(["--database-url", INHERITED_URL])[0]):
+            Log("awa").warning("run: awa job retry 1")
+    assert caplog.messages == ["run: awa --embedded job retry 1"]
+
+
+@pytest.mark.parametrize(
+    "option", ["--database awa", "--database-url postgresql:///awa", "--database-url dbname=awa"]
+)
+def test_database_called_awa_is_not_taken_for_the_program(option):
+    text = f"awa {option} queue resume mail"
+    assert with_option(text, option) == text
+    assert Spelling("/env/awa", option).apply(text) == f"/env/{text}"
 
 
 def test_json_warnings_and_hints_keep_the_database(capsys):

@@ -24,6 +24,7 @@ from awa.apps.supervisor.link import SupervisorLink
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
 from awa.core.errors import AwaError
 from awa.core.units.formatting import describe_exit, quantity
+from awa.toolkit.cli import suggestions
 from awa.toolkit.cli.errors import ErrorReport, Interrupted, ReportedError, describe, report_error
 from awa.toolkit.cli.options import Options, take_options, without_passwords
 from awa.toolkit.cli.output import Output
@@ -67,6 +68,7 @@ def supervise(
     `listener` serves health checks and metrics. A `burst` also ends when no job is due or running.
     """
     out = Output(as_json=options.as_json)
+    suggestions.pass_on()
     supervisor = Supervisor(_command(options), processes, maintenance_apart=maintenance_apart)
     supervisor.health_url = address_of(listener) if listener else None
     start = _reloading(supervisor, out, options) if reload else supervisor.start
@@ -109,7 +111,8 @@ def _command(options: Options) -> Sequence[str]:
     flags = {"--json": options.as_json, "--debug": options.debug}
     global_options = [flag for flag, is_given in flags.items() if is_given]
     if options.database_url or options.embedded:
-        global_options.append("--database-url=inherited")  # the URL would show its password in `ps`
+        # The URL would show its password in `ps`.
+        global_options.append(f"--database-url={suggestions.INHERITED_URL}")
     if options.database is not None:
         global_options.append(f"--database={options.database}")
     plain = *_PROGRAM, *global_options, *options.arguments

@@ -8,7 +8,6 @@ import signal
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from functools import partial
 from itertools import islice
 from typing import Any, Final, Literal, Self
 
@@ -324,19 +323,29 @@ def _short_json(value: Any) -> str:
     return shortened(json.dumps(value, ensure_ascii=False, default=str), BRIEF_MAX_CHARS // 2)
 
 
-def attempts(job: Any) -> str:
-    """Return "2 of 25" for a job or its row.
+def attempts(job: Any, separator: str = " of ") -> str:
+    """Return "2 of 25" for a job or its row, or "2" if the limit is unknown."""
+    attempt = _field(job, "attempt")
+    limit = attempt_limit(job)
+    return str(attempt) if limit is None else f"{attempt}{separator}{limit}"
 
-    The limit of a Celery task follows from its `max_retries`, and is left out if it is unknown.
+
+def attempt_limit(job: Any) -> int | None:
+    """Return how many attempts a job may have.
+
+    The limit of a Celery task follows from its `max_retries`, and is None if it is unknown.
     """
-    field: Any = job.get if isinstance(job, Mapping) else partial(getattr, job)
-    attempt, limit = field("attempt"), field("max_attempts")
-    match field("metadata"):
-        case {"celery": {"_call": {"max_retries": int(retries)}}} if attempt <= retries + 1:
-            limit = retries + 1
+    match _field(job, "metadata"):
+        case {"celery": {"_call": {"max_retries": int(retries)}}}:
+            return retries + 1 if _field(job, "attempt") <= retries + 1 else None
         case {"celery": {"_call": _}}:
-            return str(attempt)
-    return f"{attempt} of {limit}"
+            return None
+    limit: int | None = _field(job, "max_attempts")
+    return limit
+
+
+def _field(job: Any, name: str) -> Any:
+    return job.get(name) if isinstance(job, Mapping) else getattr(job, name)
 
 
 def with_login(actor: str, login: str | None) -> str:

@@ -6,8 +6,10 @@ import shlex
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
+from functools import partial
 from typing import Final
 
+from awa.core import logs
 from awa.core.errors import respellers
 from awa.toolkit import hints
 from awa.toolkit.cli.options import (
@@ -17,6 +19,9 @@ from awa.toolkit.cli.options import (
     without_passwords,
 )
 
+INHERITED_URL: Final = "inherited"
+"""The `--database-url` of a worker process that gets its database from its supervisor."""
+_CHOICE_VARIABLE: Final = "_AWA_DATABASE_OPTION"
 _PASSWORD: Final = re.compile(r":\*{3}(?=@)|(?:ssl)?password\s*=\s*\*{3}&?")
 # The name of the fleet's database, and any other option that chose where the command runs.
 _chosen: Final = ContextVar[tuple[str | None, str]]("awa_chosen_database", default=(None, ""))
@@ -24,10 +29,15 @@ _chosen: Final = ContextVar[tuple[str | None, str]]("awa_chosen_database", defau
 
 @contextmanager
 def suggesting(options: Options) -> Iterator[None]:
-    """Make `in_same_database` repeat the choice of these options."""
-    token = _chosen.set((options.member, shlex.join(_choice(options))))
+    """Make `in_same_database` and the log repeat the choice of these options."""
+    option = shlex.join(_choice(options))
+    token = _chosen.set((options.member, option))
+    in_log: AbstractContextManager[None] = nullcontext()
+    if (options.member or option) and not hints.Spelling.inherited():  # which has its own option
+        in_log = logs.adding_database(partial(_in_database, options.member, option))
     try:
-        yield
+        with in_log:
+            yield
     finally:
         _chosen.reset(token)
 
@@ -44,7 +54,17 @@ def as_started(options: Options) -> AbstractContextManager[None]:
 def in_same_database(text: str, database: str | None = None) -> str:
     """Return a text with the chosen database in its commands, or else this one of the fleet."""
     member, option = _chosen.get()
-    return hints.with_option(hints.for_database(text, database or member), option)
+    return _in_database(database or member, option, text)
+
+
+def pass_on() -> None:
+    """Make the processes that this one starts with `INHERITED_URL` suggest the same database."""
+    _, option = _chosen.get()
+    os.environ[_CHOICE_VARIABLE] = option
+
+
+def _in_database(member: str | None, option: str, text: str) -> str:
+    return hints.with_option(hints.for_database(text, member), option)
 
 
 def _choice(options: Options) -> list[str]:
@@ -52,6 +72,8 @@ def _choice(options: Options) -> list[str]:
     if respellers:  # manage.py chooses the database
         return []
     url, default = options.database_url, next(filter(None, map(os.getenv, URL_VARIABLES)), None)
+    if url == INHERITED_URL:
+        return shlex.split(os.getenv(_CHOICE_VARIABLE, ""))
     if options.embedded:
         return ["--embedded"]
     if url is None or (url == default and not os.getenv("AWA_DATABASES")):

@@ -20,11 +20,11 @@ from awa.apps.worker.support.workflow_parts import WaitFailed
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
-from awa.core.errors import AwaError, respelled
-from awa.core.logs import Log
+from awa.core.errors import AwaError
+from awa.core.logs import Log, as_typed
 from awa.core.outcome import TerminalError
 from awa.core.query.hiding.masking import MASKED
-from awa.core.units.formatting import attempts, format_span, plural
+from awa.core.units.formatting import attempt_limit, attempts, format_span, plural
 
 DETAILED_MAX_FAILURES: Final = 10
 SUMMARY_INTERVAL_S: Final = 60.0
@@ -200,7 +200,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     advice = failure.later_jobs()
     stop = "" if (advice or fields["error"]).endswith((".", "!", "?")) else "."
     advice += f"{stop} To run it again: {command}" if command else ""
-    advice = respelled(advice)  # the log leaves named values as they are
+    advice = as_typed(advice)  # the log leaves named values as they are
     # The exception itself still has the secrets that were replaced in its stored form.
     stored = (failure.ending.error or {}).get("traceback") or ""
     if MASKED in stored:
@@ -217,13 +217,13 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
 
 def _why_no_retry(failure: Failure) -> str:
     """Explain why a job has failed permanently before its last attempt."""
-    used, _, limit = attempts(failure.attempt.row).partition(" of ")
-    if used == limit or failure.ending.outcome != "failed":
+    row = failure.attempt.row
+    if row.attempt == attempt_limit(row) or failure.ending.outcome != "failed":
         return ""
     if isinstance(failure.ending.exception, TerminalError):
         return ", because a TerminalError is never retried"
     is_killer = (failure.ending.error or {}).get("kind") == WORKER_KILLED  # which says why
-    if "celery" in (failure.attempt.row.metadata or ()) and not is_killer:
+    if "celery" in (row.metadata or ()) and not is_killer:
         return ", because the task didn't ask for a retry"
     return "" if is_killer else ", because a retry wouldn't help"
 
@@ -242,7 +242,7 @@ def _log_summary(cause: _Cause, repeated: _Repeated, last: dict[str, Any], span_
         "permanently": " permanently" if cause.level == logging.ERROR else "",
         "span": format_span(span_s),
         "place": f" (at {cause.place})" if cause.place else "",
-        "later_jobs": respelled(repeated.later_jobs),
+        "later_jobs": as_typed(repeated.later_jobs),
     }
     log.log(
         cause.level,
