@@ -4,6 +4,8 @@ import pytest
 
 from awa.batch import wording
 from awa.batch.previewing.preview import preview
+from awa.core.fleet.gather import as_databases
+from awa.rules import service as rules
 from tests.batch.kit import operate, value
 
 READABLE = [
@@ -41,3 +43,13 @@ async def test_huge_numbers_and_values_of_another_type_are_counted(conn, world):
     contained = await preview(conn, "cancel", {"args_contains": {"amount": 250}}, {})
     assert (compared["total_matched"], compared["unchecked"]) == (1, 2)
     assert (contained["total_matched"], contained["unchecked"]) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("action", "spec", "outcome"),
+    [("hold", {}, "so the rule holds it"), ("limit", {"max_running": 1}, "and leaves it out")],
+)
+async def test_preview_of_a_rule_says_what_becomes_of_them(conn, world, action, spec, outcome):
+    await world.enqueue(args_json=UNREADABLE[0])
+    seen = await rules.preview(as_databases(conn), action, spec, FILTERS[0])
+    assert f"can't evaluate the arguments of 1 job, {outcome}." in " ".join(seen["warnings"])

@@ -12,6 +12,7 @@ CHANGES = "|".join([*map(command_name, KINDS), "undo", "move-back", "continue", 
 # A text with a value filled in, the words of a command, or a function that spells one.
 SUGGESTION = re.compile(
     rf"awa bulk (?:{CHANGES}) \S*\{{|'bulk', (?:'(?:{CHANGES})'|\*)|\b(?:bulk|command)_words\("
+    r"|Command\('bulk "
 )
 # The demo prints what it does itself.
 NARRATIONS = {"apps/commands/demo.py", "apps/demo/demo.py"}

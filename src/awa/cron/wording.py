@@ -47,7 +47,9 @@ def tick_note(tick: Tick) -> str:
     elif tick["job_state"] is None:
         notes.append("the job has been deleted")
     elif tick["state"] == "pending":
-        notes.append(f"the job is {tick['job_state'].replace('_external', ' for a callback')}")
+        awaits_callback = tick["job_state"] == "waiting_external"
+        state = "waiting for a callback" if awaits_callback else tick["job_state"]
+        notes.append(f"the job is {state}")
     return ", ".join(notes)
 
 

@@ -267,4 +267,4 @@ async def _confirm_and_run(
 
 
 def _line(row: service.DeadLetter) -> Mapping[str, Any]:
-    return {**row, "tries": attempts(row).replace(" of ", "/")}
+    return {**row, "tries": attempts(row, separator="/")}

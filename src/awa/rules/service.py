@@ -5,7 +5,6 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 `databases`, `missing` and `unreachable`.
 """
 
-import re
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from operator import itemgetter
@@ -150,10 +149,7 @@ async def preview(
 
 def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
     """Leave out what an operation does with large arguments. A rule has its own warning."""
-    relevant = [text for text in warnings if text not in rule.filter.warnings()]
-    if rule.spec.name != "hold":
-        return relevant
-    return [re.sub(r"and leaves (it|them) out", r"so the rule holds \1", text) for text in relevant]
+    return [text for text in warnings if text not in rule.filter.warnings()]
 
 
 async def create(

@@ -14,11 +14,10 @@ from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection
 from awa.core.engine.change import check_job_id
-from awa.core.engine.working.results import encode_result
+from awa.core.engine.working.results import UnstorableValue, encode_value
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.job import Job
 from awa.core.json import plain_value
-from awa.core.outcome import TerminalError
 
 if TYPE_CHECKING:
     from awa.workflows.values import payloads
@@ -54,10 +53,9 @@ async def send_signal(
         raise invalid_field("idempotency_key", "must not contain control characters")
     job_id = job.id if isinstance(job, Job) else check_job_id(job)
     try:
-        text = encode_result(payload)
-    except TerminalError as problem:
-        reason = str(problem).removeprefix("the result ").partition("; ")[0]
-        raise invalid_field("payload", reason) from None
+        text = encode_value(payload)
+    except UnstorableValue as problem:
+        raise invalid_field("payload", str(problem)) from None
     classes = payloads.payload_classes(payload, text)
     if classes is not None and (change := payloads.change_in_json(payload)):
         hint = "send plain values, or a class without secret, excluded or converted fields"

@@ -9,6 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import wording
+from awa.batch.kinds.move_queue import MoveQueue
 from awa.batch.previewing.facts import Fact
 from awa.batch.previewing.outline import Note, Outline, outline
 from awa.batch.previewing.preview import with_limit
@@ -24,7 +25,7 @@ def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableTyp
     result = wording.prediction(preview["op_kind"], preview["spec"])
     if preview["op_kind"] == "move_queue" and [m["jobs"] for m in preview["moves"]] == [lead.jobs]:
         route, *facts = lead.facts
-        result = result.replace(" to ", f" from {route.now} to ", 1)
+        result = MoveQueue.parse(preview["spec"]).result_from(route.now)
         lead = replace(lead, facts=facts)
     share = f"{max_jobs:,} of " if max_jobs and max_jobs < lead.jobs else ""
     headline = Text(f"{share}{quantity(lead.jobs)} would be {result}.", style="bold")

@@ -44,3 +44,7 @@ class MoveQueue(Kind):
     def target(self) -> str:
         priority = "" if self.priority is None else f" with priority {self.priority}"
         return f"to {self.queue}{priority}"
+
+    def result_from(self, origin: str) -> str:
+        """Return the `result` for the jobs of one queue: "moved from mail to slow"."""
+        return f"moved from {origin} {self.target()}"

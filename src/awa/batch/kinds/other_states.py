@@ -2,10 +2,24 @@
 
 import shlex
 from collections.abc import Iterable, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_text import write
+
+
+class _Command(NamedTuple):
+    """A command that takes a search."""
+
+    name: str
+    options: str = ""
+
+    def with_search(self, search: str) -> str:
+        return f"awa {self.name} {search} {self.options}".rstrip()
+
+    def without_search(self) -> str:
+        return f"{self.name} {self.options}".rstrip()
+
 
 LEAD: Final = "The search matches only jobs in other states: "
 SEARCH_MAX_CHARS: Final = 400
@@ -13,17 +27,17 @@ _WORDS: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting 
 # By state: what somebody who wants to stop such jobs would do, and somebody who wants them to run.
 _TO_STOP: Final = {
     **dict.fromkeys(
-        ("available", "scheduled", "retryable", "waiting_external"), "awa bulk cancel {}"
+        ("available", "scheduled", "retryable", "waiting_external"), _Command("bulk cancel")
     ),
-    **dict.fromkeys(("failed", "cancelled"), "awa bulk discard {}"),
-    "running": "awa bulk cancel {} --running",
-    "dead_letter": "awa bulk discard {} --dead-letters only",
+    **dict.fromkeys(("failed", "cancelled"), _Command("bulk discard")),
+    "running": _Command("bulk cancel", "--running"),
+    "dead_letter": _Command("bulk discard", "--dead-letters only"),
 }
 _TO_RUN: Final = {
-    **dict.fromkeys(("failed", "cancelled", "retryable"), "awa bulk retry {}"),
-    "scheduled": "awa bulk reschedule {} --run-at now",
-    "completed": "awa bulk rerun {}",
-    "dead_letter": "awa bulk retry {} --dead-letters only",
+    **dict.fromkeys(("failed", "cancelled", "retryable"), _Command("bulk retry")),
+    "scheduled": _Command("bulk reschedule", "--run-at now"),
+    "completed": _Command("bulk rerun"),
+    "dead_letter": _Command("bulk retry", "--dead-letters only"),
 }
 # The other kinds, such as a move or a signal, don't show that the operator wants either.
 _BY_KIND: Final = {
@@ -32,7 +46,7 @@ _BY_KIND: Final = {
     # A retry can't replace a rerun, because a workflow would keep the results of its steps.
     "rerun": {"scheduled": _TO_RUN["scheduled"]},
 }
-_TO_LIST: Final = "awa job list {}"
+_TO_LIST: Final = _Command("job list")
 
 
 def in_words(jobs: Mapping[str, int]) -> str:
@@ -63,15 +77,17 @@ def _advice(op_kind: str, job_filter: JobFilter | None, states: Iterable[str]) -
     """
     groups = _states_by_command(op_kind, states)
     if job_filter is None or len(write(job_filter)) > SEARCH_MAX_CHARS:
-        names = (command.removeprefix("awa ").replace(" {}", "") for command in groups)
+        names = (command.without_search() for command in groups)
         return f", use the same search with the command {', or '.join(names)}"
-    commands = (command.format(_search(job_filter, group)) for command, group in groups.items())
+    commands = (
+        command.with_search(_search(job_filter, group)) for command, group in groups.items()
+    )
     return f": {', or '.join(commands)}"
 
 
-def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[str, set[str]]:
+def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[_Command, set[str]]:
     """Return the commands that change jobs in these states, or else the one that lists them."""
-    groups: dict[str, set[str]] = {}
+    groups: dict[_Command, set[str]] = {}
     for state in sorted(states):
         command = _BY_KIND.get(op_kind, {}).get(state, _TO_LIST)
         groups.setdefault(command, set()).add("failed" if state == "dead_letter" else state)

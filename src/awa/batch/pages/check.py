@@ -309,7 +309,8 @@ def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> st
         elif name == "trial":
             words.append(f"--trial {value['jobs']} --min-success {value['min_success']}")
         else:
-            words.append(f"--{name.replace('_', '-')} {value}".removesuffix(" True"))
+            option = f"--{name.replace('_', '-')}"
+            words.append(option if value is True else f"{option} {value}")
     return " ".join(words)
 
 

@@ -22,7 +22,6 @@ from awa.core.states import JobState
 
 # More rows can't be read in time, so trying would only delay the preview.
 HISTORY_MAX_ROWS: Final = 500_000
-NOT_COUNTED: Final = "Not counted: "
 
 IfQuick = Callable[[Callable[[], Awaitable[list[Row]]]], Awaitable[list[Row] | None]]
 
@@ -108,4 +107,4 @@ def warning(uncounted: Collection[str]) -> str:
     """Return the sentence about the states that weren't counted."""
     *first, last = sorted(uncounted)
     states = f"{', '.join(first)} or {last}" if first else last
-    return f"{NOT_COUNTED}any {states} jobs that match but can't be changed."
+    return f"Not counted: any {states} jobs that match but can't be changed."

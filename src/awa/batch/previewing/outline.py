@@ -12,7 +12,7 @@ from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
 from awa.batch.previewing.facts import Fact
-from awa.batch.previewing.left_out import NOT_COUNTED
+from awa.batch.previewing.left_out import warning as uncounted_warning
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting import unchecked
 from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
@@ -40,11 +40,8 @@ class Outline:
     facts: Sequence[Fact] = ()
     breakdown: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     sample: Sequence[dict[str, Any]] = ()
-
-    @property
-    def has_uncounted(self) -> bool:
-        """Whether more jobs may be left out than were counted."""
-        return any(note.text.startswith(NOT_COUNTED) for note in self.left_out)
+    has_uncounted: bool = False
+    """Whether more jobs may be left out than were counted."""
 
 
 def outline(preview: Mapping[str, Any]) -> Outline:
@@ -53,9 +50,11 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     not_evaluated = [
         text for text in unchecked.warnings(preview["unchecked"]) if text in preview["warnings"]
     ]
+    uncounted_states = preview.get("uncounted_states")
+    not_counted = [uncounted_warning(uncounted_states)] if uncounted_states else []
     # For programs that read only the warnings, these repeat each consequence.
     shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated)
-    shown_apart += (other_states.LEAD, NOT_COUNTED, LARGE_ARGS_WARNING)
+    shown_apart += (other_states.LEAD, *not_counted, LARGE_ARGS_WARNING)
     warnings = [Note(c["text"], c["without"]) for c in consequences if not c["skip_reason"]]
     warnings += [Note(text) for text in preview["warnings"] if not text.startswith(shown_apart)]
     warnings += [
@@ -63,7 +62,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         for name in preview.get("unreachable", ())
     ]
     left_out = [Note(c["text"], c["only"]) for c in consequences if c["skip_reason"]]
-    left_out += map(Note, [*not_evaluated, *_unchanged(preview)])
+    left_out += map(Note, [*not_evaluated, *_unchanged(preview), *not_counted])
     if preview.get("op_kind") == UNDO:
         warnings, left_out = _without_terms(warnings), _without_terms(left_out)
     labelled = _with_dead_letters_named(preview)
@@ -75,6 +74,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         facts.compared(labelled),
         ({"database": databases} if databases else {}) | facts.breakdown(labelled),
         facts.sample(labelled),
+        has_uncounted=bool(uncounted_states),
     )
 
 
@@ -132,7 +132,6 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
     elif ineligible:
         only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
         yield next(only, f"Jobs in other states: {other_states.in_words(ineligible)}.")
-    yield from (text for text in preview["warnings"] if text.startswith(NOT_COUNTED))
 
 
 def _without_terms(notes: list[Note]) -> list[Note]:

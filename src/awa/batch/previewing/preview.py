@@ -64,7 +64,7 @@ from awa.core.fleet.gather import (
     only,
 )
 from awa.core.query.advising import remarks
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
 from awa.core.query.finding import causes
 from awa.core.query.hiding.stored_filters import masked_spec
 from awa.core.query.sql import compile_filter
@@ -202,8 +202,9 @@ async def whole_preview(
         warnings = await _unlisted_warnings(databases, summary) + warnings
     # An undo doesn't count the jobs that are too large for its search.
     if search and not summary["unchecked"] and not summary.get("undo_of"):
-        warnings = [text for text in warnings if text not in search.warnings()[-1:]]
-    warnings += unchecked.warnings(summary["unchecked"])
+        warnings = [text for text in warnings if text != LARGE_ARGS_WARNING]
+    are_held = any(part.change.spec.name == "hold" for part in parts.values())
+    warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
     return summary | {"warnings": warnings + summary["warnings"]}
 
 

@@ -1,6 +1,6 @@
 """Warn if a submitted operation won't start, or if its jobs will wait in their new queues."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from awa.batch.previewing.preview import about_queues
 from awa.batch.records.parts import parts_of
@@ -19,16 +19,26 @@ NO_LEADER: Final = (
 EXAMINED_MAX_ITEMS: Final = 20_000
 
 
+class _Delays(NamedTuple):
+    """What delays an operation or its jobs in one database."""
+
+    of_queues: list[str]
+    has_leader: bool
+
+
 async def added_to(target: Target, operation: Operation) -> Operation:
     """Return an operation with these warnings. A fleet's unreachable databases add none."""
     active = [name for name, part in parts_of(operation).items() if not part["finalized_at"]]
     if not active:
         return operation
     databases = only(as_databases(target), active)
-    gathered = await gather(databases, lambda _, conn: _warnings(conn, operation))
-    warnings = [*remarks.by_database(gathered.results), *operation.get("warnings", ())]
+    delays = (await gather(databases, lambda _, conn: _delays(conn, operation))).results
+    of_queues = remarks.by_database({name: part.of_queues for name, part in delays.items()})
+    of_leaders = remarks.by_database(
+        {name: [NO_LEADER] for name, part in delays.items() if not part.has_leader}
+    )
     # Programs may show only the first warning, which should be about their request.
-    return remarks.added(operation, sorted(warnings, key=lambda text: text.endswith(NO_LEADER)))
+    return remarks.added(operation, [*of_queues, *operation.get("warnings", ()), *of_leaders])
 
 
 def about_leader(operation: Operation) -> list[str]:
@@ -36,9 +46,7 @@ def about_leader(operation: Operation) -> list[str]:
     return [text for text in operation.get("warnings", ()) if text.endswith(NO_LEADER)]
 
 
-async def _warnings(conn: Connection, operation: Operation) -> list[str]:
+async def _delays(conn: Connection, operation: Operation) -> _Delays:
     params = {"id": operation["id"], "items_max": EXAMINED_MAX_ITEMS}
-    warnings = await about_queues(conn, await run.value(conn, "submitting/new_queues", params))
-    if await runtimes.leader(conn) is None:
-        warnings.append(NO_LEADER)
-    return warnings
+    of_queues = await about_queues(conn, await run.value(conn, "submitting/new_queues", params))
+    return _Delays(of_queues, has_leader=await runtimes.leader(conn) is not None)

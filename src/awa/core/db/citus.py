@@ -6,7 +6,8 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import DatabaseError, SchemaNotMigrated
 
-SETUP_COMMAND: Final = "awa citus setup TABLE --coordinator URL"
+SETUP_TEMPLATE: Final = "awa citus setup {table} --coordinator URL"
+SETUP_COMMAND: Final = SETUP_TEMPLATE.format(table="TABLE")
 USE_THE_NODES: Final = (
     "list its nodes in AWA_DATABASES; to enqueue through the coordinator, use awa.Fleet with "
     f"options(connection=…, key=…) after: {SETUP_COMMAND}"

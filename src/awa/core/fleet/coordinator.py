@@ -15,7 +15,7 @@ from psycopg import sql
 from awa.core import json
 from awa.core.db import run
 from awa.core.db.arrays import json_array
-from awa.core.db.citus import SETUP_COMMAND, is_coordinator
+from awa.core.db.citus import SETUP_COMMAND, SETUP_TEMPLATE, is_coordinator
 from awa.core.db.errors import mapped_errors, sqlstate
 from awa.core.db.loaders import load_json
 from awa.core.db.migrate import check_schema
@@ -46,7 +46,7 @@ async def routed(
     if table and colocation["of_table"] not in {None, colocation["of_jobs"]}:
         raise Conflict(
             f"the coordinator of Citus passes jobs on by a table that isn't colocated with {table}",
-            hint=f"correct citus_table, or run: {SETUP_COMMAND.replace('TABLE', table)}",
+            hint=f"correct citus_table, or run: {SETUP_TEMPLATE.format(table=table)}",
         )
     checks = {"databases": list(names), "colocation": colocation["of_jobs"]}
     return _Delegation(conn, check_key(key), route["key_type"], checks)

@@ -71,7 +71,7 @@ def job_line(job: Job[Any]) -> dict[str, Any]:
         "queue": job.queue,
         "state": str(job.state),
         "priority": job.priority,
-        "attempts": attempts(job).replace(" of ", "/"),
+        "attempts": attempts(job, separator="/"),
         "run_at": short_time(job.run_at),
         "tags": list(document["tags"]),
         "args": brief(document["args"]),

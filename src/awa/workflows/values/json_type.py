@@ -42,7 +42,8 @@ class JsonType:
         except pydantic.ValidationError as problem:
             errors = field_problems(problem.errors(include_url=False), show_values=False)
             summary = "; ".join(
-                f"{error.field}: {error.message}".removeprefix(": ") for error in errors[:3]
+                f"{error.field}: {error.message}" if error.field else error.message
+                for error in errors[:3]
             )
             raise ValueError(f"it isn't a valid {self._name}: {summary}") from None
         except Exception as problem:  # pydantic passes on the other errors of validators

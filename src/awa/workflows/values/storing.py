@@ -27,10 +27,10 @@ from awa.core.arguments.details import Details, details_of, restore, zone_of
 from awa.core.arguments.places import at_place, place_of
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys, readable_keys
-from awa.core.engine.working.results import encode_result
+from awa.core.engine.working.results import UnstorableValue, encode_value
 from awa.core.job import Job
 from awa.core.json import plain_value
-from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError, WaitForCallback
+from awa.core.outcome import Cancel, RetryAfter, Snooze, WaitForCallback
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
 from awa.workflows.values.exact import CHANGED, EXACT_HINT, classes_of, in_zone, is_same
@@ -314,9 +314,9 @@ class Reader:
         is_tagged = not self._is_typed and type(value) in _TAGGED.values()
         tagged = {_TAG: type(value).__name__, "value": value} if is_tagged else value
         try:
-            text = encode_result(tagged)
-        except TerminalError as problem:
-            raise ValueError(str(problem).partition(": ")[2].rpartition("; ")[0]) from None
+            text = encode_value(tagged)
+        except UnstorableValue as problem:
+            raise ValueError(problem.reason) from None
         if self._is_typed:
             return self.describe(value, text, self.omitted_keys(value, text))
         classes = classes_of(value) if isinstance(value, datetime) and zone_of(value) else None

@@ -25,20 +25,33 @@ class EncodedResult(NamedTuple):
     writes: Any
 
 
+class UnstorableValue(ValueError):
+    """A value has no JSON form that can be stored. Callers say which value it is."""
+
+    def __init__(self, verdict: str, reason: str, hint: str) -> None:
+        super().__init__(f"{verdict}: {reason}")
+        self.reason = reason
+        self.hint = hint
+
+
 def encode_result(value: object) -> bytes:
     """Return a result as JSON. Raises TerminalError, because a retry would return it again."""
     try:
+        return encode_value(value)
+    except UnstorableValue as problem:
+        raise TerminalError(f"the result {problem}; {problem.hint}") from None
+
+
+def encode_value(value: object) -> bytes:
+    """Return a result, a step's value or a signal's payload as JSON. Raises UnstorableValue."""
+    try:
         text = _write(value)
     except Exception as problem:  # also from the application's serializers and generators
-        place = at_place(place_of(_is_unwritable, value))
-        raise TerminalError(
-            f"the result can't be stored: {problem}{place}; return a JSON value or None"
-        ) from None
+        reason = f"{problem}{at_place(place_of(_is_unwritable, value))}"
+        raise UnstorableValue("can't be stored", reason, "return a JSON value or None") from None
     if len(text) > RESULT_MAX_BYTES:
-        raise TerminalError(
-            f"the result is too large: {len(text)} bytes of JSON, and the limit is "
-            f"{RESULT_MAX_BYTES}; store it elsewhere and return its location"
-        )
+        reason = f"{len(text)} bytes of JSON, and the limit is {RESULT_MAX_BYTES}"
+        raise UnstorableValue("is too large", reason, "store it elsewhere and return its location")
     return text
 
 
