@@ -134,7 +134,7 @@ def test_annotations_of_the_client_can_be_evaluated():
 
 @given(st.from_regex(urls._PLAIN, fullmatch=True))
 def test_urls_that_are_not_parsed_are_valid(url):
-    assert urls._parsed(url) == url
+    assert urls._parsed(url, "the URL") == url
 
 
 def lazy_blocks(tree: ast.Module) -> list[ast.If]:

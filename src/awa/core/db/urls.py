@@ -39,38 +39,42 @@ _IGNORED: Final = re.compile(r"(pgbouncer|supa|connection_limit|pool_timeout)(=.
 _EXAMPLE: Final = "expected postgresql://user:password@host:5432/database"
 
 
-def checked(url: str) -> str:
-    """Return a URL or connection string as libpq accepts it. Raises ValidationError."""
+def checked(url: str, subject: str = "the database URL") -> str:
+    """Return a URL or connection string as libpq accepts it.
+
+    Raises ValidationError, whose message calls the URL `subject`.
+    """
     url = url.strip()
-    return url if _PLAIN.fullmatch(url) else _parsed(url)
+    return url if _PLAIN.fullmatch(url) else _parsed(url, subject)
 
 
-def _parsed(url: str) -> str:
+def _parsed(url: str, subject: str) -> str:
     if scheme := _SCHEME.match(url):
         if not _POSTGRESQL.fullmatch(scheme[1]):
-            raise _invalid(f"the database URL must start with postgresql://, not {scheme[0]}")
+            raise _invalid(f"{subject} must start with postgresql://, not {scheme[0]}")
         parts = _QUERY.fullmatch(url, scheme.end())
         assert parts is not None
         if _CUT_PASSWORD.match(url, scheme.end()):
-            raise _invalid("the database URL is invalid", "write / in a password as %2F")
-        query = "&".join(filter(None, (_parameter(pair, parts[2]) for pair in parts[2].split("&"))))
+            raise _invalid(f"{subject} is invalid", "write / in a password as %2F")
+        pairs = (_parameter(pair, parts[2], subject) for pair in parts[2].split("&"))
+        query = "&".join(filter(None, pairs))
         start = "postgres://" if scheme[0] == "postgres://" else "postgresql://"
         url = f"{start}{parts[1]}{'?' if query else ''}{query}"
     params: dict[str, Any] | None = None
     with suppress(psycopg.ProgrammingError, UnicodeError):
         params = conninfo_to_dict(url)
     if params is None:
-        raise _invalid("the database URL is invalid")
+        raise _invalid(f"{subject} is invalid")
     # Connection errors name the host and the port, which would contain a part of the password.
     hosts = params.get("host", "").split(",")
     if any("@" in host[1:] and host[0] != "/" for host in hosts):
-        raise _invalid("the database URL is invalid", "write @ in a password as %40")
+        raise _invalid(f"{subject} is invalid", "write @ in a password as %40")
     if not re.fullmatch(r"[\d\s,]*", params.get("port", "")):
-        raise _invalid("the port of the database URL isn't a number")
+        raise _invalid(f"the port of {subject} isn't a number")
     return url
 
 
-def _parameter(text: str, query: str) -> str:
+def _parameter(text: str, query: str, subject: str) -> str:
     """Return a parameter of the query as libpq names it, or nothing if it isn't needed."""
     name, equals, value = text.partition("=")
     name = unquote(name)
@@ -82,11 +86,11 @@ def _parameter(text: str, query: str) -> str:
     # With an @, the text may be the end of a password.
     if equals and name not in (*known, "requiressl") and "@" not in text:
         if "password=" in unquote(query[: query.rindex(text)]):  # it may be a part of that
-            message = "the database URL has an unknown parameter after the password"
+            message = f"{subject} has an unknown parameter after the password"
             raise _invalid(message, "write & in a password as %26")
         close = nearest(name, known)
         raise _invalid(
-            f"the database URL has the unknown parameter {name!r}",
+            f"{subject} has the unknown parameter {name!r}",
             f"did you mean {close!r}?" if close else "remove it; Awa accepts libpq's parameters",
         )
     return text

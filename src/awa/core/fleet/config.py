@@ -14,7 +14,7 @@ from pathlib import Path
 from stat import S_ISREG, S_IWOTH
 from typing import Any, Final, TypeVar
 
-from awa.core.db.pool import connection_string
+from awa.core.db.urls import checked
 from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.formats.files import File, with_known_names
 from awa.core.logs import NAME, Log
@@ -176,10 +176,9 @@ def _checked_url(name: str, url: object, field: str) -> str:
     if not isinstance(url, str) or not url.strip():
         raise invalid_field(field, f"{name} needs a URL such as postgresql://host/database")
     try:
-        connection_string(url)
+        checked(url, f"the URL of {name}")
     except ValidationError as error:
-        message = error.message.replace("the database URL", f"the URL of {name}")
-        raise invalid_field(field, message, hint=error.hint) from None
+        raise invalid_field(field, error.message, hint=error.hint) from None
     return url.strip()
 
 
