@@ -20,6 +20,8 @@ INSTALL := $(BIN)/python -m pip install --quiet --no-warn-script-location --no-c
 WORKERS ?= auto
 PYTEST := $(REPEAT) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 WITH_NEWEST_PYTHON = python=$$(.ci/newest-python); $(MAKE) PYTHON="$$python" VENV=".cache/venv-$$("$$python" -V | tr -dc 0-9.)"
+# With `required`, `make sql-check` fails if the extension is missing.
+PLPGSQL_CHECK ?= optional
 PG15_BIN ?= /usr/lib/postgresql/15/bin
 ON_PG15 = $(if $(wildcard $(PG15_BIN)/postgres),AWA_TEST_PG_BIN=$(PG15_BIN),\
     echo "No PostgreSQL 15 in $(PG15_BIN), so the tests use the embedded server.";)
@@ -188,6 +190,11 @@ deployment: $(DEPLOYMENT_STAMP) ## Validate and run the files in deploy; install
 	$(ON_PG15) PATH="$(DEPLOYMENT_TOOLS)/bin:$$PATH:/usr/sbin" AWA_TEST_DEPLOYMENT=required \
 	    $(REPEAT) $(BIN)/python -m pytest -m deployment tests/deployment $(ARGS)
 
+.PHONY: sql-check
+sql-check: $(STAMP) ## Check the functions of both storages with plpgsql_check, on PostgreSQL 15
+	$(ON_PG15) AWA_TEST_PLPGSQL_CHECK=$(PLPGSQL_CHECK) \
+	    $(BIN)/python -m pytest -rfEs tests/core/db/test_plpgsql_check.py $(ARGS)
+
 .PHONY: pg15
 pg15: $(STAMP) ## Run the selected tests of SQL on PostgreSQL 15 (PG15_BIN)
 	$(ON_PG15) $(PYTEST) -m "selected and server" $(ARGS)
@@ -242,7 +249,7 @@ newest: ## Run the tests of internals with the newest Python and dependencies, w
 	$(REPEAT) $(NEWEST)/bin/python -m pytest -n $(WORKERS) --dist worksteal -m newest $(ARGS)
 
 .PHONY: ci
-ci: site test rest essential pg15 canonical lowest ## Run everything that a change has to pass
+ci: site test sql-check rest essential pg15 canonical lowest ## Run everything that a change has to pass
 
 .PHONY: ci-full
 ci-full: ci long pg15-rest canonical-rest newest compat deployment ## Run everything that a release has to pass

@@ -27,6 +27,6 @@ def test_ci_runs_the_test_command_of_the_readme():
 
 def test_ci_script_runs_the_passes_of_make_ci():
     script = (ROOT / ".ci" / "run").read_text()
-    in_script = " ".join(re.findall(r"^(?:make|for pass in) ([\w ]+)", script, re.M))
+    in_script = " ".join(re.findall(r"^(?:make|for pass in) ([\w -]+)", script, re.M))
     (in_makefile,) = re.findall(r"^ci: (.*) ##", (ROOT / "Makefile").read_text(), re.M)
     assert in_script == f"setup {in_makefile}"
