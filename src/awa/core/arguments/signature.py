@@ -3,6 +3,21 @@
 Arguments are stored by name, including defaults, so equal calls have equal unique keys. The stored
 form of a call must be the same in all releases, or duplicates would get in during an upgrade. What
 else a worker needs to repeat the call, its shape, is in the job's metadata.
+
+A call passes through the methods of `Signature` in this order:
+
+    producer  bind        gives each argument the name of its parameter
+              shape       notes how the arguments were passed, if that can matter
+              encode      validates them, writes their JSON, and reads it back to detect changes
+              keyed_form  for a unique job, returns the JSON that its key is computed from
+    worker    decode      reads the JSON, and fills in defaults
+              call        restores what the shape has kept, and calls the function
+
+A wrapper is a decorator around the function. It may read `args[0]` or `kwargs["user"]`, so it has
+to get each argument where it expects it. wrappers.py finds out where that is.
+
+Whatever depends on the annotations is a cached property. They may name a class that is defined
+after the task, and defining a task with basic types must not load pydantic.
 """
 
 from __future__ import annotations
@@ -58,11 +73,14 @@ else:
 A = TypeVar("A")
 
 SHAPE_KEY: Final = "_awa_call"
-# How many arguments were `positional`, and which `keywords` were passed although they are optional.
-# Which `defaults` were left out and are stored in another form. The `exact` arguments, as JSON.
-# The `details` that JSON leaves out: the unset fields of models, and time zones.
-# The keys of the JSON that are `omitted` from the validation; see unset.py.
-# Whether `args` is a `named` parameter, so that readers don't hide it like `*args`.
+# A shape has only the keys that its call needs:
+#   positional  how many arguments were passed by position
+#   keywords    the optional parameters that were passed by keyword
+#   defaults    the parameters that were left out, and whose defaults are stored in another form
+#   exact       the JSON of the arguments that `keyed_form` has stored in another form
+#   details     what JSON leaves out: the unset fields of models, and time zones
+#   omitted     the keys of the JSON that aren't validated; see unset.py
+#   named       whether `args` is an ordinary parameter, so that readers don't hide it like `*args`
 Shape: TypeAlias = dict[str, Any]
 
 _NAMED: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
@@ -95,13 +113,15 @@ class Signature:
         self.function = function
         self.name: str = getattr(function, "__name__", type(function).__name__)
         self._wrapping = wrapping(function)
-        self._all = self._wrapping.signature
-        self._by_name = all(parameter.kind in _NAMED for parameter in self._all.parameters.values())
-        declared = self._all.parameters.get("args")
+        self._declared = self._wrapping.signature
+        self._takes_all_by_name = all(
+            parameter.kind in _NAMED for parameter in self._declared.parameters.values()
+        )
+        declared = self._declared.parameters.get("args")
         self._has_named_args = declared is not None and declared.kind not in VARIADIC
         self._globals = getattr(layers(function)[-1], "__globals__", {})
         self.names = locals_of_caller(self._globals)
-        first = next(iter(self._all.parameters.values()), None)
+        first = next(iter(self._declared.parameters.values()), None)
         self._has_self = first is not None and first.name == "self" and is_untyped(first)
         self.has_dropped_arguments = False  # until then, a worker needn't look for unknown ones
 
@@ -110,19 +130,21 @@ class Signature:
 
         Raises ValidationError for parameters that can't be stored.
         """
-        match list(self._all.parameters.values()):
+        match list(self._declared.parameters.values()):
             case [Parameter(name="job", annotation=Parameter.empty)]:
                 raise invalid_field(
                     "args",
                     f"the parameter of {self.name} doesn't name the type of its arguments",
                     hint="write `job: awa.Job[SendEmail]`, or `@client.task(SendEmail)`",
                 )
+            # Test the text first, because other annotations may not be resolvable yet.
             case [only] if "Job[" in str(only.annotation):
                 hint = self._hint_of(only)
                 if get_origin(hint) is Job and (inner := get_args(hint)[0]) is not Any:
                     args_class: type[Any] = get_origin(inner) or inner  # dict for dict[str, Any]
                     return args_class
-        for name, parameter in self._all.parameters.items():
+        for name, parameter in self._declared.parameters.items():
+            # No default can be a Field unless the program has loaded pydantic.
             if "pydantic.fields" in sys.modules and isinstance(
                 parameter.default, pydantic.fields.FieldInfo
             ):
@@ -132,7 +154,7 @@ class Signature:
                     hint=f"write `{name}: Annotated[…, Field(…)]`",
                 )
         try:
-            if not all(map(self._is_basic, self._all.parameters.values())):
+            if not all(map(self._is_basic, self._declared.parameters.values())):
                 self._adapter  # noqa: B018 - reports unsupported types when the task is defined
         except ValidationError as problem:
             # A class that is defined further down in the module is found at the first call.
@@ -148,8 +170,9 @@ class Signature:
                 f"would receive the first argument of {self.name}",
                 hint="remove it; for the running job, add a first parameter `job: awa.Job`",
             )
+        # This avoids the slower `bind_partial`. A surplus or repeated argument changes the count.
         named = dict(zip(self._positional, args, strict=False), **kwargs)
-        if self._by_name and len(named) == len(args) + len(kwargs):
+        if self._takes_all_by_name and len(named) == len(args) + len(kwargs):
             return named
         try:
             return self._stored.bind_partial(*args, **kwargs).arguments
@@ -168,13 +191,15 @@ class Signature:
             shape = None if shape == self._usual_shape else shape
         if self._has_named_args and isinstance(arguments.get("args", ()), list | tuple | set):
             shape = {**(shape or {}), "named": True}
-        if self._altered and (left_out := sorted(self._altered.keys() - arguments.keys())):
+        if self._altered_defaults and (
+            left_out := sorted(self._altered_defaults.keys() - arguments.keys())
+        ):
             return {**(shape or {}), "defaults": left_out}
         return shape
 
     def _with_details(self, shape: Shape | None, values: Any, read: Any) -> Shape | None:
         """Add what JSON leaves out of the arguments to a shape."""
-        added = shape_of_details(self.name, values, read) if self._has_classes else None
+        added = shape_of_details(self.name, values, read) if self._may_have_details else None
         return {**(shape or {}), **added} if added else shape
 
     def keyed_form(self, arguments: Mapping[str, Any], text: bytes) -> tuple[bytes, Shape] | None:
@@ -182,10 +207,10 @@ class Signature:
 
         In unique keys, text for `bytes` inside a collection counts as Base64 if it is valid.
         """
-        if not self._with_bytes:
+        if not self._bytes_parameters:
             return None
         named = {**self._defaults, **arguments}
-        for name in self._with_bytes & arguments.keys():
+        for name in self._bytes_parameters & arguments.keys():
             if isinstance(arguments[name], str) and self._hints[name] in (bytes, bytes | None):
                 named[name] = arguments[name].encode()
         try:
@@ -196,8 +221,10 @@ class Signature:
             return None
         if keyed == text:
             return None
-        stored, other = from_json(text), from_json(keyed)
-        exact = {name: stored[name] for name in self._with_bytes & stored.keys()}
+        # The job gets the keyed form, so its shape keeps the real values that differ from it.
+        stored = from_json(text)
+        other = from_json(keyed)
+        exact = {name: stored[name] for name in self._bytes_parameters & stored.keys()}
         exact = {name: value for name, value in exact.items() if value != other.get(name)}
         if not exact or len(addition := to_json(exact)) > _EXACT_MAX_BYTES:
             return None
@@ -226,6 +253,7 @@ class Signature:
         if omitted:
             shape = {**(shape or {}), "omitted": omitted}
         if changes and shape and "details" in shape:
+            # Read them as a worker will, and don't warn of a time zone that the shape restores.
             again = read_stored(self.decode, self.write, text, {SHAPE_KEY: shape})
             lost = set(named_changes(arguments, restore(again, shape["details"])))
             changes = [
@@ -250,22 +278,34 @@ class Signature:
     @cached_property
     def stored_names(self) -> frozenset[str]:
         """The names that the arguments of a job may have, including the names of aliases."""
-        notes = (n for hint in self._hints.values() for n in getattr(hint, "__metadata__", ()))
+        notes = (
+            note for hint in self._hints.values() for note in getattr(hint, "__metadata__", ())
+        )
         aliases = filter(None, (getattr(note, "serialization_alias", None) for note in notes))
         return frozenset([*self._fields, *aliases])
 
     def call(self, job: Job[Any]) -> Any:
         """Call the function with the arguments of a job."""
-        named = job.args | dict.fromkeys(self._jobs, job) if self._jobs else job.args
+        named = (
+            job.args | dict.fromkeys(self._job_parameters, job)
+            if self._job_parameters
+            else job.args
+        )
         shape = None
-        if self._wrapping.sees_shape or self._altered or self._with_bytes or self._has_classes:
+        if (
+            self._wrapping.sees_shape
+            or self._altered_defaults
+            or self._bytes_parameters
+            or self._may_have_details
+        ):
             shape = job.metadata.get(SHAPE_KEY)
             named = named | self._originals(named, shape) if isinstance(shape, dict) else named
         if self._wrapping.sees_shape:
             return self._call_as_enqueued(named, shape)
-        if self._by_name:
+        if self._takes_all_by_name:
             return self.function(**named)
-        bound = self._all.bind_partial()
+        # `inspect` puts positional-only and variadic arguments in their places.
+        bound = self._declared.bind_partial()
         bound.arguments.update(named)
         bound.apply_defaults()
         return self.function(*bound.args, **bound.kwargs)
@@ -276,7 +316,7 @@ class Signature:
         if isinstance(exact := shape.get("exact"), str):
             originals |= self._exact_adapter.validator.validate_json(exact)
         if isinstance(left_out := shape.get("defaults"), list):
-            for name, read in self._altered.items():
+            for name, read in self._altered_defaults.items():
                 if name in left_out and are_equal(named[name], read):  # else the default is new
                     originals[name] = self._stored.parameters[name].default
         return originals
@@ -288,15 +328,16 @@ class Signature:
                 pass
             case _:
                 count, keywords = self._usual_shape["positional"], []
+        # Leave out the defaults that the caller didn't pass, unless a wrapper reads them.
         passed = {
             name: value
             for name, value in named.items()
             if name in keywords
-            or name in self._expected
+            or name in self._read_by_wrappers
             or name in self._positional[:count]
             or not (name in self._defaults and are_equal(value, self._defaults[name]))
         }
-        parameters = list(self._all.parameters.values())
+        parameters = list(self._declared.parameters.values())
         rest = {
             parameter.kind: passed.pop(parameter.name, ())
             for parameter in parameters
@@ -305,6 +346,8 @@ class Signature:
         surplus = rest.get(Parameter.VAR_POSITIONAL, ())
         leading = [parameter for parameter in parameters if parameter.kind in POSITIONAL]
         by_position = {*self._may_be_positional[:count], *self._wrapping.positional}
+        # Find the last argument that must go by position, because all before it must too. With
+        # values for `*args`, that is all of them.
         while leading and not surplus:
             last = leading[-1]
             if last.name in passed and (last.name in by_position or last.kind not in _NAMED):
@@ -334,20 +377,22 @@ class Signature:
     def _hints(self) -> dict[str, Any]:
         """The types of the parameters, without those that only a wrapper can fill in."""
         hints = {}
-        for name, parameter in self._all.parameters.items():
+        for name, parameter in self._declared.parameters.items():
             if name not in self._wrapping.supplied or parameter.kind in VARIADIC:
                 hints[name] = self._hint_of(parameter)
                 continue
             with suppress(ValidationError):
                 if not is_job(hint := self._hint_of(parameter)):
-                    self._codec.adapter({name: hint})
+                    self._codec.adapter({name: hint})  # raises if the type can't be stored
                 hints[name] = hint
         return hints
 
     def _hint_of(self, parameter: Parameter) -> Any:
+        """Return the type of a parameter. Raises ValidationError if it can't be resolved."""
         is_empty = parameter.annotation is parameter.empty
         written = call_json.Unannotated if is_empty else parameter.annotation
         try:
+            # Resolve this annotation alone, so that an unresolvable one beside it does no harm.
             holder = SimpleNamespace(__annotations__={"it": written})
             return get_type_hints(holder, self._globals, self.names, include_extras=True)["it"]
         except NameError as problem:
@@ -362,18 +407,21 @@ class Signature:
         return {name: check_of(hint) for name, hint in self._hints.items()}
 
     @cached_property
-    def _jobs(self) -> list[str]:
+    def _job_parameters(self) -> list[str]:
         """The parameters that receive the running job."""
         return [name for name, hint in self._hints.items() if is_job(hint)]
 
     @cached_property
     def _stored(self) -> inspect.Signature:
         """The signature of `enqueue`."""
-        names = [name for name in self._hints if name not in self._jobs]
-        return self._all.replace(parameters=[self._all.parameters[name] for name in names])
+        names = [name for name in self._hints if name not in self._job_parameters]
+        return self._declared.replace(
+            parameters=[self._declared.parameters[name] for name in names]
+        )
 
     @cached_property
     def _positional(self) -> list[str]:
+        """The stored parameters that a caller can pass by position."""
         return [
             name
             for name, parameter in self._stored.parameters.items()
@@ -383,24 +431,27 @@ class Signature:
     @cached_property
     def _may_be_positional(self) -> list[str]:
         """The parameters before the first one that a wrapper looks for among the keywords."""
-        keywords = self._wrapping.by_keyword - self._wrapping.positional if self._by_name else ()
+        keywords = (
+            self._wrapping.by_keyword - self._wrapping.positional if self._takes_all_by_name else ()
+        )
         return list(takewhile(lambda name: name not in keywords, self._positional))
 
     @cached_property
-    def _expected(self) -> set[str]:
+    def _read_by_wrappers(self) -> set[str]:
         """The parameters whose defaults are passed, because a wrapper reads them."""
-        indexed = () if self._by_name else self._wrapping.positional
+        indexed = () if self._takes_all_by_name else self._wrapping.positional
         return self._wrapping.by_keyword.union(indexed) - self._wrapping.withheld
 
     @cached_property
     def _usual_shape(self) -> Shape:
         """The default shape: arguments go by keyword, unless a wrapper expects a position."""
         expected = self._wrapping.positional
-        places = [n for n, name in enumerate(self._positional, 1) if name in expected]
+        places = [place for place, name in enumerate(self._positional, 1) if name in expected]
         return {"positional": max(places, default=0), "keywords": []}
 
     @cached_property
     def _fields(self) -> dict[str, Any]:
+        """The type with which each stored parameter is validated."""
         return {
             name: call_json.field_type(
                 parameter, self._hints[name], name in self._wrapping.supplied
@@ -410,6 +461,7 @@ class Signature:
 
     @cached_property
     def _adapter(self) -> pydantic.TypeAdapter[Any]:
+        """The adapter for the stored form, in which text for `bytes` is Base64."""
         return self._codec.adapter(self._fields)
 
     @cached_property
@@ -418,17 +470,20 @@ class Signature:
 
     @cached_property
     def _call_adapter(self) -> pydantic.TypeAdapter[Any]:
+        """The adapter for a caller's values, in which text for `bytes` is UTF-8."""
         return self._codec.adapter(self._fields, pydantic.ConfigDict())
 
     @cached_property
     def _exact_adapter(self) -> pydantic.TypeAdapter[Any]:
+        """The adapter for the `exact` arguments of a shape."""
         return self._codec.adapter(
-            {name: NotRequired[self._fields[name]] for name in self._with_bytes}
+            {name: NotRequired[self._fields[name]] for name in self._bytes_parameters}
         )
 
     @cached_property
-    def _has_classes(self) -> bool:
+    def _may_have_details(self) -> bool:
         """Whether a parameter may hold a model or a time, which have details."""
+        # The text of the schema names the types at every depth.
         schema = repr(self._adapter.core_schema)
         return "'model'" in schema or "'datetime'" in schema
 
@@ -437,7 +492,7 @@ class Signature:
         return unset.UnsetFields(self._adapter) if may_be_partial(self._adapter) else None
 
     @cached_property
-    def _with_bytes(self) -> set[str]:
+    def _bytes_parameters(self) -> set[str]:
         """The parameters that have `bytes` anywhere in their type."""
         if "'bytes'" not in repr(self._adapter.core_schema):
             return set()
@@ -458,7 +513,7 @@ class Signature:
         return defaults
 
     @cached_property
-    def _altered(self) -> dict[str, Any]:
+    def _altered_defaults(self) -> dict[str, Any]:
         """The stored defaults, as a worker reads them, that differ from a direct call's."""
         altered = {}
         for name, default in self._defaults.items():
@@ -469,6 +524,7 @@ class Signature:
         return altered
 
     def _read_back(self, name: str, value: Any) -> call_json.Trip:
+        """Write one argument as JSON and read it again. Raises ValidationError."""
         adapter = self._codec.adapter({name: self._fields[name]})
         fields = unset.UnsetFields(adapter) if may_be_partial(adapter) else None
         return self._codec.round_trip(adapter, adapter, self._checks, {name: value}, unset=fields)
