@@ -1165,7 +1165,7 @@ CREATE VIEW awa.active_rules AS
     app,
     name,
     version
-   FROM awa.rules r
+   FROM awa.rules rule
   WHERE ((ended_at IS NULL) AND ((expires_at IS NULL) OR (expires_at > clock_timestamp())));
 CREATE TABLE awa.activity (
     at timestamp with time zone NOT NULL,
@@ -1428,19 +1428,19 @@ CREATE VIEW awa.rule_actions AS
     example,
     required,
     in_place
-   FROM ( VALUES ('cancel'::text,1,true,false,false,'{reason}'::text[],'{}'::text[],'{}, with an optional "reason"'::text,'{}'::text[],false), ('hold'::text,2,false,false,false,'{}'::text[],'{}'::text[],'{}'::text,'{}'::text[],false), ('move_queue'::text,3,true,false,false,'{queue,priority}'::text[],'{}'::text[],'{"queue": "slow"}, with an optional "priority"'::text,'{queue}'::text[],false), ('set_priority'::text,3,true,false,false,'{priority}'::text[],'{}'::text[],'{"priority": 4}'::text,'{priority}'::text[],false), ('breaker'::text,4,false,true,true,'{per,observe,failure_rate,min_attempts,max_open_seconds}'::text[],'{}'::text[],'{}, with an optional "per", "failure_rate", "min_attempts" and "max_open_seconds"'::text,'{}'::text[],false), ('fair'::text,5,false,true,true,'{per,observe}'::text[],'{}'::text[],'{"per": "tag:tenant"}'::text,'{per}'::text[],false), ('limit'::text,6,false,true,false,'{per,observe,max_running,rate_limit,rate_period_seconds}'::text[],'{max_running,rate_limit}'::text[],'{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}'::text,'{}'::text[],false)) a(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required, in_place);
+   FROM ( VALUES ('cancel'::text,1,true,false,false,'{reason}'::text[],'{}'::text[],'{}, with an optional "reason"'::text,'{}'::text[],false), ('hold'::text,2,false,false,false,'{}'::text[],'{}'::text[],'{}'::text,'{}'::text[],false), ('move_queue'::text,3,true,false,false,'{queue,priority}'::text[],'{}'::text[],'{"queue": "slow"}, with an optional "priority"'::text,'{queue}'::text[],false), ('set_priority'::text,3,true,false,false,'{priority}'::text[],'{}'::text[],'{"priority": 4}'::text,'{priority}'::text[],false), ('breaker'::text,4,false,true,true,'{per,observe,failure_rate,min_attempts,max_open_seconds}'::text[],'{}'::text[],'{}, with an optional "per", "failure_rate", "min_attempts" and "max_open_seconds"'::text,'{}'::text[],false), ('fair'::text,5,false,true,true,'{per,observe}'::text[],'{}'::text[],'{"per": "tag:tenant"}'::text,'{per}'::text[],false), ('limit'::text,6,false,true,false,'{per,observe,max_running,rate_limit,rate_period_seconds}'::text[],'{max_running,rate_limit}'::text[],'{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}'::text,'{}'::text[],false)) traits(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required, in_place);
 CREATE VIEW awa.enforced_rules AS
  SELECT id,
     action,
     spec,
     queues,
     guards_up_to
-   FROM awa.active_rules r
-  WHERE ((NOT (action IN ( SELECT a.action
-           FROM awa.rule_actions a
-          WHERE a.is_watched))) OR ((NOT awa.observes(spec)) AND (EXISTS ( SELECT
-           FROM awa.rule_values v
-          WHERE ((v.rule_id = r.id) AND (v.state <> 'closed'::text))
+   FROM awa.active_rules rule
+  WHERE ((NOT (action IN ( SELECT traits.action
+           FROM awa.rule_actions traits
+          WHERE traits.is_watched))) OR ((NOT awa.observes(spec)) AND (EXISTS ( SELECT
+           FROM awa.rule_values tracked
+          WHERE ((tracked.rule_id = rule.id) AND (tracked.state <> 'closed'::text))
          OFFSET 0))));
 CREATE TABLE awa.erased_tasks (
     operation_id uuid NOT NULL,
@@ -1518,7 +1518,7 @@ CREATE VIEW awa.held_by_value AS
     priority,
     run_at,
     job_id
-   FROM awa.deferred_jobs d
+   FROM awa.deferred_jobs deferred
   WHERE (held_key IS NOT NULL);
 CREATE TABLE awa.http_sessions (
     digest bytea NOT NULL,
@@ -2785,10 +2785,10 @@ CREATE VIEW awa.wanted_rules AS
     filter,
     first_declared_at,
     last_declared_at
-   FROM awa.rule_declarations d
+   FROM awa.rule_declarations declared
   WHERE (EXISTS ( SELECT
-           FROM awa.runtimes t
-          WHERE ((t.state = 'alive'::text) AND (t.app = d.app) AND (('	'::text || d.version) = ANY (t.schedules)))))
+           FROM awa.runtimes worker
+          WHERE ((worker.state = 'alive'::text) AND (worker.app = declared.app) AND (('	'::text || declared.version) = ANY (worker.schedules)))))
   ORDER BY app, name, first_declared_at DESC;
 CREATE TABLE awa.workflow_signal_gates (
     workflow_id bigint NOT NULL,

@@ -11,7 +11,7 @@ SIGNALS, ON_CANCEL, CONTINUE = (
     "workflows/on_cancel",
     "workflows/continue_workflows",
 )
-LOCK = "SELECT k.rest INTO unlocked FROM awa.lock_jobs_set(workflows, p_ended => true) k;"
+LOCK = "SELECT step.rest INTO unlocked FROM awa.lock_jobs_set(workflows, p_ended => true) step;"
 
 MUTATIONS = (
     Mutation(
@@ -26,12 +26,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a child whose failure was handled isn't retried",
-        (Rewrite(RETRY, "h.key = s.key || '!' OFFSET 0", "false OFFSET 0"),),
+        (Rewrite(RETRY, "handled.key = step.key || '!' OFFSET 0", "false OFFSET 0"),),
         family_races.test_retry_sees_that_the_failure_was_handled_meanwhile,
     ),
     Mutation(
         "the retry of a child checks the workflows above a failed one",
-        (Rewrite(RETRY, "THEN f.parent_step END", "THEN NULL::bigint END"),),
+        (Rewrite(RETRY, "THEN finished.parent_step END", "THEN NULL::bigint END"),),
         family_races.test_retry_sees_that_a_workflow_further_up_has_handled_it,
     ),
     *(
@@ -58,12 +58,12 @@ MUTATIONS = (
     ),
     Mutation(
         "children are only cancelled while their workflow is",
-        (Rewrite(CHORES, "WHERE (u.workflow_id IN (SELECT unnest(ended))) IS TRUE", ""),),
+        (Rewrite(CHORES, "WHERE (given.workflow_id IN (SELECT unnest(ended))) IS TRUE", ""),),
         family_races.test_children_stay_if_their_workflow_returns_first,
     ),
     Mutation(
         "the children of a locked workflow are examined again",
-        (Rewrite(CHORES, "(u.workflow_id IN (SELECT unnest(busy))) IS TRUE", "false"),),
+        (Rewrite(CHORES, "(given.workflow_id IN (SELECT unnest(busy))) IS TRUE", "false"),),
         family_races.test_children_are_cancelled_after_a_retry_that_is_rolled_back,
     ),
     *(
@@ -79,8 +79,8 @@ MUTATIONS = (
         (
             Rewrite(
                 FAILED,
-                "FILTER (WHERE e.state = 'cancelled')",
-                "FILTER (WHERE e.state = 'cancelled' AND e.metadata ? '_awa_awaits')",
+                "FILTER (WHERE ended.state = 'cancelled')",
+                "FILTER (WHERE ended.state = 'cancelled' AND ended.metadata ? '_awa_awaits')",
             ),
         ),
         family_races.test_cancelling_finds_children_that_are_being_recorded,
@@ -92,12 +92,12 @@ MUTATIONS = (
     ),
     Mutation(
         "a workflow is checked when its children have been examined",
-        (Rewrite(CHORES, "WHERE e.action <> 'cancel'", "WHERE false"),),
+        (Rewrite(CHORES, "WHERE ended.action <> 'cancel'", "WHERE false"),),
         family_races.test_workflow_wakes_if_the_leader_retries_none_of_its_children,
     ),
     Mutation(
         "a journal is deleted after its running children have ended",
-        (Rewrite("workflows/delete_journals", "o.action = 'cancel'", "false"),),
+        (Rewrite("workflows/delete_journals", "blocker.action = 'cancel'", "false"),),
         family_races.test_result_that_arrives_during_an_erasure_is_deleted,
     ),
     Mutation(
@@ -107,12 +107,12 @@ MUTATIONS = (
     ),
     Mutation(
         "the compensation of a locked workflow is tried again",
-        (Rewrite(ON_CANCEL, "AND c.workflow_id <> ALL (busy)", ""),),
+        (Rewrite(ON_CANCEL, "AND chore.workflow_id <> ALL (busy)", ""),),
         races.test_workflow_that_an_operation_holds_is_compensated_later,
     ),
     Mutation(
         "a compensated workflow isn't retried",
-        (Rewrite(ON_CANCEL, "AND s.type = 'handled' AND", "AND false AND"),),
+        (Rewrite(ON_CANCEL, "AND step.type = 'handled' AND", "AND false AND"),),
         races.test_retry_does_not_pass_a_compensation_that_has_begun,
     ),
     Mutation(
@@ -122,7 +122,13 @@ MUTATIONS = (
     ),
     Mutation(
         "a workflow that continues keeps the signals that it hasn't received",
-        (Rewrite(CONTINUE, "AND g.id IN (SELECT s.signal_id", "AND EXISTS (SELECT s.signal_id"),),
+        (
+            Rewrite(
+                CONTINUE,
+                "AND signal.id IN (SELECT step.signal_id",
+                "AND EXISTS (SELECT step.signal_id",
+            ),
+        ),
         races.test_signals_that_come_while_a_workflow_continues_are_received_once,
     ),
 )

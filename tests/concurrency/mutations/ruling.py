@@ -23,8 +23,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "rules/apply_rules",
-                "WHERE r.id = p_rule AND r.ended_at IS NULL",
-                "WHERE r.id = p_rule",
+                "WHERE stored.id = p_rule AND stored.ended_at IS NULL",
+                "WHERE stored.id = p_rule",
             ),
         ),
         races.test_rule_that_has_ended_changes_no_more_jobs,
@@ -39,8 +39,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "rules/rule_limits",
-                "WHERE r.id = p_rule FOR NO KEY UPDATE SKIP LOCKED;",
-                "WHERE r.id = p_rule;",
+                "WHERE rule.id = p_rule FOR NO KEY UPDATE SKIP LOCKED;",
+                "WHERE rule.id = p_rule;",
             ),
         ),
         races.test_concurrent_claims_of_two_queues_dont_exceed_a_limit,
@@ -50,8 +50,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "rules/sweep",
-                "FROM awa.lock_waiting_set(k.ids, k.lanes, k.seqs, k.slots) w,",
-                "FROM (SELECT k.lanes, k.seqs) w(lanes, seqs),",
+                "FROM awa.lock_waiting_set(to_lock.ids, to_lock.lanes, to_lock.seqs, to_lock.slots) locked,",
+                "FROM (SELECT to_lock.lanes, to_lock.seqs) locked(lanes, seqs),",
             ),
         ),
         races.test_sweep_leaves_a_job_that_was_claimed_after_it_had_matched,
@@ -67,8 +67,8 @@ MUTATIONS = (
         (
             Rewrite(
                 "rules/sweep",
-                "WHERE r.id = holder FOR NO KEY UPDATE SKIP LOCKED;",
-                "WHERE r.id = holder;",
+                "WHERE stored.id = holder FOR NO KEY UPDATE SKIP LOCKED;",
+                "WHERE stored.id = holder;",
             ),
         ),
         races.test_second_release_doesnt_pass_the_first,
@@ -117,22 +117,22 @@ MUTATIONS = (
     ),
     Mutation(
         "a turn is good for one attempt",
-        (Rewrite("rules/match_rules", "AND c.run_at = v.run_at", ""),),
+        (Rewrite("rules/match_rules", "AND ruled.run_at = matched.run_at", ""),),
         values.test_retry_of_a_probe_is_held,
     ),
     Mutation(
         "a turn ends with the state of its value",
-        (Rewrite("rules/match_rules", "AND c.at >= v.since", ""),),
+        (Rewrite("rules/match_rules", "AND ruled.at >= matched.since", ""),),
         values.test_wave_that_hasnt_started_is_held_when_the_breaker_opens_again,
     ),
     Mutation(
         "a breaker counts an attempt once",
-        (Rewrite("rules/breaker_evidence", "WHERE owned @> u.seq OFFSET 0", "OFFSET 0"),),
+        (Rewrite("rules/breaker_evidence", "WHERE owned @> given.seq OFFSET 0", "OFFSET 0"),),
         values.test_attempt_that_is_ended_twice_counts_once,
     ),
     Mutation(
         "counting running jobs deletes only the rows that it has read",
-        (Rewrite("rules/rule_limits", "AND known @> x.lane_seq", ""),),
+        (Rewrite("rules/rule_limits", "AND known @> ended.lane_seq", ""),),
         values.test_count_of_running_jobs_keeps_the_attempt_of_a_concurrent_claim,
     ),
     Mutation(

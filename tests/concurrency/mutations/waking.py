@@ -12,9 +12,10 @@ from tests.concurrency.stage import Rewrite
 RECORD, ADVANCE = "workflows/record_steps", "workflows/advance_workflows"
 LOCK = "PERFORM awa.lock_claims(p_lanes, p_claim_nos, p_seqs);"
 READ = "PERFORM awa.pause_point('wake.before_read');"
-CHECK = """due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d WHERE d.job_id = ANY (read_ids)
-    AND CASE WHEN d.state = 'scheduled'
-    THEN awa.can_continue(d.job_id, d.metadata -> '_awa_awaits', now_) END);"""
+CHECK = """due := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+    WHERE deferred.job_id = ANY (read_ids)
+    AND CASE WHEN deferred.state = 'scheduled'
+    THEN awa.can_continue(deferred.job_id, deferred.metadata -> '_awa_awaits', now_) END);"""
 COUNTS = races.test_only_completions_count_and_each_only_once
 
 MUTATIONS = (
@@ -33,7 +34,7 @@ MUTATIONS = (
     ),
     Mutation(
         "an attempt that has ended records nothing",
-        (Rewrite(RECORD, "e.attempt = ANY (lost)", "false"),),
+        (Rewrite(RECORD, "entry.attempt = ANY (lost)", "false"),),
         races.test_record_after_a_rescue_adds_nothing,
     ),
     Mutation(
@@ -56,7 +57,7 @@ MUTATIONS = (
     ),
     Mutation(
         "the inbox keeps the sum of the rows that were read",
-        (Rewrite(ADVANCE, "HAVING sum(g.delta) <> 0", "HAVING false"),),
+        (Rewrite(ADVANCE, "HAVING sum(gone.delta) <> 0", "HAVING false"),),
         COUNTS,
     ),
     Mutation(
@@ -77,7 +78,9 @@ MUTATIONS = (
         "a failed child adds an unread row",
         (
             Rewrite(
-                "workflows/failed_children", "WHERE e.state <> 'completed') k", "WHERE false) k"
+                "workflows/failed_children",
+                "WHERE ended.state <> 'completed') parents",
+                "WHERE false) parents",
             ),
         ),
         partial(races.race_with_the_wait, event="failed", event_first=False),
@@ -100,13 +103,13 @@ MUTATIONS = (
     ),
     Mutation(
         "reading an inbox skips the rows that another session reads",
-        (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) r", "FOR UPDATE) r"),),
+        (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) locked))", "FOR UPDATE) locked))"),),
         races.test_event_during_an_open_check_is_checked_by_another_session,
         database_error=LockNotAvailable,
     ),
     Mutation(
         "a wake-up doesn't wait for an operator",
-        (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) k", "FOR UPDATE) k"),),
+        (Rewrite(ADVANCE, "FOR UPDATE SKIP LOCKED) locked WHERE", "FOR UPDATE) locked WHERE"),),
         races.test_workflow_that_an_operator_has_locked_is_woken_later,
         database_error=LockNotAvailable,
     ),
@@ -121,7 +124,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a wake-up checks the state after locking",
-        (Rewrite(ADVANCE, "WHERE k.state = 'scheduled'", ""),),
+        (Rewrite(ADVANCE, "WHERE locked.state = 'scheduled'", ""),),
         races.test_second_wake_up_does_not_cut_a_backoff_short,
     ),
     Mutation(

@@ -28,7 +28,8 @@ SELECT * FROM (VALUES
         '{max_running,rate_limit}'::text[],
         '{"max_running": 2} or {"rate_limit": 100, "rate_period_seconds": 60}', '{}'::text[], false)
     -- end generated
-) a(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required, in_place);
+) traits(action, rank, changes_jobs, admits, is_watched, fields, needs, example, required,
+         in_place);
 
 -- Makes the change of an action to locked jobs.
 -- params: the rule with its action and spec; the jobs as awa.lock_waiting returns them
@@ -50,8 +51,8 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE VIEW awa.active_rules AS
-SELECT r.* FROM awa.rules r
- WHERE r.ended_at IS NULL AND (r.expires_at IS NULL OR r.expires_at > clock_timestamp());
+SELECT rule.* FROM awa.rules rule
+ WHERE rule.ended_at IS NULL AND (rule.expires_at IS NULL OR rule.expires_at > clock_timestamp());
 
 -- Returns whether a rule with this spec only reports what it would do.
 CREATE OR REPLACE FUNCTION awa.observes(p_spec jsonb) RETURNS boolean
@@ -60,11 +61,13 @@ LANGUAGE sql IMMUTABLE RETURN (p_spec -> 'observe' = 'true') IS TRUE;
 -- The rules that claims have to apply. A watched rule costs them nothing while it is in force for
 -- no value.
 CREATE OR REPLACE VIEW awa.enforced_rules AS
-SELECT r.id, r.action, r.spec, r.queues, r.guards_up_to
-  FROM awa.active_rules r
- WHERE r.action NOT IN (SELECT a.action FROM awa.rule_actions a WHERE a.is_watched)
-    OR NOT awa.observes(r.spec)
-       AND EXISTS (SELECT FROM awa.rule_values v WHERE v.rule_id = r.id AND v.state <> 'closed'
+SELECT rule.id, rule.action, rule.spec, rule.queues, rule.guards_up_to
+  FROM awa.active_rules rule
+ WHERE rule.action NOT IN (SELECT traits.action FROM awa.rule_actions traits
+                            WHERE traits.is_watched)
+    OR NOT awa.observes(rule.spec)
+       AND EXISTS (SELECT FROM awa.rule_values tracked
+                    WHERE tracked.rule_id = rule.id AND tracked.state <> 'closed'
                    OFFSET 0);
 
 -- Returns the key of a value. All jobs without a value share the key 0.
@@ -76,17 +79,20 @@ LANGUAGE sql IMMUTABLE RETURN coalesce(hashtextextended(p_value COLLATE "C", 0),
 -- The expression keeps the planner from using deferred_jobs_held, where it would read a flood of
 -- another value.
 CREATE OR REPLACE VIEW awa.held_by_value AS
-SELECT nullif(d.held_by, '00000000-0000-0000-0000-000000000000') AS rule_id,
-       d.held_key AS value_key, d.queue, d.priority, d.run_at, d.job_id
-  FROM awa.deferred_jobs d WHERE d.held_key IS NOT NULL;
+SELECT nullif(deferred.held_by, '00000000-0000-0000-0000-000000000000') AS rule_id,
+       deferred.held_key AS value_key, deferred.queue, deferred.priority, deferred.run_at,
+       deferred.job_id
+  FROM awa.deferred_jobs deferred WHERE deferred.held_key IS NOT NULL;
 
 -- Counts the jobs that a rule holds for a value, up to p_limit.
 CREATE OR REPLACE FUNCTION awa.count_held(p_rule uuid, p_key bigint, p_limit int) RETURNS int
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT count(*) FROM (
-                SELECT FROM awa.held_by_value h WHERE h.rule_id = p_rule AND h.value_key = p_key
-                 ORDER BY h.queue, h.priority, h.run_at, h.job_id LIMIT p_limit) k);
+                SELECT FROM awa.held_by_value held
+                 WHERE held.rule_id = p_rule AND held.value_key = p_key
+                 ORDER BY held.queue, held.priority, held.run_at, held.job_id
+                 LIMIT p_limit) counted);
 END $$;
 
 -- Returns the keys for which a rule holds jobs. It starts at random, so that each gets its turn.
@@ -99,11 +105,13 @@ DECLARE
     keys bigint[] := '{}';
 BEGIN
     WHILE cardinality(keys) < p_limit LOOP
-        key_ := coalesce((SELECT h.value_key FROM awa.held_by_value h
-                           WHERE h.rule_id = p_rule AND h.value_key > key_
-                           ORDER BY h.value_key LIMIT 1),
-                         (SELECT h.value_key FROM awa.held_by_value h WHERE h.rule_id = p_rule
-                           ORDER BY h.value_key LIMIT 1));
+        -- The next key, or after the highest one the lowest.
+        key_ := coalesce((SELECT held.value_key FROM awa.held_by_value held
+                           WHERE held.rule_id = p_rule AND held.value_key > key_
+                           ORDER BY held.value_key LIMIT 1),
+                         (SELECT held.value_key FROM awa.held_by_value held
+                           WHERE held.rule_id = p_rule
+                           ORDER BY held.value_key LIMIT 1));
         EXIT WHEN key_ IS NULL OR key_ = ANY (keys);
         keys := keys || key_;
     END LOOP;
@@ -115,12 +123,13 @@ CREATE OR REPLACE FUNCTION awa.is_holding(p_rule uuid, p_key bigint, p_queue tex
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF p_key IS NULL THEN
-        PERFORM FROM awa.deferred_jobs d WHERE d.held_by = p_rule AND d.queue = p_queue
-          ORDER BY d.priority, d.run_at, d.job_id LIMIT 1;
+        PERFORM FROM awa.deferred_jobs deferred
+          WHERE deferred.held_by = p_rule AND deferred.queue = p_queue
+          ORDER BY deferred.priority, deferred.run_at, deferred.job_id LIMIT 1;
     ELSE
-        PERFORM FROM awa.held_by_value h
-          WHERE h.rule_id = p_rule AND h.value_key = p_key AND h.queue = p_queue
-          ORDER BY h.priority, h.run_at, h.job_id LIMIT 1;
+        PERFORM FROM awa.held_by_value held
+          WHERE held.rule_id = p_rule AND held.value_key = p_key AND held.queue = p_queue
+          ORDER BY held.priority, held.run_at, held.job_id LIMIT 1;
     END IF;
     RETURN FOUND;
 END $$;
@@ -131,22 +140,24 @@ RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     IF p_key IS NULL THEN
-        RETURN ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
-                      WHERE d.held_by = p_rule AND d.queue = p_queue
-                      ORDER BY d.priority, d.run_at, d.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED);
+        RETURN ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                      WHERE deferred.held_by = p_rule AND deferred.queue = p_queue
+                      ORDER BY deferred.priority, deferred.run_at, deferred.job_id LIMIT p_limit
+                        FOR UPDATE SKIP LOCKED);
     END IF;
-    RETURN ARRAY(SELECT h.job_id FROM awa.held_by_value h
-                  WHERE h.rule_id = p_rule AND h.value_key = p_key AND h.queue = p_queue
-                  ORDER BY h.priority, h.run_at, h.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED);
+    RETURN ARRAY(SELECT held.job_id FROM awa.held_by_value held
+                  WHERE held.rule_id = p_rule AND held.value_key = p_key AND held.queue = p_queue
+                  ORDER BY held.priority, held.run_at, held.job_id LIMIT p_limit
+                    FOR UPDATE SKIP LOCKED);
 END $$;
 
 -- As awa.lock_held for a value, in all queues.
 CREATE OR REPLACE FUNCTION awa.lock_held_anywhere(p_rule uuid, p_key bigint, p_limit int)
 RETURNS bigint[]
 LANGUAGE sql VOLATILE AS $$
-    SELECT ARRAY(SELECT h.job_id FROM awa.held_by_value h
-                  WHERE h.rule_id = p_rule AND h.value_key = p_key
-                  ORDER BY h.queue, h.priority, h.run_at, h.job_id LIMIT p_limit
+    SELECT ARRAY(SELECT held.job_id FROM awa.held_by_value held
+                  WHERE held.rule_id = p_rule AND held.value_key = p_key
+                  ORDER BY held.queue, held.priority, held.run_at, held.job_id LIMIT p_limit
                     FOR UPDATE SKIP LOCKED);
 $$;
 
@@ -182,11 +193,13 @@ LANGUAGE sql IMMUTABLE RETURN CASE
 CREATE OR REPLACE FUNCTION awa.check_rule_spec(p_action text, p_spec jsonb) RETURNS void
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    known constant awa.rule_actions := (SELECT a FROM awa.rule_actions a WHERE a.action = p_action);
+    known constant awa.rule_actions := (
+        SELECT traits FROM awa.rule_actions traits WHERE traits.action = p_action);
 BEGIN
     IF known.action IS NULL THEN
         RAISE EXCEPTION 'expected one of %, got %',
-            (SELECT string_agg(a.action, ', ') FROM awa.rule_actions a), quote_nullable(p_action)
+            (SELECT string_agg(traits.action, ', ') FROM awa.rule_actions traits),
+                quote_nullable(p_action)
             USING ERRCODE = '22023', COLUMN = 'action';
     ELSIF (CASE WHEN jsonb_typeof(p_spec) = 'object' THEN
         (known.needs = '{}' OR p_spec ?| known.needs) AND p_spec ?& known.required

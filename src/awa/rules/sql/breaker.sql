@@ -27,33 +27,38 @@ DECLARE
     value awa.rule_values;
     has_opened boolean := false;
 BEGIN
+    -- 1. Open the breaker for the values that fail.
     FOR verdict IN SELECT * FROM awa.breaker_verdicts(p_rule, ARRAY(
-            SELECT u.key FROM unnest(new_tallies.keys, new_tallies.failed) u(key, jobs)
-             WHERE u.jobs > 0
-            UNION SELECT v.value_key FROM awa.rule_values v
-             WHERE v.rule_id = p_rule.id AND v.state = 'recovering'
-               AND (awa.last_failure(v.rule_id, v.value_key)).at
-                   > greatest(v.since, now_ - interval '10 minutes'))) LOOP
+            SELECT tally.key FROM unnest(new_tallies.keys, new_tallies.failed) tally(key, jobs)
+             WHERE tally.jobs > 0
+            UNION SELECT tracked.value_key FROM awa.rule_values tracked
+             WHERE tracked.rule_id = p_rule.id AND tracked.state = 'recovering'
+               AND (awa.last_failure(tracked.rule_id, tracked.value_key)).at
+                   > greatest(tracked.since, now_ - interval '10 minutes'))) LOOP
         IF verdict.is_struggling THEN struggling := struggling || verdict.value_key; END IF;
         CONTINUE WHEN verdict.opens IS NOT TRUE;
         -- The next recovery begins with a larger wave, in case some calls still succeed.
-        UPDATE awa.rule_values v
-           SET state = CASE WHEN v.opened_at + longest < now_ THEN 'overdue' ELSE 'open' END,
+        UPDATE awa.rule_values tracked
+           SET state = CASE WHEN tracked.opened_at + longest < now_ THEN 'overdue' ELSE 'open' END,
                since = clock_timestamp(), wave = 0, pending = 0,
                due_at = awa.next_probe_at(now_, now_),
-               first_wave = greatest(v.first_wave, 2 * v.wave)
-         WHERE v.rule_id = p_rule.id AND v.value_key = verdict.value_key AND v.state = 'recovering';
+               first_wave = greatest(tracked.first_wave, 2 * tracked.wave)
+         WHERE tracked.rule_id = p_rule.id AND tracked.value_key = verdict.value_key
+           AND tracked.state = 'recovering';
         CONTINUE WHEN FOUND;
         PERFORM awa.open_value(p_rule.id, verdict.value_key, (awa.last_failure(
                                    p_rule.id, verdict.value_key)).value, verdict.healthy_at);
         has_opened := true;
     END LOOP;
+    -- 2. Move open values on, if a probe has succeeded or their time is up.
     PERFORM awa.note_probes(new_tallies, now_);
-    UPDATE awa.rule_values v SET state = 'overdue', since = clock_timestamp(), due_at = now_
-     WHERE v.rule_id = p_rule.id AND v.state = 'open' AND v.opened_at + longest < now_;
-    FOR value IN SELECT * FROM awa.rule_values v
-                  WHERE v.rule_id = p_rule.id AND awa.is_tripped(v.state)
-                    AND v.due_at NOT BETWEEN now_ + interval '1 microsecond'
+    UPDATE awa.rule_values tracked SET state = 'overdue', since = clock_timestamp(), due_at = now_
+     WHERE tracked.rule_id = p_rule.id AND tracked.state = 'open'
+       AND tracked.opened_at + longest < now_;
+    -- 3. Send the probes and waves that are due. The order is random, because time may run out.
+    FOR value IN SELECT * FROM awa.rule_values tracked
+                  WHERE tracked.rule_id = p_rule.id AND awa.is_tripped(tracked.state)
+                    AND tracked.due_at NOT BETWEEN now_ + interval '1 microsecond'
                                          AND now_ + interval '2 minutes'  -- the clock was set back
                   ORDER BY random() LOOP
         IF value.state = 'recovering' THEN
@@ -71,39 +76,44 @@ CREATE OR REPLACE FUNCTION awa.note_probes(p_news awa.rule_tallies, p_now timest
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     -- The pause follows the last failure, so a probe without a result is replaced at once.
-    UPDATE awa.rule_values v
-       SET pending = greatest(v.pending - u.succeeded - u.failed - u.undecided, 0),
-           due_at = CASE WHEN v.state = 'open' THEN greatest(p_now, awa.next_probe_at(
-                             v.since, (awa.last_failure(v.rule_id, v.value_key)).at))
-                         ELSE v.due_at END
+    UPDATE awa.rule_values tracked
+       SET pending
+               = greatest(tracked.pending - tally.succeeded - tally.failed - tally.undecided, 0),
+           due_at = CASE WHEN tracked.state = 'open' THEN greatest(p_now, awa.next_probe_at(
+                             tracked.since,
+                             (awa.last_failure(tracked.rule_id, tracked.value_key)).at))
+                         ELSE tracked.due_at END
       FROM unnest(p_news.keys, p_news.succeeded, p_news.failed, p_news.undecided)
-           u(key, succeeded, failed, undecided)
-     WHERE v.rule_id = p_news.rule_id AND v.value_key = u.key AND v.pending > 0;
+           tally(key, succeeded, failed, undecided)
+     WHERE tracked.rule_id = p_news.rule_id AND tracked.value_key = tally.key
+       AND tracked.pending > 0;
     -- An attempt that succeeds before the first probe is from before the outage.
-    UPDATE awa.rule_values v
+    UPDATE awa.rule_values tracked
        SET state = 'recovering', since = clock_timestamp(), due_at = p_now, wave = 0, pending = 0
-      FROM unnest(p_news.keys, p_news.succeeded) u(key, jobs)
-     WHERE v.rule_id = p_news.rule_id AND v.value_key = u.key AND u.jobs > 0
-       AND v.state IN ('open', 'overdue') AND v.wave > 0;
+      FROM unnest(p_news.keys, p_news.succeeded) tally(key, jobs)
+     WHERE tracked.rule_id = p_news.rule_id AND tracked.value_key = tally.key AND tally.jobs > 0
+       AND tracked.state IN ('open', 'overdue') AND tracked.wave > 0;
 END $$;
 
 -- Opens a breaker for a value that is closed.
 CREATE OR REPLACE FUNCTION awa.open_value(p_rule uuid, p_key bigint, p_value text,
                                           p_healthy_at timestamptz) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    DELETE FROM awa.rule_values v
-     WHERE v.rule_id = p_rule AND v.value_key = p_key AND v.state = 'closed';
+    DELETE FROM awa.rule_values tracked
+     WHERE tracked.rule_id = p_rule AND tracked.value_key = p_key AND tracked.state = 'closed';
     INSERT INTO awa.rule_values (rule_id, value_key, value, state, healthy_at, due_at)
     VALUES (p_rule, p_key, left(p_value, 200), 'open', p_healthy_at,
             awa.next_probe_at(clock_timestamp(), clock_timestamp()))
     ON CONFLICT DO NOTHING;
 $$;
 
+-- Returns the latest failure of a value, or null.
 -- index: rule_failures (rule_id, value_key, at)
 CREATE OR REPLACE FUNCTION awa.last_failure(p_rule uuid, p_key bigint) RETURNS awa.rule_failures
 LANGUAGE sql STABLE AS $$
-    SELECT * FROM awa.rule_failures f WHERE f.rule_id = p_rule AND f.value_key = p_key
-     ORDER BY f.at DESC LIMIT 1;
+    SELECT * FROM awa.rule_failures failure
+     WHERE failure.rule_id = p_rule AND failure.value_key = p_key
+     ORDER BY failure.at DESC LIMIT 1;
 $$;
 
 -- The longest time between two probes: a minute, with the watcher's interval.
@@ -122,9 +132,9 @@ LANGUAGE sql STABLE RETURN p_failed_at
 CREATE OR REPLACE FUNCTION awa.may_still_hang(p_failure awa.rule_failures) RETURNS boolean
 LANGUAGE sql VOLATILE AS $$
     SELECT p_failure.has_overrun AND p_failure.at BETWEEN clock_timestamp() - CASE
-               WHEN EXISTS (SELECT FROM awa.deferred_jobs d, awa.runtimes t
-                             WHERE d.job_id = p_failure.job_id AND t.state = 'alive'
-                               AND d.kind = ANY (t.lost_kinds))
+               WHEN EXISTS (SELECT FROM awa.deferred_jobs deferred, awa.runtimes worker
+                             WHERE deferred.job_id = p_failure.job_id AND worker.state = 'alive'
+                               AND deferred.kind = ANY (worker.lost_kinds))
                THEN awa.longest_pause() ELSE interval '7 seconds' END AND clock_timestamp();
 $$;
 
@@ -153,30 +163,33 @@ BEGIN
             probes := 1;
         ELSIF p_value.state = 'open' AND p_value.pending > 0 AND probes = 0
               AND now_ >= p_value.turn_at + patience THEN
-            probes := (SELECT 2 * count(*) FROM awa.running_under_breaker(p_value.rule_id) r
-                        WHERE r.value_key = p_value.value_key AND p_value.turn_at <= (
-                              SELECT c.at FROM awa.rule_jobs c
-                               WHERE c.rule_id = p_value.rule_id AND c.job_id = r.job_id));
+            probes := (SELECT 2 * count(*) FROM awa.running_under_breaker(p_value.rule_id) running
+                        WHERE running.value_key = p_value.value_key AND p_value.turn_at <= (
+                              SELECT ruled.at FROM awa.rule_jobs ruled
+                               WHERE ruled.rule_id = p_value.rule_id
+                                 AND ruled.job_id = running.job_id));
             -- The last probes haven't started yet.
             IF probes = 0 AND now_ < p_value.turn_at + awa.longest_pause() THEN RETURN; END IF;
         END IF;
         ids := awa.lock_next_wave(p_value, least(greatest(probes, 1), probes_max));
         IF ids = '{}' THEN  -- the next job that arrives is the probe
-            UPDATE awa.rule_values v SET state = 'closed', since = now_
-             WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key
+            UPDATE awa.rule_values tracked SET state = 'closed', since = now_
+             WHERE tracked.rule_id = p_value.rule_id AND tracked.value_key = p_value.value_key
                AND now_ - interval '10 minutes' > greatest(
-                   v.since, failure.at, CASE WHEN failure.is_requested THEN failure.run_at END);
+                   tracked.since, failure.at,
+                   CASE WHEN failure.is_requested THEN failure.run_at END);
             RETURN;
         END IF;
     END IF;
     -- The end of a probe makes the next one due sooner.
-    UPDATE awa.rule_values v
-       SET due_at = now_ + CASE v.state WHEN 'open' THEN least(patience, awa.longest_pause())
-                                            ELSE '0.9 seconds' END,
+    UPDATE awa.rule_values tracked
+       SET due_at = now_ + CASE tracked.state WHEN 'open' THEN least(patience, awa.longest_pause())
+                                                  ELSE '0.9 seconds' END,
            wave = greatest(cardinality(ids), 1), pending = cardinality(ids), turn_at = now_,
-           had_untried = EXISTS (SELECT FROM awa.deferred_jobs d
-                                  WHERE d.job_id = ANY (ids) AND coalesce(d.errors, '[]') = '[]')
-     WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key;
+           had_untried = EXISTS (
+               SELECT FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = ANY (ids) AND coalesce(deferred.errors, '[]') = '[]')
+     WHERE tracked.rule_id = p_value.rule_id AND tracked.value_key = p_value.value_key;
     IF ids <> '{}' THEN PERFORM awa.admit_jobs(p_value.rule_id, ids, true); END IF;
 END $$;
 
@@ -185,12 +198,13 @@ END $$;
 -- index: rule_tallies (rule_id, is_merged, at)
 CREATE OR REPLACE FUNCTION awa.is_last_attempt_at_risk(p_value awa.rule_values) RETURNS boolean
 LANGUAGE sql VOLATILE AS $$
-    SELECT (f.is_urgent AND f.at > p_value.since
+    SELECT (failure.is_urgent AND failure.at > p_value.since
             AND clock_timestamp() < p_value.since + awa.longest_pause() AND NOT EXISTS (
-            SELECT FROM awa.rule_tallies t, unnest(t.keys, t.succeeded) u(key, jobs)
-             WHERE t.rule_id = f.rule_id AND t.is_merged AND t.at > f.at
-               AND u.key = f.value_key AND u.jobs > 0)) IS TRUE
-      FROM awa.last_failure(p_value.rule_id, p_value.value_key) f;
+            SELECT FROM awa.rule_tallies tally,
+                   unnest(tally.keys, tally.succeeded) successes(key, jobs)
+             WHERE tally.rule_id = failure.rule_id AND tally.is_merged AND tally.at > failure.at
+               AND successes.key = failure.value_key AND successes.jobs > 0)) IS TRUE
+      FROM awa.last_failure(p_value.rule_id, p_value.value_key) failure;
 $$;
 
 -- Lets the next wave of a recovering value through, and closes the breaker with the last one.
@@ -229,12 +243,12 @@ BEGIN
            AND ((awa.last_failure(p_value.rule_id, p_value.value_key)).at
                 > p_value.turn_at) IS NOT TRUE);
     IF ids <> '{}' THEN PERFORM awa.admit_jobs(p_value.rule_id, ids, true); END IF;
-    UPDATE awa.rule_values v
-       SET state = CASE WHEN is_last THEN 'closed' ELSE v.state END,
-           since = CASE WHEN is_last THEN now_ ELSE v.since END,
+    UPDATE awa.rule_values tracked
+       SET state = CASE WHEN is_last THEN 'closed' ELSE tracked.state END,
+           since = CASE WHEN is_last THEN now_ ELSE tracked.since END,
            due_at = now_ + interval '0.9 seconds', turn_at = now_, wave = size,
            pending = cardinality(ids)
-     WHERE v.rule_id = p_value.rule_id AND v.value_key = p_value.value_key;
+     WHERE tracked.rule_id = p_value.rule_id AND tracked.value_key = p_value.value_key;
 END $$;
 
 -- Locks and returns the next probes or the next wave of a value. Jobs with the fewest failures come
@@ -247,21 +261,23 @@ DECLARE
     ids bigint[];
 BEGIN
     ids := ARRAY(
-        SELECT h.job_id FROM awa.deferred_jobs h
-         WHERE h.job_id = ANY (ARRAY(
-                   (SELECT x.job_id FROM awa.held_by_value x
-                     WHERE x.rule_id = p_value.rule_id AND x.value_key = p_value.value_key
-                     ORDER BY x.queue, x.priority, x.run_at, x.job_id LIMIT p_limit + 100)
+        SELECT job.job_id FROM awa.deferred_jobs job
+         WHERE job.job_id = ANY (ARRAY(
+                   (SELECT held.job_id FROM awa.held_by_value held
+                     WHERE held.rule_id = p_value.rule_id AND held.value_key = p_value.value_key
+                     ORDER BY held.queue, held.priority, held.run_at, held.job_id
+                     LIMIT p_limit + 100)
                    UNION
-                   (SELECT x.job_id FROM awa.held_by_value x
-                     WHERE x.rule_id = p_value.rule_id AND x.value_key = p_value.value_key
-                     ORDER BY x.queue DESC, x.priority DESC, x.run_at DESC, x.job_id DESC
+                   (SELECT held.job_id FROM awa.held_by_value held
+                     WHERE held.rule_id = p_value.rule_id AND held.value_key = p_value.value_key
+                     ORDER BY held.queue DESC, held.priority DESC, held.run_at DESC,
+                              held.job_id DESC
                      LIMIT p_limit + 100)))
-           AND (h.held_by = p_value.rule_id) IS TRUE
-         ORDER BY coalesce(jsonb_array_length(h.errors), 0),
-                  h.max_attempts = 1 AND p_value.state = 'open',
-                  h.errors -> -1 ->> 'at', CASE WHEN p_value.state = 'open' THEN random() END,
-                  h.priority, h.run_at, h.job_id
+           AND (job.held_by = p_value.rule_id) IS TRUE
+         ORDER BY coalesce(jsonb_array_length(job.errors), 0),
+                  job.max_attempts = 1 AND p_value.state = 'open',
+                  job.errors -> -1 ->> 'at', CASE WHEN p_value.state = 'open' THEN random() END,
+                  job.priority, job.run_at, job.job_id
          LIMIT p_limit FOR UPDATE SKIP LOCKED);
     RETURN ids || awa.end_outage_backoffs(p_value, p_limit - cardinality(ids));
 END $$;
@@ -271,10 +287,10 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.failures_of_outage(p_value awa.rule_values)
 RETURNS SETOF awa.rule_failures
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT f.* FROM awa.rule_failures f
-     WHERE f.rule_id = (p_value).rule_id AND f.value_key = (p_value).value_key
-       AND f.at > (p_value).healthy_at
-     ORDER BY f.at;
+    SELECT failure.* FROM awa.rule_failures failure
+     WHERE failure.rule_id = (p_value).rule_id AND failure.value_key = (p_value).value_key
+       AND failure.at > (p_value).healthy_at
+     ORDER BY failure.at;
 END;
 
 -- Locks jobs that sleep in a backoff because of an outage, makes them due, and returns them.
@@ -289,21 +305,22 @@ RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     ids constant bigint[] := ARRAY(
-        SELECT d.job_id
-          FROM (SELECT x.job_id, x.run_at FROM awa.failures_of_outage(p_value) x
-                 WHERE x.run_at > now() AND NOT x.is_requested
-                   AND (p_value.state <> 'recovering' OR x.at < p_value.since)
-                   AND x.job_id NOT IN (SELECT o.job_id FROM awa.rule_failures o
-                                         WHERE o.rule_id = p_value.rule_id
-                                           AND o.value_key = p_value.value_key
-                                           AND o.at <= p_value.healthy_at)
-                OFFSET 0) f
-         CROSS JOIN LATERAL (SELECT j.job_id FROM awa.deferred_jobs j
-                              WHERE j.job_id = f.job_id AND (j.run_at = f.run_at) IS TRUE
-                                AND (j.state IN ('scheduled', 'retryable')) IS TRUE
-                                FOR UPDATE SKIP LOCKED) d
+        SELECT locked.job_id
+          FROM (SELECT failure.job_id, failure.run_at FROM awa.failures_of_outage(p_value) failure
+                 WHERE failure.run_at > now() AND NOT failure.is_requested
+                   AND (p_value.state <> 'recovering' OR failure.at < p_value.since)
+                   AND failure.job_id NOT IN (SELECT earlier.job_id FROM awa.rule_failures earlier
+                                               WHERE earlier.rule_id = p_value.rule_id
+                                                 AND earlier.value_key = p_value.value_key
+                                                 AND earlier.at <= p_value.healthy_at)
+                OFFSET 0) failure
+         CROSS JOIN LATERAL (
+               SELECT job.job_id FROM awa.deferred_jobs job
+                WHERE job.job_id = failure.job_id AND (job.run_at = failure.run_at) IS TRUE
+                  AND (job.state IN ('scheduled', 'retryable')) IS TRUE
+                  FOR UPDATE SKIP LOCKED) locked
          LIMIT p_limit);
 BEGIN
-    UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() WHERE d.job_id = ANY (ids);
+    UPDATE awa.deferred_jobs locked SET run_at = clock_timestamp() WHERE locked.job_id = ANY (ids);
     RETURN ARRAY(SELECT DISTINCT unnest(ids));  -- a deploy may have copied a failure twice
 END $$;

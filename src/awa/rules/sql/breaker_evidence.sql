@@ -8,15 +8,16 @@ RETURNS TABLE (rule_id uuid, lane_seq bigint, job_id bigint, value text, value_k
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     RETURN QUERY
-    SELECT v.rule_id, v.lane_seq, v.job_id, v.value, v.value_key
-      FROM (SELECT u.lane, range_agg(int8range(u.seq, u.seq + 1)) AS seqs
-              FROM unnest(p_lanes, p_seqs) u(lane, seq) GROUP BY 1) k
+    SELECT matched.rule_id, matched.lane_seq, matched.job_id, matched.value, matched.value_key
+      FROM (SELECT given.lane, range_agg(int8range(given.seq, given.seq + 1)) AS seqs
+              FROM unnest(p_lanes, p_seqs) given(lane, seq) GROUP BY 1) by_lane
      CROSS JOIN LATERAL (
-           SELECT array_agg(r.id) AS ids FROM awa.active_rules r, awa.lanes l
-            WHERE r.action = 'breaker' AND l.lane_id = k.lane
-              AND (r.queues IS NULL OR l.queue = ANY (r.queues)) HAVING count(*) > 0) b
-     CROSS JOIN LATERAL awa.rule_verdicts(k.lane, k.seqs, NULL, b.ids) v
-     WHERE v.verdict;
+           SELECT array_agg(rule.id) AS ids FROM awa.active_rules rule, awa.lanes queue_lane
+            WHERE rule.action = 'breaker' AND queue_lane.lane_id = by_lane.lane
+              AND (rule.queues IS NULL OR queue_lane.queue = ANY (rule.queues))
+           HAVING count(*) > 0) breakers
+     CROSS JOIN LATERAL awa.rule_verdicts(by_lane.lane, by_lane.seqs, NULL, breakers.ids) matched
+     WHERE matched.verdict;
 END $$;
 
 -- Counts completed attempts as successes.
@@ -28,14 +29,16 @@ DECLARE
     healthy_max constant int := 100;
 BEGIN
     IF cardinality(p_seqs) > healthy_max AND NOT EXISTS (
-           SELECT FROM awa.rule_failures f WHERE f.at > now() - interval '10 minutes') THEN
+           SELECT FROM awa.rule_failures failure
+            WHERE failure.at > now() - interval '10 minutes') THEN
         p_lanes := p_lanes[:healthy_max]; p_seqs := p_seqs[:healthy_max];
     END IF;
     INSERT INTO awa.rule_tallies (rule_id, size, keys, succeeded, failed)
-    SELECT k.rule_id, count(*), array_agg(k.value_key), array_agg(k.jobs), array_agg(0)
-      FROM (SELECT b.rule_id, b.value_key, count(*) AS jobs
-              FROM awa.breakers_of(p_lanes, p_seqs) b GROUP BY 1, 2) k
-     GROUP BY k.rule_id;
+    SELECT by_value.rule_id, count(*), array_agg(by_value.value_key), array_agg(by_value.jobs),
+           array_agg(0)
+      FROM (SELECT matched.rule_id, matched.value_key, count(*) AS jobs
+              FROM awa.breakers_of(p_lanes, p_seqs) matched GROUP BY 1, 2) by_value
+     GROUP BY by_value.rule_id;
 END $$;
 
 -- Returns whether an attempt has only asked to be repeated later: with RetryAfter, or with Celery's
@@ -79,57 +82,75 @@ LANGUAGE plpgsql VOLATILE AS $$
 #variable_conflict use_variable
 DECLARE
     owned constant int8multirange := (
-        SELECT range_agg(o.own) FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o);
+        SELECT range_agg(claim.own)
+          FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) claim);
     judged record;
     spared bigint[];
 BEGIN
-    SELECT array_agg(k.lane) AS lanes, array_agg(k.seq) AS seqs,
-           range_agg(int8range(k.seq, k.seq + 1)) FILTER (WHERE k.has_failed) AS failed,
-           range_agg(int8range(k.seq, k.seq + 1)) FILTER (WHERE NOT k.has_failed) AS succeeded,
-           array_agg(k.seq) FILTER (WHERE k.has_failed AND k.outcome <> 'failed') AS retried,
-           array_agg(k.seq) FILTER (WHERE awa.is_pacing(k.outcome, k.error) OR k.error ? 'wait')
+    -- 1. Classify the attempts that the caller still owns.
+    SELECT array_agg(ending.lane) AS lanes, array_agg(ending.seq) AS seqs,
+           range_agg(int8range(ending.seq, ending.seq + 1)) FILTER (WHERE ending.has_failed)
+               AS failed,
+           range_agg(int8range(ending.seq, ending.seq + 1)) FILTER (WHERE NOT ending.has_failed)
+               AS succeeded,
+           array_agg(ending.seq) FILTER (WHERE ending.has_failed AND ending.outcome <> 'failed')
+               AS retried,
+           array_agg(ending.seq)
+               FILTER (WHERE awa.is_pacing(ending.outcome, ending.error) OR ending.error ? 'wait')
                AS requested
       INTO judged
-      FROM (SELECT u.*, awa.is_failure(u.outcome, u.error, p_runtime IS NULL,
-                       u.error IS NOT NULL AND u.outcome <> 'retried' AND (
-                           SELECT e.metadata ? 'celery' FROM awa.ready_entries e
-                            WHERE e.lane_id = u.lane AND e.lane_seq >= u.seq
-                              AND e.lane_seq < u.seq + 1 ORDER BY e.lane_seq LIMIT 1)) AS has_failed
-              FROM unnest(p_lanes, p_seqs, outcomes, p_errors) u(lane, seq, outcome, error)
-             WHERE owned @> u.seq OFFSET 0) k
-     WHERE k.outcome <> 'returned';
+      FROM (SELECT given.*, awa.is_failure(given.outcome, given.error, p_runtime IS NULL,
+                       given.error IS NOT NULL AND given.outcome <> 'retried' AND (
+                           SELECT entry.metadata ? 'celery' FROM awa.ready_entries entry
+                            WHERE entry.lane_id = given.lane AND entry.lane_seq >= given.seq
+                              AND entry.lane_seq < given.seq + 1 ORDER BY entry.lane_seq LIMIT 1))
+                       AS has_failed
+              FROM unnest(p_lanes, p_seqs, outcomes, p_errors) given(lane, seq, outcome, error)
+             WHERE owned @> given.seq OFFSET 0) ending
+     WHERE ending.outcome <> 'returned';
     IF judged.seqs IS NULL THEN RETURN; END IF;
+    -- 2. Count them for each breaker that matches them.
     WITH attempts AS MATERIALIZED (
-        SELECT b.*, (judged.failed @> b.lane_seq) IS TRUE AS has_failed,
-               (judged.succeeded @> b.lane_seq) IS TRUE AS has_succeeded,
-               v.state IN ('open', 'recovering') AND NOT awa.observes(r.spec) AS is_protected,
-               (CASE WHEN v.state IN ('open', 'overdue') THEN true
-                     WHEN v.state = 'recovering' AND v.had_untried
-                     THEN (SELECT e.errors <> '[]' FROM awa.ready_entries e
-                            WHERE e.job_id = b.job_id AND (e.lane_seq = b.lane_seq) IS TRUE)
+        SELECT matched.*, (judged.failed @> matched.lane_seq) IS TRUE AS has_failed,
+               (judged.succeeded @> matched.lane_seq) IS TRUE AS has_succeeded,
+               tracked.state IN ('open', 'recovering')
+               AND NOT awa.observes(rule.spec) AS is_protected,
+               (CASE WHEN tracked.state IN ('open', 'overdue') THEN true
+                     WHEN tracked.state = 'recovering' AND tracked.had_untried
+                     THEN (SELECT entry.errors <> '[]' FROM awa.ready_entries entry
+                            WHERE entry.job_id = matched.job_id
+                              AND (entry.lane_seq = matched.lane_seq) IS TRUE)
                 END) IS TRUE AS is_set_aside
-          FROM awa.breakers_of(judged.lanes, judged.seqs) b
-          JOIN awa.rules r ON r.id = b.rule_id
-          LEFT JOIN awa.rule_values v ON v.rule_id = b.rule_id AND v.value_key = b.value_key
+          FROM awa.breakers_of(judged.lanes, judged.seqs) matched
+          JOIN awa.rules rule ON rule.id = matched.rule_id
+          LEFT JOIN awa.rule_values tracked
+            ON tracked.rule_id = matched.rule_id AND tracked.value_key = matched.value_key
     ), counted AS (
         INSERT INTO awa.rule_tallies (rule_id, size, keys, succeeded, failed, undecided)
-        SELECT a.rule_id, count(*), array_agg(a.value_key), array_agg(a.has_succeeded::int),
-               array_agg((a.has_failed AND NOT a.is_set_aside)::int),
-               array_agg((NOT a.has_succeeded AND (a.is_set_aside OR NOT a.has_failed))::int)
-          FROM attempts a GROUP BY a.rule_id
+        SELECT ended.rule_id, count(*), array_agg(ended.value_key),
+               array_agg(ended.has_succeeded::int),
+               array_agg((ended.has_failed AND NOT ended.is_set_aside)::int),
+               array_agg((NOT ended.has_succeeded
+                          AND (ended.is_set_aside OR NOT ended.has_failed))::int)
+          FROM attempts ended GROUP BY ended.rule_id
     )
-    SELECT array_agg((a.rule_id, a.value_key, NULL, a.job_id, NULL, left(a.value, 200),
-                      (a.lane_seq = ANY (judged.requested)) IS TRUE, NULL, NULL, a.lane_seq,
-                      NULL)::awa.rule_failures) FILTER (WHERE a.has_failed),
-           array_agg(a.lane_seq) FILTER (WHERE a.is_protected AND a.lane_seq = ANY (judged.retried))
-      INTO failures, spared FROM attempts a;
+    SELECT array_agg((ended.rule_id, ended.value_key, NULL, ended.job_id, NULL,
+                      left(ended.value, 200), (ended.lane_seq = ANY (judged.requested)) IS TRUE,
+                      NULL, NULL, ended.lane_seq, NULL)::awa.rule_failures)
+               FILTER (WHERE ended.has_failed),
+           array_agg(ended.lane_seq)
+               FILTER (WHERE ended.is_protected AND ended.lane_seq = ANY (judged.retried))
+      INTO failures, spared FROM attempts ended;
+    -- 3. Turn the retries that a breaker protects into snoozes.
     IF spared IS NULL THEN RETURN; END IF;
-    SELECT array_agg(CASE WHEN k.is_spared THEN 'snoozed' ELSE k.outcome END ORDER BY k.no),
-           array_agg(CASE WHEN k.is_spared THEN k.changes - 'celery' ELSE k.changes END
-                     ORDER BY k.no) INTO outcomes, metadata
-      FROM (SELECT u.*, u.seq = ANY (spared) AS is_spared
+    SELECT array_agg(CASE WHEN ending.is_spared THEN 'snoozed'
+                          ELSE ending.outcome END ORDER BY ending.no),
+           array_agg(CASE WHEN ending.is_spared THEN ending.changes - 'celery'
+                          ELSE ending.changes END
+                     ORDER BY ending.no) INTO outcomes, metadata
+      FROM (SELECT given.*, given.seq = ANY (spared) AS is_spared
               FROM unnest(p_seqs, outcomes, metadata) WITH ORDINALITY
-                   u(seq, outcome, changes, no)) k;
+                   given(seq, outcome, changes, no)) ending;
 END $$;
 
 -- Stores the failures of ended attempts, with the time of each job's retry. If a failure didn't use
@@ -138,21 +159,28 @@ END $$;
 -- RetryAfter may store no error, so the last one can be from an earlier attempt.
 CREATE OR REPLACE FUNCTION awa.note_failures(p_failures awa.rule_failures[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    UPDATE awa.deferred_jobs d SET errors = jsonb_set(d.errors, '{-1,spared}', 'true')
-     WHERE (d.state = 'scheduled') IS TRUE AND awa.iso_time(d.errors -> -1 ->> 'at') >= now()
-       AND d.job_id = ANY (ARRAY(
-           SELECT f.job_id FROM unnest(p_failures) f JOIN awa.rule_values v USING (rule_id, value_key)
-            WHERE v.state IN ('open', 'recovering')));
+    UPDATE awa.deferred_jobs deferred SET errors = jsonb_set(deferred.errors, '{-1,spared}', 'true')
+     WHERE (deferred.state = 'scheduled') IS TRUE
+       AND awa.iso_time(deferred.errors -> -1 ->> 'at') >= now()
+       AND deferred.job_id = ANY (ARRAY(
+           SELECT failure.job_id FROM unnest(p_failures) failure
+             JOIN awa.rule_values tracked USING (rule_id, value_key)
+            WHERE tracked.state IN ('open', 'recovering')));
     INSERT INTO awa.rule_failures
            (rule_id, value_key, job_id, value, lane_seq, run_at, is_requested, is_urgent,
             has_overrun, took_s)
-    SELECT f.rule_id, f.value_key, f.job_id, f.value, f.lane_seq, d.run_at, f.is_requested,
-           (d.run_at IS NULL OR d.attempt + 1 >= d.max_attempts
-            OR to_jsonb(d.attempt) >= d.metadata #> '{celery,_call,max_retries}') IS TRUE,
-           (NOT f.is_requested AND d.errors -> -1 ->> 'kind' = 'DeadlineExceeded') IS TRUE,
-           jsonb_path_query_first(d.errors, '$[last].duration_s ? (@.type() == "number")')::float8
-      FROM unnest(p_failures) f
-      LEFT JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = f.job_id OFFSET 0) d
+    SELECT failure.rule_id, failure.value_key, failure.job_id, failure.value, failure.lane_seq,
+           deferred.run_at, failure.is_requested,
+           (deferred.run_at IS NULL OR deferred.attempt + 1 >= deferred.max_attempts
+            OR to_jsonb(deferred.attempt) >= deferred.metadata #> '{celery,_call,max_retries}')
+               IS TRUE,
+           (NOT failure.is_requested
+            AND deferred.errors -> -1 ->> 'kind' = 'DeadlineExceeded') IS TRUE,
+           jsonb_path_query_first(deferred.errors,
+                                  '$[last].duration_s ? (@.type() == "number")')::float8
+      FROM unnest(p_failures) failure
+      LEFT JOIN LATERAL (SELECT deferred.* FROM awa.deferred_jobs deferred
+                          WHERE deferred.job_id = failure.job_id OFFSET 0) deferred
         ON true;
 $$;
 
@@ -163,11 +191,13 @@ $$;
 CREATE OR REPLACE FUNCTION awa.note_earlier_failures(p_rules uuid[], p_ids bigint[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.rule_failures (rule_id, value_key, at, job_id, value, run_at)
-    SELECT v.rule_id, v.value_key, v.created_at, v.job_id, left(v.value, 200), v.run_at
-      FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) v
-     WHERE v.verdict AND (SELECT d.deferred_at < v.created_at AND NOT error ? 'wait'
-                                 AND error -> 'attempt' = to_jsonb(d.attempt)
-                                 AND awa.is_failure('retried', error, false, false)
-                            FROM awa.deferred_jobs d, jsonb_extract_path(d.errors, '-1') error
-                           WHERE d.job_id = v.job_id);
+    SELECT matched.rule_id, matched.value_key, matched.created_at, matched.job_id,
+           left(matched.value, 200), matched.run_at
+      FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) matched
+     WHERE matched.verdict
+       AND (SELECT deferred.deferred_at < matched.created_at AND NOT error ? 'wait'
+                   AND error -> 'attempt' = to_jsonb(deferred.attempt)
+                   AND awa.is_failure('retried', error, false, false)
+              FROM awa.deferred_jobs deferred, jsonb_extract_path(deferred.errors, '-1') error
+             WHERE deferred.job_id = matched.job_id);
 $$;

@@ -7,23 +7,25 @@
 CREATE OR REPLACE FUNCTION awa.merge_tallies(p_rule uuid) RETURNS awa.rule_tallies
 LANGUAGE sql VOLATILE AS $$
     WITH new AS (
-        DELETE FROM awa.rule_tallies t
-         WHERE t.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.rule_tallies x
-                                    WHERE x.rule_id = p_rule AND NOT x.is_merged
-                                    ORDER BY x.at DESC LIMIT 50000))
-        RETURNING t.*
+        DELETE FROM awa.rule_tallies tally
+         WHERE tally.ctid = ANY (ARRAY(SELECT unmerged.ctid FROM awa.rule_tallies unmerged
+                                        WHERE unmerged.rule_id = p_rule AND NOT unmerged.is_merged
+                                        ORDER BY unmerged.at DESC LIMIT 50000))
+        RETURNING tally.*
     )
     INSERT INTO awa.rule_tallies (rule_id, is_merged, size, keys, succeeded, failed, undecided)
-    SELECT p_rule, true, count(*), array_agg(k.key), array_agg(k.succeeded), array_agg(k.failed),
-           array_agg(k.undecided)
-      FROM (SELECT u.key, sum(u.succeeded * (1 - o.old)) AS succeeded,
-                   sum(u.failed * (1 - o.old)) AS failed,
-                   sum(coalesce(u.undecided, 0) + (u.succeeded + u.failed) * o.old) AS undecided
-              FROM new n
-             CROSS JOIN LATERAL (SELECT (n.at <= clock_timestamp() - interval '30 s')::int) o(old)
-             CROSS JOIN LATERAL unnest(n.keys, n.succeeded, n.failed, n.undecided)
-                                u(key, succeeded, failed, undecided)
-             GROUP BY 1) k
+    SELECT p_rule, true, count(*), array_agg(total.key), array_agg(total.succeeded),
+           array_agg(total.failed), array_agg(total.undecided)
+      FROM (SELECT counts.key, sum(counts.succeeded * (1 - age.old)) AS succeeded,
+                   sum(counts.failed * (1 - age.old)) AS failed,
+                   sum(coalesce(counts.undecided, 0) + (counts.succeeded + counts.failed) * age.old)
+                       AS undecided
+              FROM new fresh
+             CROSS JOIN LATERAL (
+                   SELECT (fresh.at <= clock_timestamp() - interval '30 s')::int) age(old)
+             CROSS JOIN LATERAL unnest(fresh.keys, fresh.succeeded, fresh.failed, fresh.undecided)
+                                counts(key, succeeded, failed, undecided)
+             GROUP BY 1) total
     HAVING count(*) > 0
     RETURNING *;
 $$;
@@ -41,15 +43,16 @@ CREATE OR REPLACE FUNCTION awa.describe_failures(
     OUT has_outlasted boolean, OUT first_seq bigint, OUT last_seq bigint)
 LANGUAGE sql VOLATILE AS $$
     WITH failures AS NOT MATERIALIZED (
-        SELECT f.* FROM awa.rule_failures f
-         WHERE f.rule_id = p_rule.id AND f.value_key = p_key
-           AND f.at > greatest(p_since, p_rule.created_at)
+        SELECT failure.* FROM awa.rule_failures failure
+         WHERE failure.rule_id = p_rule.id AND failure.value_key = p_key
+           AND failure.at > greatest(p_since, p_rule.created_at)
     )
-    SELECT count(DISTINCT k.job_id) >= least(p_jobs_min, CASE WHEN bool_or(k.is_urgent) THEN 2 END),
-           bool_or(k.is_urgent), avg((NOT k.is_requested)::int),
-           max(k.at) > (SELECT f.run_at FROM failures f ORDER BY f.at LIMIT 1),
-           min(k.lane_seq), max(k.lane_seq)
-      FROM (SELECT * FROM failures f ORDER BY f.at DESC LIMIT 100) k;
+    SELECT count(DISTINCT recent.job_id)
+               >= least(p_jobs_min, CASE WHEN bool_or(recent.is_urgent) THEN 2 END),
+           bool_or(recent.is_urgent), avg((NOT recent.is_requested)::int),
+           max(recent.at) > (SELECT failures.run_at FROM failures ORDER BY failures.at LIMIT 1),
+           min(recent.lane_seq), max(recent.lane_seq)
+      FROM (SELECT * FROM failures ORDER BY failures.at DESC LIMIT 100) recent;
 $$;
 
 -- Judges closed and recovering values by their attempts since their last change of state. Returns
@@ -73,47 +76,67 @@ BEGIN
     IF p_keys = '{}' THEN RETURN; END IF;
     RETURN QUERY
     WITH suspects AS MATERIALIZED (
-        SELECT u.key, k.*, CASE WHEN f.is_urgent THEN 1 ELSE f.plain_share END AS counted_share
-          FROM unnest(p_keys) u(key)
-          LEFT JOIN awa.rule_values v ON v.rule_id = p_rule.id AND v.value_key = u.key
+        SELECT given.key, phase.*,
+               CASE WHEN summary.is_urgent THEN 1 ELSE summary.plain_share END AS counted_share
+          FROM unnest(p_keys) given(key)
+          LEFT JOIN awa.rule_values tracked
+            ON tracked.rule_id = p_rule.id AND tracked.value_key = given.key
          CROSS JOIN LATERAL (  -- each handler that passes its deadline may take a slot
-               SELECT coalesce(v.since, '-infinity'), coalesce(v.state, 'closed') = 'closed',
+               SELECT coalesce(tracked.since, '-infinity'),
+                      coalesce(tracked.state, 'closed') = 'closed',
                       least(5, attempts_min,
-                            CASE WHEN (awa.last_failure(p_rule.id, u.key)).has_overrun THEN 2 END)
-               ) k(since, is_closed, run_min)
-         CROSS JOIN LATERAL awa.describe_failures(p_rule, u.key, k.since, k.run_min) f
-         WHERE k.is_closed AND f.has_enough_jobs OR v.state = 'recovering'
+                            CASE WHEN (awa.last_failure(p_rule.id, given.key)).has_overrun
+                                 THEN 2 END)
+               ) phase(since, is_closed, run_min)
+         CROSS JOIN LATERAL awa.describe_failures(p_rule, given.key, phase.since,
+                                                  phase.run_min) summary
+         WHERE phase.is_closed AND summary.has_enough_jobs OR tracked.state = 'recovering'
     ), tallies AS (
-        SELECT u.key, t.at, u.failed, attempts,
-               sum(attempts) OVER (PARTITION BY u.key ORDER BY t.at DESC) - attempts AS newer,
-               max(t.at) FILTER (WHERE u.succeeded > 0) OVER (PARTITION BY u.key) AS succeeded_at
-          FROM awa.rule_tallies t
-         CROSS JOIN LATERAL unnest(t.keys, t.succeeded, t.failed) u(key, succeeded, failed)
-         CROSS JOIN LATERAL (SELECT u.succeeded + u.failed) a(attempts)
-          JOIN suspects s ON s.key = u.key AND t.at > s.since
-         WHERE t.rule_id = p_rule.id AND t.is_merged AND attempts > 0
+        SELECT counts.key, tally.at, counts.failed, attempts,
+               sum(attempts) OVER (PARTITION BY counts.key ORDER BY tally.at DESC) - attempts
+                   AS newer,
+               max(tally.at) FILTER (WHERE counts.succeeded > 0) OVER (PARTITION BY counts.key)
+                   AS succeeded_at
+          FROM awa.rule_tallies tally
+         CROSS JOIN LATERAL unnest(tally.keys, tally.succeeded, tally.failed)
+               counts(key, succeeded, failed)
+         CROSS JOIN LATERAL (SELECT counts.succeeded + counts.failed) decided(attempts)
+          JOIN suspects suspect ON suspect.key = counts.key AND tally.at > suspect.since
+         WHERE tally.rule_id = p_rule.id AND tally.is_merged AND attempts > 0
+           -- Evaluated once, so that no tally is read without a suspect.
            AND EXISTS (SELECT FROM suspects)
     ), totals AS (
-        SELECT t.key, t.succeeded_at, max(t.at) FILTER (WHERE t.failed = 0) AS healthy_at,
-               sum(t.failed) FILTER (WHERE (t.at <= t.succeeded_at) IS NOT TRUE) AS in_a_row,
-               sum(weight) AS attempts, sum(weight::numeric * t.failed / t.attempts) AS failed
-          FROM tallies t, least(t.attempts, greatest(0, recent - t.newer)) weight
-         GROUP BY t.key, t.succeeded_at
+        -- `weight` is how many attempts of a tally are among the `recent` last ones.
+        SELECT tally.key, tally.succeeded_at,
+               max(tally.at) FILTER (WHERE tally.failed = 0) AS healthy_at,
+               sum(tally.failed) FILTER (WHERE (tally.at <= tally.succeeded_at) IS NOT TRUE)
+                   AS in_a_row,
+               sum(weight) AS attempts,
+               sum(weight::numeric * tally.failed / tally.attempts) AS failed
+          FROM tallies tally, least(tally.attempts, greatest(0, recent - tally.newer)) weight
+         GROUP BY tally.key, tally.succeeded_at
     ), running AS MATERIALIZED (SELECT * FROM awa.running_under_breaker(p_rule.id))
-    SELECT s.key,
-           s.is_closed AND k.is_struggling AND t.attempts >= coalesce(attempts_min, 20)
-           OR k.run >= coalesce(CASE WHEN s.is_closed THEN attempts_min END, s.run_min)
-              AND (f.has_enough_jobs OR NOT s.is_closed)
-              AND k.run >= (SELECT s.run_min * (1 + count(*)) FROM running r
-                             WHERE r.value_key = s.key
-                               AND r.lane_seq BETWEEN f.first_seq AND f.last_seq),
-           k.is_struggling, greatest(s.since, t.healthy_at)
-      FROM suspects s JOIN totals t USING (key), greatest(s.since, t.succeeded_at) run_since,
-           awa.describe_failures(p_rule, s.key, run_since, s.run_min) f,
-           LATERAL (SELECT t.failed * s.counted_share >= rate * t.attempts, round(t.in_a_row * CASE
-                        WHEN f.has_outlasted OR run_since = '-infinity'
-                             OR s.is_closed AND f.is_urgent THEN 1 ELSE f.plain_share END)
-                   ) k(is_struggling, run);
+    SELECT suspect.key,
+           -- It opens for a high rate of failures, or for a long enough series of them.
+           suspect.is_closed AND trend.is_struggling
+              AND total.attempts >= coalesce(attempts_min, 20)
+           OR trend.run
+               >= coalesce(CASE WHEN suspect.is_closed THEN attempts_min END, suspect.run_min)
+              AND (summary.has_enough_jobs OR NOT suspect.is_closed)
+              AND trend.run >= (SELECT suspect.run_min * (1 + count(*)) FROM running in_flight
+                                 WHERE in_flight.value_key = suspect.key
+                                   AND in_flight.lane_seq
+                                           BETWEEN summary.first_seq AND summary.last_seq),
+           trend.is_struggling, greatest(suspect.since, total.healthy_at)
+      FROM suspects suspect
+      JOIN totals total USING (key), greatest(suspect.since, total.succeeded_at) run_since,
+           awa.describe_failures(p_rule, suspect.key, run_since, suspect.run_min) summary,
+           LATERAL (SELECT total.failed * suspect.counted_share >= rate * total.attempts,
+                           round(total.in_a_row * CASE
+                               WHEN summary.has_outlasted OR run_since = '-infinity'
+                                    OR suspect.is_closed AND summary.is_urgent THEN 1
+                               ELSE summary.plain_share END)
+                   ) trend(is_struggling, run);
 END $$;
 
 -- Returns the open attempts that a breaker matches.
@@ -121,11 +144,13 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.running_under_breaker(p_rule uuid)
 RETURNS TABLE (value_key bigint, lane_seq bigint, job_id bigint)
 LANGUAGE sql VOLATILE AS $$
-    SELECT b.value_key, b.lane_seq, b.job_id
-      FROM (SELECT array_agg(o.lane_id) AS lanes, array_agg(o.lane_seq) AS seqs
-              FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
-             WHERE t.state = 'alive') k, awa.breakers_of(k.lanes, k.seqs) b
-     WHERE b.rule_id = p_rule;
+    SELECT matched.value_key, matched.lane_seq, matched.job_id
+      FROM (SELECT array_agg(attempt.lane_id) AS lanes, array_agg(attempt.lane_seq) AS seqs
+              FROM awa.runtimes worker,
+                   awa.open_attempts(worker.id, worker.open_since - interval '1 second') attempt
+             WHERE worker.state = 'alive') running,
+           awa.breakers_of(running.lanes, running.seqs) matched
+     WHERE matched.rule_id = p_rule;
 $$;
 
 -- Deletes what a breaker no longer reads. It keeps evidence for a day, so that it also sees an
@@ -139,19 +164,21 @@ DECLARE
     tallies_max constant int := 1200;  -- ten minutes, if each step of the watcher has added one
     horizon timestamptz;
 BEGIN
-    SELECT greatest(max(k.at), clock_timestamp() - interval '1 day') INTO horizon
-      FROM (SELECT x.at, sum(x.size) OVER newer AS size, count(*) OVER newer AS tallies
-              FROM awa.rule_tallies x WHERE x.rule_id = p_rule AND x.is_merged
-            WINDOW newer AS (ORDER BY x.at DESC)) k
-     WHERE k.size > size_max OR k.tallies > tallies_max;
-    DELETE FROM awa.rule_tallies t WHERE t.rule_id = p_rule AND t.is_merged AND t.at <= horizon;
+    SELECT greatest(max(cumulative.at), clock_timestamp() - interval '1 day') INTO horizon
+      FROM (SELECT tally.at, sum(tally.size) OVER newer AS size, count(*) OVER newer AS tallies
+              FROM awa.rule_tallies tally WHERE tally.rule_id = p_rule AND tally.is_merged
+            WINDOW newer AS (ORDER BY tally.at DESC)) cumulative
+     WHERE cumulative.size > size_max OR cumulative.tallies > tallies_max;
+    DELETE FROM awa.rule_tallies tally
+     WHERE tally.rule_id = p_rule AND tally.is_merged AND tally.at <= horizon;
     horizon := least(horizon, clock_timestamp() - interval '10 minutes');
-    DELETE FROM awa.rule_values v
-     WHERE v.rule_id = p_rule AND v.state = 'closed' AND v.since < horizon;
-    DELETE FROM awa.rule_failures f WHERE f.ctid = ANY (ARRAY(
-        SELECT x.ctid FROM awa.rule_failures x
-         WHERE x.at < horizon AND (x.rule_id = p_rule) IS TRUE AND NOT EXISTS (
-               SELECT FROM awa.rule_values v
-                WHERE v.rule_id = p_rule AND v.value_key = x.value_key AND awa.is_tripped(v.state))
+    DELETE FROM awa.rule_values tracked
+     WHERE tracked.rule_id = p_rule AND tracked.state = 'closed' AND tracked.since < horizon;
+    DELETE FROM awa.rule_failures failure WHERE failure.ctid = ANY (ARRAY(
+        SELECT outdated.ctid FROM awa.rule_failures outdated
+         WHERE outdated.at < horizon AND (outdated.rule_id = p_rule) IS TRUE AND NOT EXISTS (
+               SELECT FROM awa.rule_values tracked
+                WHERE tracked.rule_id = p_rule AND tracked.value_key = outdated.value_key
+                  AND awa.is_tripped(tracked.state))
          LIMIT 5000 FOR UPDATE SKIP LOCKED));
 END $$;

@@ -10,7 +10,8 @@ CREATE OR REPLACE FUNCTION awa.claim_under_rules(
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
-    has_held boolean := EXISTS (SELECT FROM awa.limits_holding(p_queue) h WHERE NOT h.spec ? 'per');
+    has_held boolean := EXISTS (
+        SELECT FROM awa.limits_holding(p_queue) rule WHERE NOT rule.spec ? 'per');
     claimed_count int := 0;
     has_more boolean := false;
     sweeps_left int := 4;

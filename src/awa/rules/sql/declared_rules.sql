@@ -9,12 +9,13 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     id_ uuid;
 BEGIN
-    IF EXISTS (SELECT FROM awa.active_rules r WHERE (r.app, r.name) = (p.app, p.name)) THEN
+    IF EXISTS (SELECT FROM awa.active_rules rule WHERE (rule.app, rule.name) = (p.app, p.name)) THEN
         RETURN false;
     END IF;
+    -- An ended rule may have the id already. Hashing that id gives each database the same next one.
     LOOP
         id_ := left(encode(sha256(convert_to(concat(p.app, p.version, id_), 'UTF8')), 'hex'), 32);
-        EXIT WHEN NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = id_);
+        EXIT WHEN NOT EXISTS (SELECT FROM awa.rules rule WHERE rule.id = id_);
     END LOOP;
     INSERT INTO awa.rules (id, action, spec, filter, reason, app, name, version)
     VALUES (id_, p.action, p.spec, p.filter, format('declared in the code as %s', p.name), p.app,
@@ -40,23 +41,26 @@ BEGIN
     ON CONFLICT (app, name, version) DO UPDATE SET last_declared_at = clock_timestamp()
     RETURNING * INTO stored;
     PERFORM awa.create_declared_rule(stored);
-    RETURN EXISTS (SELECT FROM awa.active_rules r WHERE (r.app, r.name) = (p_app, p_name));
+    RETURN EXISTS (SELECT FROM awa.active_rules rule WHERE (rule.app, rule.name) = (p_app, p_name));
 END $$;
 
 -- The version of each rule that should be in force.
 CREATE OR REPLACE VIEW awa.wanted_rules AS
-SELECT DISTINCT ON (d.app, d.name) d.* FROM awa.rule_declarations d
- WHERE EXISTS (SELECT FROM awa.runtimes t WHERE t.state = 'alive' AND t.app = d.app
-                  AND E'\t' || d.version = ANY (t.schedules))
- ORDER BY d.app, d.name, d.first_declared_at DESC;
+SELECT DISTINCT ON (declared.app, declared.name) declared.* FROM awa.rule_declarations declared
+ WHERE EXISTS (SELECT FROM awa.runtimes worker
+                WHERE worker.state = 'alive' AND worker.app = declared.app
+                  AND E'\t' || declared.version = ANY (worker.schedules))
+ ORDER BY declared.app, declared.name, declared.first_declared_at DESC;
 
 -- Returns whether a rule has a declared filter, and an action whose state must survive a deploy.
 CREATE OR REPLACE FUNCTION awa.may_follow_filter(p_rule awa.rules) RETURNS boolean
 LANGUAGE sql STABLE AS $$
-    SELECT EXISTS (SELECT FROM awa.rule_declarations d JOIN awa.rule_actions a USING (action)
-                    WHERE (d.app, d.name, d.version, d.action, d.filter)
+    SELECT EXISTS (SELECT FROM awa.rule_declarations declared
+                     JOIN awa.rule_actions traits USING (action)
+                    WHERE (declared.app, declared.name, declared.version, declared.action,
+                           declared.filter)
                           = (p_rule.app, p_rule.name, p_rule.version, p_rule.action, p_rule.filter)
-                      AND a.admits AND p_rule.ended_at IS NULL);
+                      AND traits.admits AND p_rule.ended_at IS NULL);
 $$;
 
 CREATE OR REPLACE TRIGGER declared_filter BEFORE UPDATE OF filter ON awa.rules
@@ -74,27 +78,33 @@ DECLARE
     successors uuid[];
     ids bigint[];
 BEGIN
-    FOR changed IN SELECT * FROM awa.rules r
-                    WHERE r.id = ANY (p_rules) AND r.action = 'breaker' LOOP
-        successors := ARRAY(SELECT r.id FROM awa.active_rules r
-                             WHERE r.app = changed.app AND r.action = 'breaker'
-                               AND r.id <> changed.id);
+    FOR changed IN SELECT * FROM awa.rules rule
+                    WHERE rule.id = ANY (p_rules) AND rule.action = 'breaker' LOOP
+        successors := ARRAY(SELECT rule.id FROM awa.active_rules rule
+                             WHERE rule.app = changed.app AND rule.action = 'breaker'
+                               AND rule.id <> changed.id);
         CONTINUE WHEN successors = '{}';
-        ids := ARRAY(SELECT k.job_id FROM awa.rule_values v, LATERAL (
-                         (SELECT h.job_id FROM awa.held_by_value h
-                           WHERE h.rule_id = v.rule_id AND h.value_key = v.value_key LIMIT 5000)
-                         UNION ALL SELECT f.job_id FROM awa.failures_of_outage(v) f) k
-                      WHERE v.rule_id = changed.id AND awa.is_tripped(v.state) LIMIT 50000);
+        ids := ARRAY(SELECT affected.job_id FROM awa.rule_values tracked, LATERAL (
+                         (SELECT held.job_id FROM awa.held_by_value held
+                           WHERE held.rule_id = tracked.rule_id
+                             AND held.value_key = tracked.value_key LIMIT 5000)
+                         UNION ALL SELECT failure.job_id
+                                     FROM awa.failures_of_outage(tracked) failure) affected
+                      WHERE tracked.rule_id = changed.id AND awa.is_tripped(tracked.state)
+                      LIMIT 50000);
         ids := ARRAY(SELECT unnest(ids) EXCEPT
-                     SELECT m.job_id FROM awa.rule_verdicts(NULL, NULL, ids, ARRAY[changed.id]) m);
-        PERFORM awa.open_value(m.rule_id, m.value_key, min(m.value), '-infinity')
-           FROM awa.rule_verdicts(NULL, NULL, ids, successors) m
-          WHERE m.verdict GROUP BY m.rule_id, m.value_key;
+                     SELECT matched.job_id
+                       FROM awa.rule_verdicts(NULL, NULL, ids, ARRAY[changed.id]) matched);
+        PERFORM awa.open_value(matched.rule_id, matched.value_key, min(matched.value), '-infinity')
+           FROM awa.rule_verdicts(NULL, NULL, ids, successors) matched
+          WHERE matched.verdict GROUP BY matched.rule_id, matched.value_key;
         INSERT INTO awa.rule_failures (rule_id, value_key, at, job_id, value, run_at, is_requested)
-        SELECT m.rule_id, m.value_key, f.at, f.job_id, left(m.value, 200), f.run_at, f.is_requested
-          FROM awa.rule_verdicts(NULL, NULL, ids, successors) m
-          JOIN awa.rule_failures f ON f.job_id = m.job_id AND f.rule_id = changed.id
-         WHERE m.verdict;
+        SELECT matched.rule_id, matched.value_key, failure.at, failure.job_id,
+               left(matched.value, 200), failure.run_at, failure.is_requested
+          FROM awa.rule_verdicts(NULL, NULL, ids, successors) matched
+          JOIN awa.rule_failures failure
+            ON failure.job_id = matched.job_id AND failure.rule_id = changed.id
+         WHERE matched.verdict;
     END LOOP;
 END $$;
 
@@ -114,39 +124,45 @@ BEGIN
     IF NOT EXISTS (SELECT FROM awa.rule_declarations) THEN RETURN 0; END IF;
     PERFORM pg_advisory_xact_lock(awa.declaration_lock(), 0);
     FOR rule IN
-        SELECT r.id, w.version, w.spec, w.filter, a.admits AND (r.action, r.spec -> 'per')
-               IS NOT DISTINCT FROM (w.action, w.spec -> 'per') AS is_adjusted
-          FROM awa.active_rules r JOIN awa.rule_actions a USING (action)
-          LEFT JOIN awa.wanted_rules w ON (w.app, w.name) = (r.app, r.name)
-         WHERE r.name IS NOT NULL AND r.version IS DISTINCT FROM w.version
-           AND EXISTS (SELECT FROM awa.runtimes t
-                        WHERE t.state = 'alive' AND t.app = r.app AND t.schedules IS NOT NULL)
+        SELECT active.id, wanted.version, wanted.spec, wanted.filter,
+               traits.admits AND (active.action, active.spec -> 'per')
+               IS NOT DISTINCT FROM (wanted.action, wanted.spec -> 'per') AS is_adjusted
+          FROM awa.active_rules active JOIN awa.rule_actions traits USING (action)
+          LEFT JOIN awa.wanted_rules wanted ON (wanted.app, wanted.name) = (active.app, active.name)
+         WHERE active.name IS NOT NULL AND active.version IS DISTINCT FROM wanted.version
+           AND EXISTS (SELECT FROM awa.runtimes worker
+                        WHERE worker.state = 'alive' AND worker.app = active.app
+                          AND worker.schedules IS NOT NULL)
     LOOP
         -- This waits for the watcher. The next pass releases the jobs that no longer match.
-        UPDATE awa.rule_sweep s SET rules = array_remove(s.rules, rule.id);
+        UPDATE awa.rule_sweep progress SET rules = array_remove(progress.rules, rule.id);
         IF rule.is_adjusted THEN
-            UPDATE awa.active_rules r
+            UPDATE awa.active_rules active
                SET spec = rule.spec, filter = rule.filter, version = rule.version,
-                   swept_at = CASE WHEN r.filter = rule.filter THEN r.swept_at END
-             WHERE r.id = rule.id;
+                   swept_at = CASE WHEN active.filter = rule.filter THEN active.swept_at END
+             WHERE active.id = rule.id;
         ELSE
-            UPDATE awa.rules r SET version = NULL WHERE r.id = rule.id;
+            UPDATE awa.rules stored SET version = NULL WHERE stored.id = rule.id;
             PERFORM awa.end_rule(rule.id, reason => CASE WHEN rule.version IS NULL
                 THEN 'no running worker declares it' ELSE 'its declaration has changed' END);
         END IF;
         changed := changed || rule.id;
     END LOOP;
-    DELETE FROM awa.rule_declarations d
-     WHERE d.last_declared_at < now() - interval '1 day'
-       AND NOT EXISTS (SELECT FROM awa.active_rules r WHERE (r.app, r.version) = (d.app, d.version))
-       AND NOT EXISTS (SELECT FROM awa.runtimes t
-                        WHERE t.app = d.app AND E'\t' || d.version = ANY (t.schedules));
+    DELETE FROM awa.rule_declarations declared
+     WHERE declared.last_declared_at < now() - interval '1 day'
+       AND NOT EXISTS (SELECT FROM awa.active_rules active
+                        WHERE (active.app, active.version) = (declared.app, declared.version))
+       AND NOT EXISTS (SELECT FROM awa.runtimes worker
+                        WHERE worker.app = declared.app
+                          AND E'\t' || declared.version = ANY (worker.schedules));
     created := (
-        SELECT count(*) FILTER (WHERE awa.create_declared_rule(d))
-          FROM awa.wanted_rules w JOIN awa.rule_declarations d USING (app, name, version)
-         WHERE NOT EXISTS (SELECT FROM awa.rules r
-                            WHERE (r.app, r.version) = (d.app, d.version)
-                              AND coalesce(r.ended_at, 'infinity') > d.last_declared_at));
+        SELECT count(*) FILTER (WHERE awa.create_declared_rule(declared))
+          FROM awa.wanted_rules wanted
+          JOIN awa.rule_declarations declared USING (app, name, version)
+         WHERE NOT EXISTS (SELECT FROM awa.rules stored
+                            WHERE (stored.app, stored.version) = (declared.app, declared.version)
+                              AND coalesce(stored.ended_at, 'infinity')
+                                      > declared.last_declared_at));
     PERFORM awa.hand_over_outages(changed);
     RETURN cardinality(changed) + created;
 END $$;

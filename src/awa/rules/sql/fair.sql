@@ -12,20 +12,21 @@ DECLARE
     page constant int := 500;
     last_page bigint;
 BEGIN
-    FOR queue, lane_id IN SELECT l.queue, l.lane_id FROM awa.lanes l
-                           WHERE (p_queues IS NULL OR l.queue = ANY (p_queues))
-                             AND l.copy <> awa.turn_copy() LOOP
+    FOR queue, lane_id IN SELECT lane.queue, lane.lane_id FROM awa.lanes lane
+                           WHERE (p_queues IS NULL OR lane.queue = ANY (p_queues))
+                             AND lane.copy <> awa.turn_copy() LOOP
         seqs := (awa.waiting_positions(lane_id, 0, page)).seqs;
-        last_page := (SELECT r.lane_seq FROM awa.ready_entries r
-                       WHERE r.lane_id = sample_backlog.lane_id AND r.lane_seq >= upper(seqs)
-                       ORDER BY r.lane_seq DESC OFFSET page - 1 LIMIT 1);
+        last_page := (SELECT entry.lane_seq FROM awa.ready_entries entry
+                       WHERE entry.lane_id = sample_backlog.lane_id
+                         AND entry.lane_seq >= upper(seqs)
+                       ORDER BY entry.lane_seq DESC OFFSET page - 1 LIMIT 1);
         IF NOT isempty(seqs) THEN
             seqs := seqs + (awa.waiting_positions(lane_id, coalesce(last_page, upper(seqs)),
                                                   page)).seqs;
         END IF;
-        IF (SELECT r.ready_at FROM awa.ready_entries r
-             WHERE r.lane_id = sample_backlog.lane_id AND r.lane_seq >= lower(seqs)
-             ORDER BY r.lane_seq LIMIT 1) < clock_timestamp() - interval '1 second' THEN
+        IF (SELECT entry.ready_at FROM awa.ready_entries entry
+             WHERE entry.lane_id = sample_backlog.lane_id AND entry.lane_seq >= lower(seqs)
+             ORDER BY entry.lane_seq LIMIT 1) < clock_timestamp() - interval '1 second' THEN
             RETURN NEXT;
         END IF;
     END LOOP;
@@ -50,40 +51,48 @@ BEGIN
     WITH sample AS MATERIALIZED (
         SELECT * FROM awa.sample_backlog(p_queues)
     ), backlogs AS MATERIALIZED (
-        SELECT s.queue, sum(awa.positions_in(s.seqs)) AS jobs,
-               (SELECT count(*) FROM (SELECT FROM awa.deferred_jobs d
-                                       WHERE d.held_by = p_rule AND d.queue = s.queue
-                                       ORDER BY d.priority, d.run_at, d.job_id
-                                       LIMIT held_max) k) AS held
-          FROM sample s GROUP BY s.queue
+        SELECT sample.queue, sum(awa.positions_in(sample.seqs)) AS jobs,
+               (SELECT count(*) FROM (SELECT FROM awa.deferred_jobs deferred
+                                       WHERE deferred.held_by = p_rule
+                                         AND deferred.queue = sample.queue
+                                       ORDER BY deferred.priority, deferred.run_at, deferred.job_id
+                                       LIMIT held_max) counted) AS held
+          FROM sample GROUP BY sample.queue
     ), waiting AS MATERIALIZED (
-        SELECT s.queue, v.value_key, min(v.value) AS value, count(*) AS jobs,
-               clock_timestamp() - min(v.run_at) AS waited
-          FROM sample s, awa.rule_verdicts(s.lane_id, s.seqs, NULL, ARRAY[p_rule]) v
-         WHERE v.verdict GROUP BY 1, 2
+        SELECT sample.queue, matched.value_key, min(matched.value) AS value, count(*) AS jobs,
+               clock_timestamp() - min(matched.run_at) AS waited
+          FROM sample, awa.rule_verdicts(sample.lane_id, sample.seqs, NULL, ARRAY[p_rule]) matched
+         WHERE matched.verdict GROUP BY 1, 2
     ), open AS MATERIALIZED (
-        SELECT l.queue, o.lane_id, count(*) AS jobs,
-               range_agg(int8range(o.lane_seq, o.lane_seq + 1)) FILTER (
-                   WHERE o.claimed_at < clock_timestamp() - interval '0.1 s') AS seqs
-          FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
-          JOIN awa.lanes l ON l.lane_id = o.lane_id
-         WHERE t.state = 'alive' AND EXISTS (SELECT FROM waiting w WHERE w.jobs >= waiting_min)
+        SELECT lane.queue, running.lane_id, count(*) AS jobs,
+               range_agg(int8range(running.lane_seq, running.lane_seq + 1)) FILTER (
+                   WHERE running.claimed_at < clock_timestamp() - interval '0.1 s') AS seqs
+          FROM awa.runtimes worker,
+               awa.open_attempts(worker.id, worker.open_since - interval '1 second') running
+          JOIN awa.lanes lane ON lane.lane_id = running.lane_id
+         WHERE worker.state = 'alive'
+           AND EXISTS (SELECT FROM waiting WHERE waiting.jobs >= waiting_min)
          GROUP BY 1, 2
     ), slow AS MATERIALIZED (
-        SELECT o.queue, v.value_key
-          FROM open o, awa.rule_verdicts(o.lane_id, o.seqs, NULL, ARRAY[p_rule]) v
-         WHERE v.verdict GROUP BY 1, 2
-        HAVING count(*) > (SELECT greatest(least(sum(x.jobs) - 1, 1), share * sum(x.jobs))
-                             FROM open x WHERE x.queue = o.queue)
+        SELECT open.queue, matched.value_key
+          FROM open, awa.rule_verdicts(open.lane_id, open.seqs, NULL, ARRAY[p_rule]) matched
+         WHERE matched.verdict GROUP BY 1, 2
+        HAVING count(*)
+                   > (SELECT greatest(least(sum(same_queue.jobs) - 1, 1),
+                                      share * sum(same_queue.jobs))
+                        FROM open same_queue WHERE same_queue.queue = open.queue)
     )
-    SELECT w.value_key, min(w.value)
-      FROM (SELECT x.*, min(x.jobs) FILTER (WHERE x.waited > '1 s') OVER (PARTITION BY x.queue)
-                            AS fewest FROM waiting x) w
-      JOIN backlogs b USING (queue)
-     WHERE w.jobs >= waiting_min
-       AND (w.jobs > share * (b.jobs + b.held)
-            OR w.waited > '2.5 s' AND (w.jobs >= 20 * w.fewest
-                                       OR (w.queue, w.value_key) IN (SELECT * FROM slow)))
+    SELECT waiting.value_key, min(waiting.value)
+      FROM (SELECT waiting.*,
+                   min(waiting.jobs) FILTER (WHERE waiting.waited > '1 s')
+                       OVER (PARTITION BY waiting.queue) AS fewest
+              FROM waiting) waiting
+      JOIN backlogs USING (queue)
+     WHERE waiting.jobs >= waiting_min
+       AND (waiting.jobs > share * (backlogs.jobs + backlogs.held)
+            OR waiting.waited > '2.5 s'
+               AND (waiting.jobs >= 20 * waiting.fewest
+                    OR (waiting.queue, waiting.value_key) IN (SELECT * FROM slow)))
      GROUP BY 1;
 END $$;
 
@@ -101,23 +110,25 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     noisy record;
 BEGIN
-    SELECT array_agg(n.value_key) AS keys, array_agg(n.value) AS texts INTO noisy
-      FROM awa.noisy_values(p_rule.id, p_rule.queues) n;
-    UPDATE awa.rule_values v SET due_at = now_ + calm
-     WHERE v.rule_id = p_rule.id AND v.due_at NOT BETWEEN now_ + calm / 2 AND now_ + calm
-       AND (v.value_key = ANY (noisy.keys)
-            OR awa.count_held(p_rule.id, v.value_key, backlog_min) = backlog_min);
-    DELETE FROM awa.rule_values v
-     WHERE v.rule_id = p_rule.id AND v.due_at < now_
-       AND awa.count_held(p_rule.id, v.value_key, 1) = 0;
+    SELECT array_agg(flood.value_key) AS keys, array_agg(flood.value) AS texts INTO noisy
+      FROM awa.noisy_values(p_rule.id, p_rule.queues) flood;
+    UPDATE awa.rule_values tracked SET due_at = now_ + calm
+     WHERE tracked.rule_id = p_rule.id
+       AND tracked.due_at NOT BETWEEN now_ + calm / 2 AND now_ + calm
+       AND (tracked.value_key = ANY (noisy.keys)
+            OR awa.count_held(p_rule.id, tracked.value_key, backlog_min) = backlog_min);
+    DELETE FROM awa.rule_values tracked
+     WHERE tracked.rule_id = p_rule.id AND tracked.due_at < now_
+       AND awa.count_held(p_rule.id, tracked.value_key, 1) = 0;
     INSERT INTO awa.rule_values (rule_id, value_key, value, state, due_at, used_s)
-    SELECT p_rule.id, u.key, left(u.value, 200), 'noisy', now_ + calm,
-           (SELECT coalesce(min(v.used_s), 0) FROM awa.rule_values v WHERE v.rule_id = p_rule.id)
-      FROM unnest(noisy.keys, noisy.texts) u(key, value)
-     WHERE NOT EXISTS (SELECT FROM awa.rule_values v
-                        WHERE v.rule_id = p_rule.id AND v.value_key = u.key)
-     LIMIT greatest(0, values_max - (SELECT count(*) FROM awa.rule_values v
-                                      WHERE v.rule_id = p_rule.id));
+    SELECT p_rule.id, flood.key, left(flood.value, 200), 'noisy', now_ + calm,
+           (SELECT coalesce(min(tracked.used_s), 0) FROM awa.rule_values tracked
+             WHERE tracked.rule_id = p_rule.id)
+      FROM unnest(noisy.keys, noisy.texts) flood(key, value)
+     WHERE NOT EXISTS (SELECT FROM awa.rule_values tracked
+                        WHERE tracked.rule_id = p_rule.id AND tracked.value_key = flood.key)
+     LIMIT greatest(0, values_max - (SELECT count(*) FROM awa.rule_values tracked
+                                      WHERE tracked.rule_id = p_rule.id));
     IF NOT FOUND THEN RETURN false; END IF;
     PERFORM awa.count_running_under(p_rule.id);
     RETURN true;
@@ -141,30 +152,36 @@ DECLARE
     open constant jsonb := awa.running_by_value(p_rule);
     unswept constant jsonb := CASE WHEN NOT p_is_clear THEN awa.first_unswept(p_rule, p_queue) END;
     refused constant bigint[] := ARRAY(
-        SELECT v.value_key FROM awa.rule_values v
-         WHERE v.rule_id = p_rule AND v.turn_at = p_claimed_at
-           AND v.running > coalesce((open ->> v.value_key::text)::int, 0));
+        SELECT tracked.value_key FROM awa.rule_values tracked
+         WHERE tracked.rule_id = p_rule AND tracked.turn_at = p_claimed_at
+           AND tracked.running > coalesce((open ->> tracked.value_key::text)::int, 0));
     turn record;
     grants jsonb := '{}';
     locked bigint[];
     ids bigint[] := '{}';
 BEGIN
     FOR turn IN
-        SELECT k.value_key, count(*) AS jobs FROM (
-            SELECT v.value_key FROM awa.rule_values v
+        -- A job's place plus the running jobs of its value is how many would run with it. Sorting
+        -- by that deals out all slots at once.
+        SELECT chosen.value_key, count(*) AS jobs FROM (
+            SELECT tracked.value_key FROM awa.rule_values tracked
              CROSS JOIN LATERAL (
-                   SELECT h.priority, h.run_at, h.job_id,
-                          row_number() OVER (ORDER BY h.priority, h.run_at, h.job_id
+                   SELECT held.priority, held.run_at, held.job_id,
+                          row_number() OVER (ORDER BY held.priority, held.run_at, held.job_id
                                              ROWS UNBOUNDED PRECEDING) AS place
-                     FROM awa.held_by_value h
-                    WHERE h.rule_id = p_rule AND h.value_key = v.value_key AND h.queue = p_queue
-                    ORDER BY h.priority, h.run_at, h.job_id LIMIT p_room) j
-             WHERE v.rule_id = p_rule AND v.value_key <> ALL (refused)
-               AND (unswept -> v.value_key::text < jsonb_build_array(
-                        j.priority, extract(epoch FROM j.run_at), j.job_id)) IS NOT TRUE
-             ORDER BY j.place + coalesce((open ->> v.value_key::text)::int, 0),
-                      v.used_s + v.running * extract(epoch FROM now_ - v.counted_at), v.turn_at
-             LIMIT p_room) k
+                     FROM awa.held_by_value held
+                    WHERE held.rule_id = p_rule AND held.value_key = tracked.value_key
+                      AND held.queue = p_queue
+                    ORDER BY held.priority, held.run_at, held.job_id LIMIT p_room) job
+             WHERE tracked.rule_id = p_rule AND tracked.value_key <> ALL (refused)
+               -- JSON arrays of equal length compare element by element.
+               AND (unswept -> tracked.value_key::text < jsonb_build_array(
+                        job.priority, extract(epoch FROM job.run_at), job.job_id)) IS NOT TRUE
+             ORDER BY job.place + coalesce((open ->> tracked.value_key::text)::int, 0),
+                      tracked.used_s
+                          + tracked.running * extract(epoch FROM now_ - tracked.counted_at),
+                      tracked.turn_at
+             LIMIT p_room) chosen
          GROUP BY 1
     LOOP
         locked := awa.lock_held(p_rule, turn.value_key, p_queue, turn.jobs);
@@ -173,17 +190,22 @@ BEGIN
     END LOOP;
     IF ids = '{}' THEN RETURN false; END IF;
     -- A claim follows each end of an attempt, so the number has been the same since the last one.
-    UPDATE awa.rule_values v
-       SET used_s = v.used_s * memory_s / (memory_s + k.passed_s) + v.running * k.passed_s
+    -- Earlier use fades with the time that has passed.
+    UPDATE awa.rule_values tracked
+       SET used_s = tracked.used_s * memory_s / (memory_s + latest.passed_s)
+                    + tracked.running * latest.passed_s
                     + 1e-9,  -- or the product would underflow
-           running = k.running + k.granted, counted_at = now_,
-           turn_at = CASE WHEN k.running + k.granted > 0 THEN p_claimed_at ELSE v.turn_at END
-      FROM (SELECT x.value_key, greatest(extract(epoch FROM now_ - x.counted_at), 0) AS passed_s,
-                   coalesce((open ->> x.value_key::text)::int, 0) AS running,
-                   coalesce((grants ->> x.value_key::text)::int, 0) AS granted
-              FROM awa.rule_values x WHERE x.rule_id = p_rule AND x.value_key <> ALL (refused)
-               FOR NO KEY UPDATE SKIP LOCKED) k
-     WHERE v.rule_id = p_rule AND v.value_key = k.value_key;
+           running = latest.running + latest.granted, counted_at = now_,
+           turn_at = CASE WHEN latest.running + latest.granted > 0 THEN p_claimed_at
+                          ELSE tracked.turn_at END
+      FROM (SELECT tracked.value_key,
+                   greatest(extract(epoch FROM now_ - tracked.counted_at), 0) AS passed_s,
+                   coalesce((open ->> tracked.value_key::text)::int, 0) AS running,
+                   coalesce((grants ->> tracked.value_key::text)::int, 0) AS granted
+              FROM awa.rule_values tracked
+             WHERE tracked.rule_id = p_rule AND tracked.value_key <> ALL (refused)
+               FOR NO KEY UPDATE SKIP LOCKED) latest
+     WHERE tracked.rule_id = p_rule AND tracked.value_key = latest.value_key;
     PERFORM awa.admit_jobs(p_rule, ids, true);
     RETURN true;
 END $$;
@@ -194,13 +216,15 @@ END $$;
 -- bound: 250 rows of each lane
 CREATE OR REPLACE FUNCTION awa.first_unswept(p_rule uuid, p_queue text) RETURNS jsonb
 LANGUAGE sql VOLATILE AS $$
-    SELECT jsonb_object_agg(k.value_key, k.place)
-      FROM (SELECT DISTINCT ON (m.value_key) m.value_key,
-                   jsonb_build_array(l.priority, extract(epoch FROM m.run_at), m.job_id) AS place
-              FROM awa.lanes l, awa.waiting_positions(l.lane_id, 0, 250) w,
-                   awa.match_rules(l.lane_id, w.seqs, NULL) m
-             WHERE l.queue = p_queue AND m.rule_id = p_rule AND m.is_sure AND NOT m.has_turn
-             ORDER BY m.value_key, l.priority, m.run_at, m.job_id) k;
+    SELECT jsonb_object_agg(earliest.value_key, earliest.place)
+      FROM (SELECT DISTINCT ON (matched.value_key) matched.value_key,
+                   jsonb_build_array(lane.priority, extract(epoch FROM matched.run_at),
+                                     matched.job_id) AS place
+              FROM awa.lanes lane, awa.waiting_positions(lane.lane_id, 0, 250) waiting,
+                   awa.match_rules(lane.lane_id, waiting.seqs, NULL) matched
+             WHERE lane.queue = p_queue AND matched.rule_id = p_rule AND matched.is_sure
+               AND NOT matched.has_turn
+             ORDER BY matched.value_key, lane.priority, matched.run_at, matched.job_id) earliest;
 $$;
 
 -- Releases one job of a value that has had no slot for five seconds, because other jobs took all
@@ -211,12 +235,14 @@ DECLARE
     now_ constant timestamptz := clock_timestamp();
     key_ bigint;
 BEGIN
-    SELECT v.value_key INTO key_ FROM awa.rule_values v
-     WHERE v.rule_id = p_rule AND v.turn_at NOT BETWEEN now_ - interval '5 seconds' AND now_
-       AND awa.is_holding(p_rule, v.value_key, p_queue)
-     ORDER BY v.turn_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+    SELECT tracked.value_key INTO key_ FROM awa.rule_values tracked
+     WHERE tracked.rule_id = p_rule
+       AND tracked.turn_at NOT BETWEEN now_ - interval '5 seconds' AND now_
+       AND awa.is_holding(p_rule, tracked.value_key, p_queue)
+     ORDER BY tracked.turn_at LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
     IF NOT FOUND THEN RETURN; END IF;
-    UPDATE awa.rule_values v SET turn_at = now_ WHERE v.rule_id = p_rule AND v.value_key = key_;
+    UPDATE awa.rule_values tracked SET turn_at = now_
+     WHERE tracked.rule_id = p_rule AND tracked.value_key = key_;
     IF NOT awa.running_by_value(p_rule) ? key_::text THEN
         PERFORM awa.admit_jobs(p_rule, awa.lock_held(p_rule, key_, p_queue, 1), false);
     END IF;

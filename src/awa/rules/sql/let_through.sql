@@ -9,8 +9,9 @@ CREATE OR REPLACE FUNCTION awa.turn_copy() RETURNS int LANGUAGE sql IMMUTABLE RE
 CREATE OR REPLACE FUNCTION awa.turn_lane(p_queue text, p_priority int) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    lane int := (SELECT l.lane_id FROM awa.lanes l
-                  WHERE (l.queue, l.priority, l.enqueue_shard, l.copy)
+    lane int := (SELECT queue_lane.lane_id FROM awa.lanes queue_lane
+                  WHERE (queue_lane.queue, queue_lane.priority, queue_lane.enqueue_shard,
+                         queue_lane.copy)
                         = (p_queue, p_priority, 0, awa.turn_copy()));
     ordinary int;
 BEGIN
@@ -33,8 +34,9 @@ CREATE OR REPLACE FUNCTION awa.admit_jobs(p_rule uuid, p_ids bigint[], p_ahead b
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.rule_jobs (rule_id, job_id, outcome, attempt, held_from, run_at)
-    SELECT p_rule, d.job_id, 'let_through', d.attempt, '{}', d.run_at FROM awa.deferred_jobs d
-     WHERE d.job_id = ANY (p_ids)
+    SELECT p_rule, deferred.job_id, 'let_through', deferred.attempt, '{}', deferred.run_at
+      FROM awa.deferred_jobs deferred
+     WHERE deferred.job_id = ANY (p_ids)
     ON CONFLICT (rule_id, job_id) DO UPDATE
        SET outcome = excluded.outcome, at = excluded.at, run_at = excluded.run_at;
     PERFORM awa.release_jobs(p_ids, p_ahead);
@@ -57,9 +59,9 @@ BEGIN
         again_s := awa.let_through(p_queue, p_limit);
         has_released := again_s = 0 AND p_room > 0;
     END IF;
-    FOR rule IN SELECT r.id FROM awa.active_rules r
-                 WHERE CASE WHEN r.action = 'fair' AND NOT awa.observes(r.spec)
-                            THEN awa.is_holding(r.id, NULL, p_queue) END ORDER BY random() LOOP
+    FOR rule IN SELECT active.id FROM awa.active_rules active
+                 WHERE CASE WHEN active.action = 'fair' AND NOT awa.observes(active.spec)
+                            THEN awa.is_holding(active.id, NULL, p_queue) END ORDER BY random() LOOP
         EXIT WHEN has_released;
         IF p_room > 0 THEN
             has_released := awa.give_turns(rule, p_queue, p_room, p_claimed_at, p_is_clear);
@@ -70,7 +72,8 @@ BEGIN
     END LOOP;
     IF has_released THEN
         again_s := 0;
-        lanes := ARRAY(SELECT l FROM awa.lanes l
-                        WHERE l.queue = p_queue AND l.copy = awa.turn_copy() ORDER BY l.priority);
+        lanes := ARRAY(SELECT lane FROM awa.lanes lane
+                        WHERE lane.queue = p_queue AND lane.copy = awa.turn_copy()
+                        ORDER BY lane.priority);
     END IF;
 END $$;

@@ -11,19 +11,22 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     RETURN (
         WITH shapes AS MATERIALIZED (
-            SELECT DISTINCT e.kind, coalesce(e.tags, '{}') AS tags
-              FROM unnest(p_seqs) g
-             CROSS JOIN LATERAL (SELECT x.kind, x.tags FROM awa.ready_entries x
-                                  WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
-                                    AND x.lane_seq < upper(g) OFFSET 0) e
+            SELECT DISTINCT entry.kind, coalesce(entry.tags, '{}') AS tags
+              FROM unnest(p_seqs) span
+             CROSS JOIN LATERAL (SELECT entry.kind, entry.tags FROM awa.ready_entries entry
+                                  WHERE entry.lane_id = p_lane AND entry.lane_seq >= lower(span)
+                                    AND entry.lane_seq < upper(span) OFFSET 0) entry
         )
-        SELECT array_agg(r.id)
-          FROM awa.active_rules r CROSS JOIN LATERAL awa.rule_filter(r.filter) f
-         WHERE r.id = ANY (p_rules) AND (r.queues IS NULL OR p_queue = ANY (r.queues))
-           AND EXISTS (SELECT FROM shapes s
-                        WHERE (s.kind = f.kind AND s.kind = ANY (f.kinds)
-                               AND starts_with(s.kind, f.kind_prefix) AND s.tags && f.tags_any
-                               AND (f.tag IS NULL OR f.tag = ANY (s.tags))) IS NOT FALSE));
+        SELECT array_agg(rule.id)
+          FROM awa.active_rules rule CROSS JOIN LATERAL awa.rule_filter(rule.filter) parsed
+         WHERE rule.id = ANY (p_rules) AND (rule.queues IS NULL OR p_queue = ANY (rule.queues))
+           -- A field that the filter lacks compares as null, and excludes nothing.
+           AND EXISTS (SELECT FROM shapes
+                        WHERE (shapes.kind = parsed.kind AND shapes.kind = ANY (parsed.kinds)
+                               AND starts_with(shapes.kind, parsed.kind_prefix)
+                               AND shapes.tags && parsed.tags_any
+                               AND (parsed.tag IS NULL OR parsed.tag = ANY (shapes.tags)))
+                                  IS NOT FALSE));
 END $$;
 
 -- Returns a job's value for a rule's `per`. p_name is what follows `tag:` or `arg:`.
@@ -33,8 +36,8 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT CASE WHEN p_per IS NULL THEN NULL
                 WHEN p_per = 'kind' THEN p_kind
                 WHEN starts_with(p_per, 'tag:') THEN (
-                    SELECT substr(t, length(p_name) + 2) FROM unnest(p_tags) t
-                     WHERE starts_with(t, p_name || ':') LIMIT 1)
+                    SELECT substr(tag, length(p_name) + 2) FROM unnest(p_tags) tag
+                     WHERE starts_with(tag, p_name || ':') LIMIT 1)
                 WHEN awa.args_are_small(p_args) THEN awa.arg_key(p_args, p_name) END;
 END;
 
@@ -43,9 +46,10 @@ END;
 CREATE OR REPLACE FUNCTION awa.was_changed_by(p_rule uuid, p_job bigint, p_run_at timestamptz)
 RETURNS SETOF boolean
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT EXISTS (SELECT FROM awa.rule_jobs c
-                    WHERE c.rule_id = p_rule AND c.job_id = p_job AND c.outcome = 'changed'
-                      AND (c.run_at <> p_run_at) IS NOT TRUE OFFSET 0);
+    SELECT EXISTS (SELECT FROM awa.rule_jobs ruled
+                    WHERE ruled.rule_id = p_rule AND ruled.job_id = p_job
+                      AND ruled.outcome = 'changed'
+                      AND (ruled.run_at <> p_run_at) IS NOT TRUE OFFSET 0);
 END;
 
 -- Returns whether a job was in one of the states that an operation selects, and the operation
@@ -58,7 +62,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT (p_states IS NULL OR 'available' = ANY (p_states)
             OR p_seq > p_up_to
                AND CASE WHEN p_attempt > 0 THEN 'retryable' ELSE 'scheduled' END = ANY (p_states))
-           AND NOT EXISTS (SELECT FROM awa.batch_operation_items i
-                            WHERE i.operation_id = p_operation AND i.job_id = p_job
-                              AND i.state <> 'pending' OFFSET 0);
+           AND NOT EXISTS (SELECT FROM awa.batch_operation_items item
+                            WHERE item.operation_id = p_operation AND item.job_id = p_job
+                              AND item.state <> 'pending' OFFSET 0);
 END;

@@ -1,5 +1,8 @@
 -- Which rules match which jobs. A claim never executes stored SQL, so the conditions of
 -- core/query/fields.py are copied here. `make schema` writes the generated parts.
+--
+-- The generated conditions use three fixed aliases: `j` is the job, `r` the rule, and `f` its
+-- filter as columns. A field that the filter lacks is null.
 
 -- Returns the names of a set of filter fields. core/query/field.py explains their traits.
 CREATE OR REPLACE FUNCTION awa.filter_fields(p_set text) RETURNS text[]
@@ -52,7 +55,7 @@ RETURNS TABLE (
         concurrency_key_prefix text, text text
     -- end generated
 ) LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT * FROM jsonb_to_record(p_filter) f(
+    SELECT * FROM jsonb_to_record(p_filter) parsed(
         -- generated: columns
         kind text, tag text, kinds text[], kind_prefix text, states text[], priority smallint,
             tags_any text[], tags_all text[], tags_none text[], attempt_gte int, attempt_lt int,
@@ -98,8 +101,9 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (p_errors <> '[]'
         AND (p_needle IS NULL OR EXISTS (
-                 SELECT FROM jsonb_array_elements(p_errors) e
-                  WHERE strpos(concat_ws(': ', e ->> 'kind', e ->> 'error'), p_needle) > 0))
+                 SELECT FROM jsonb_array_elements(p_errors) failure
+                  WHERE strpos(concat_ws(': ', failure ->> 'kind', failure ->> 'error'), p_needle)
+                            > 0))
         AND (p_fingerprint IS NULL OR awa.error_fingerprint(p_errors -> -1) = p_fingerprint)
         AND (num_nonnulls(p_from, p_until) = 0
              OR tstzrange(p_from, p_until) @> (p_errors -> -1 ->> 'at')::timestamptz)) IS TRUE;
@@ -126,7 +130,8 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-    lane constant awa.lanes := (SELECT l FROM awa.lanes l WHERE l.lane_id = p_lane);
+    lane constant awa.lanes := (
+        SELECT queue_lane FROM awa.lanes queue_lane WHERE queue_lane.lane_id = p_lane);
     candidates uuid[] := p_rules;
 BEGIN
     IF p_deferred IS NULL THEN
@@ -135,26 +140,30 @@ BEGIN
     END IF;
     RETURN QUERY
     WITH jobs AS MATERIALIZED (
-        SELECT e.kind, lane.queue, lane.priority, e.attempt, e.job_id, e.lane_seq, e.slot,
-               e.created_at, coalesce(e.run_at, e.created_at) AS run_at,
-               coalesce(e.tags, '{}') AS tags, e.errors, e.args, e.metadata, e.max_attempts,
-               e.job_id AS id, 'available' AS state, e.concurrency_key
-          FROM unnest(p_seqs) g
-         CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x
-                              WHERE x.lane_id = p_lane AND x.lane_seq >= lower(g)
-                                AND x.lane_seq < upper(g) ORDER BY x.lane_seq OFFSET 0) e
+        SELECT entry.kind, lane.queue, lane.priority, entry.attempt, entry.job_id, entry.lane_seq,
+               entry.slot, entry.created_at, coalesce(entry.run_at, entry.created_at) AS run_at,
+               coalesce(entry.tags, '{}') AS tags, entry.errors, entry.args, entry.metadata,
+               entry.max_attempts, entry.job_id AS id, 'available' AS state, entry.concurrency_key
+          FROM unnest(p_seqs) span
+         CROSS JOIN LATERAL (
+               SELECT entry.* FROM awa.ready_entries entry
+                WHERE entry.lane_id = p_lane AND entry.lane_seq >= lower(span)
+                  AND entry.lane_seq < upper(span) ORDER BY entry.lane_seq OFFSET 0) entry
         UNION ALL
-        SELECT d.kind, d.queue, d.priority, d.attempt, d.job_id, NULL, NULL, d.created_at, d.run_at,
-               coalesce(d.tags, '{}'), d.errors, d.args, d.metadata, d.max_attempts, d.job_id,
-               d.state, d.concurrency_key
-          FROM unnest(p_deferred) u(id)
-         CROSS JOIN LATERAL (SELECT x.* FROM awa.deferred_jobs x WHERE x.job_id = u.id OFFSET 0) d
+        SELECT deferred.kind, deferred.queue, deferred.priority, deferred.attempt, deferred.job_id,
+               NULL, NULL, deferred.created_at, deferred.run_at,
+               coalesce(deferred.tags, '{}'), deferred.errors, deferred.args, deferred.metadata,
+               deferred.max_attempts, deferred.job_id, deferred.state, deferred.concurrency_key
+          FROM unnest(p_deferred) given(id)
+         CROSS JOIN LATERAL (
+               SELECT deferred.* FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = given.id OFFSET 0) deferred
     )
     SELECT r.id, r.action, r.created_at, j.job_id, j.lane_seq, j.slot, j.run_at, j.verdict,
            j.is_done, j.value, CASE WHEN r.has_values THEN awa.value_key(j.value) END
-      FROM (SELECT x.*, x.spec ->> 'per' AS per, substr(x.spec ->> 'per', 5) AS per_name,
-                   x.spec ? 'per' OR x.action = 'breaker' AS has_values
-              FROM awa.active_rules x WHERE x.id = ANY (candidates) OFFSET 0) r
+      FROM (SELECT rule.*, rule.spec ->> 'per' AS per, substr(rule.spec ->> 'per', 5) AS per_name,
+                   rule.spec ? 'per' OR rule.action = 'breaker' AS has_values
+              FROM awa.active_rules rule WHERE rule.id = ANY (candidates) OFFSET 0) r
      CROSS JOIN LATERAL awa.rule_filter(r.filter) f
      CROSS JOIN LATERAL (SELECT CASE WHEN f.workflow_id IS NOT NULL
                                 THEN awa.descendants(f.workflow_id) END AS ids OFFSET 0) family
@@ -235,7 +244,8 @@ BEGIN
                            OR f.ties @> '{compensation}'::text[])
                        -- end generated
                        ) IS NOT TRUE THEN false
-                       WHEN f.text IS NOT NULL AND NOT awa.has_words(f.text, j.kind, j.queue, j.tags)
+                       WHEN f.text IS NOT NULL
+                            AND NOT awa.has_words(f.text, j.kind, j.queue, j.tags)
                        THEN false
                        ELSE r.guards_up_to IS NULL OR awaits END
            OFFSET 0) j
@@ -263,27 +273,32 @@ SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
     WITH verdicts AS MATERIALIZED (
-        SELECT v.*, a.rank, a.admits, a.changes_jobs, s.since
+        SELECT matched.*, traits.rank, traits.admits, traits.changes_jobs, tracked.since
           FROM awa.rule_verdicts(p_lane, p_seqs, p_deferred,
-                                 ARRAY(SELECT r.id FROM awa.enforced_rules r)) v
-          JOIN awa.rule_actions a ON a.action = v.action
-          LEFT JOIN LATERAL (SELECT x.since FROM awa.rule_values x
-                              WHERE a.is_watched AND x.rule_id = v.rule_id
-                                AND x.value_key = v.value_key AND x.state <> 'closed' OFFSET 0) s
+                                 ARRAY(SELECT rule.id FROM awa.enforced_rules rule)) matched
+          JOIN awa.rule_actions traits ON traits.action = matched.action
+          LEFT JOIN LATERAL (
+               SELECT tracked.since FROM awa.rule_values tracked
+                WHERE traits.is_watched AND tracked.rule_id = matched.rule_id
+                  AND tracked.value_key = matched.value_key AND tracked.state <> 'closed'
+               OFFSET 0) tracked
             ON true
-         WHERE NOT a.is_watched OR s.since IS NOT NULL
+         WHERE NOT traits.is_watched OR tracked.since IS NOT NULL
     )
-    SELECT v.rule_id, v.action, v.job_id, v.lane_seq, v.slot, v.verdict IS NOT NULL,
-           v.applies AND (row_number() OVER turn = 1 OR first_value(v.admits) OVER turn), v.rank,
-           v.run_at, v.value, v.value_key,
-           v.since IS NOT NULL AND EXISTS (
-               SELECT FROM awa.rule_jobs c
-                WHERE c.rule_id = v.rule_id AND c.job_id = v.job_id AND c.outcome = 'let_through'
-                  AND c.run_at = v.run_at AND c.at >= v.since OFFSET 0)
+    SELECT matched.rule_id, matched.action, matched.job_id, matched.lane_seq, matched.slot,
+           matched.verdict IS NOT NULL, matched.applies
+           AND (row_number() OVER turn = 1 OR first_value(matched.admits) OVER turn), matched.rank,
+           matched.run_at, matched.value, matched.value_key,
+           matched.since IS NOT NULL AND EXISTS (
+               SELECT FROM awa.rule_jobs ruled
+                WHERE ruled.rule_id = matched.rule_id AND ruled.job_id = matched.job_id
+                  AND ruled.outcome = 'let_through'
+                  AND ruled.run_at = matched.run_at AND ruled.at >= matched.since OFFSET 0)
       FROM (SELECT *, verdict IS NOT NULL OR action = 'hold' AS applies,
                    changes_jobs AND action <> 'cancel' AND count(verdict) OVER (
                        PARTITION BY job_id, action ORDER BY created_at, rule_id) > 1 AS is_overruled
-              FROM verdicts) v
-     WHERE NOT v.is_done AND NOT v.is_overruled
-    WINDOW turn AS (PARTITION BY v.job_id ORDER BY NOT v.applies, v.rank, v.created_at, v.rule_id);
+              FROM verdicts) matched
+     WHERE NOT matched.is_done AND NOT matched.is_overruled
+    WINDOW turn AS (PARTITION BY matched.job_id ORDER BY NOT matched.applies, matched.rank,
+                    matched.created_at, matched.rule_id);
 END $$;

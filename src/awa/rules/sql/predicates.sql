@@ -25,7 +25,7 @@ BEGIN
     ELSIF code ~* E'\\.\\s*(number|decimal)\\s*\\(' THEN
         RETURN 'use .double() to convert a string to a number';
     END IF;
-    FOR mark IN SELECT m[1] FROM regexp_matches(code, E'\\?\\s*\\(|[()$]', 'g') m LOOP
+    FOR mark IN SELECT captures[1] FROM regexp_matches(code, E'\\?\\s*\\(|[()$]', 'g') captures LOOP
         IF mark = '$' THEN
             IF depth > 0 THEN
                 RETURN '$ is not allowed inside ? (...); use @ for the current item';
@@ -51,16 +51,19 @@ BEGIN
     states := 0; refers_back := false; looks_around := false;
     -- The expression also consumes the other strings, so that their contents aren't read as code.
     FOR pattern IN
-        SELECT m[2]::json #>> '{}'
+        SELECT captures[2]::json #>> '{}'
           FROM regexp_matches(p_predicate::text,
-                              E'(like_regex )?("(?:[^"\\\\]|\\\\.)*")( flag "[a-z]*")?', 'g') m
-         WHERE m[1] IS NOT NULL AND strpos(coalesce(m[3], ''), 'q') = 0
+                              E'(like_regex )?("(?:[^"\\\\]|\\\\.)*")( flag "[a-z]*")?',
+                              'g') captures
+         WHERE captures[1] IS NOT NULL AND strpos(coalesce(captures[3], ''), 'q') = 0
     LOOP
+        -- Replace each escape with one plain character, except back references.
         pattern := regexp_replace(regexp_replace(pattern, E'\\\\\\\\', '_', 'g'),
                                   E'\\\\[^1-9]', '_', 'g');
         refers_back := refers_back OR pattern ~ E'\\\\[1-9]';
         looks_around := looks_around OR pattern ~ E'\\(\\?<?[=!]';
         size := length(pattern); factor := 1;
+        -- A repeated character adds to the size, and a repeated group multiplies it.
         FOR bound IN SELECT regexp_matches(pattern, E'(\\)?)\\{(?:\\d*,)?(\\d{1,3}),?\\}', 'g') LOOP
             IF bound[1] = '' THEN
                 size := size + bound[2]::int;
@@ -76,11 +79,11 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.rule_predicate_problem(p_text text) RETURNS text
 LANGUAGE sql IMMUTABLE STRICT AS $$
     SELECT coalesce(awa.predicate_problem(p_text), CASE
-        WHEN c.refers_back THEN E'a regular expression with a back reference, such as \\1, can '
+        WHEN cost.refers_back THEN E'a regular expression with a back reference, such as \\1, can '
                                 'take minutes for one job, and would stop the queue'
-        WHEN c.states > 5000 THEN 'the repetitions of the regular expression are too large, and '
+        WHEN cost.states > 5000 THEN 'the repetitions of the regular expression are too large, and '
                                   'would slow down the queue; use * or + instead of {n}' END)
-      FROM awa.regex_cost(p_text::jsonpath) c;
+      FROM awa.regex_cost(p_text::jsonpath) cost;
 $$;
 
 -- Raises an error unless the predicate is valid, and with p_in_rule also cheap enough for claims.
@@ -110,6 +113,7 @@ BEGIN
                       ELSE least(5e7 / nullif(cost.states, 0),
                                  CASE WHEN awa.predicate_problem(p_text) IS NOT NULL THEN 4096
                                       WHEN cost.looks_around THEN 8192 END) END;
+    -- Remove the strings, split the rest into conditions, and look for one with two paths.
     IF EXISTS (SELECT FROM regexp_split_to_table(
                                regexp_replace(p_text, E'"([^"\\\\]|\\\\.)*"', '', 'g'),
                                E'&&|\\|\\||\\?(?=[\\s(!]*(exists[\\s(]*)?@)') part
@@ -129,6 +133,7 @@ DECLARE
 BEGIN
     IF p_max_bytes IS NULL THEN share := 0; END IF;
     IF p_max_values IS NOT NULL THEN
+        -- Counting commas estimates the number of values without parsing.
         share := greatest(share,
                           ((bytes - octet_length(replace(p_args, ',', ''))) / p_max_values) ^ 2);
     END IF;

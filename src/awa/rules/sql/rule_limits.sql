@@ -1,6 +1,9 @@
 -- Rules with the action `limit`. A claim starts matching jobs while the limit has room, and holds
 -- the others. Claims also put held jobs back into their lanes when there is room. Only the first
 -- step enforces the limit, so a job that was let through too early is simply held again.
+--
+-- Each row of awa.rule_starts has a running total. So the starts of a period are the difference
+-- between two rows, however many jobs have started.
 
 DROP FUNCTION IF EXISTS awa.room_in_limit;
 DROP FUNCTION IF EXISTS awa.exempt_from_limit(uuid, int, bigint[], bigint);
@@ -21,24 +24,31 @@ DECLARE
     running constant jsonb
         := CASE WHEN p_spec ? 'max_running' THEN awa.running_by_value(p_rule) END;
 BEGIN
+    -- A limit that the spec lacks gives null, which `least` ignores.
     RETURN QUERY
-    SELECT u.key, greatest(0, least(
-               (p_spec ->> 'max_running')::bigint - coalesce((running ->> k.key::text)::bigint, 0),
+    SELECT given.key, greatest(0, least(
+               (p_spec ->> 'max_running')::bigint
+                   - coalesce((running ->> lookup.key::text)::bigint, 0),
                CASE WHEN since IS NOT NULL THEN (p_spec ->> 'rate_limit')::bigint - coalesce(
-                   awa.value_starts_so_far(p_rule, k.key, now_) - (
-                       SELECT coalesce(s.value_total, s.total) - s.jobs FROM awa.rule_starts s
-                        WHERE s.rule_id = p_rule AND s.value_key BETWEEN k.key AND k.key
-                          AND s.at > since AND s.at <= now_ ORDER BY s.value_key, s.at LIMIT 1),
+                   awa.value_starts_so_far(p_rule, lookup.key, now_) - (
+                       SELECT coalesce(starts.value_total, starts.total) - starts.jobs
+                         FROM awa.rule_starts starts
+                        WHERE starts.rule_id = p_rule
+                          AND starts.value_key BETWEEN lookup.key AND lookup.key
+                          AND starts.at > since AND starts.at <= now_
+                        ORDER BY starts.value_key, starts.at LIMIT 1),
                    0) END))
-      FROM unnest(p_keys) u(key), coalesce(u.key, 0) k(key);
+      FROM unnest(p_keys) given(key), coalesce(given.key, 0) lookup(key);
 END $$;
 
+-- Returns the running total of a rule's starts at a time.
 -- Starts in the future are from before the clock was set back, and count as old.
 CREATE OR REPLACE FUNCTION awa.starts_so_far(p_rule uuid, p_at timestamptz) RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    RETURN coalesce((SELECT s.total FROM awa.rule_starts s WHERE s.rule_id = p_rule AND s.at <= p_at
-                      ORDER BY s.at DESC, s.total DESC LIMIT 1), 0);
+    RETURN coalesce((SELECT starts.total FROM awa.rule_starts starts
+                      WHERE starts.rule_id = p_rule AND starts.at <= p_at
+                      ORDER BY starts.at DESC, starts.total DESC LIMIT 1), 0);
 END $$;
 
 -- As awa.starts_so_far, for one value. The range condition and the order force
@@ -47,21 +57,23 @@ CREATE OR REPLACE FUNCTION awa.value_starts_so_far(p_rule uuid, p_key bigint, p_
 RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    RETURN coalesce((SELECT coalesce(s.value_total, s.total) FROM awa.rule_starts s
-                      WHERE s.rule_id = p_rule AND s.value_key BETWEEN p_key AND p_key
-                        AND s.at <= p_at
-                      ORDER BY s.value_key DESC, s.at DESC, s.total DESC LIMIT 1), 0);
+    RETURN coalesce((SELECT coalesce(starts.value_total, starts.total) FROM awa.rule_starts starts
+                      WHERE starts.rule_id = p_rule AND starts.value_key BETWEEN p_key AND p_key
+                        AND starts.at <= p_at
+                      ORDER BY starts.value_key DESC, starts.at DESC, starts.total DESC LIMIT 1),
+                    0);
 END $$;
 
 -- Returns the positions of the open attempts that count towards a rule's max_running.
 CREATE OR REPLACE FUNCTION awa.running_under(p_rule uuid) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    RETURN (SELECT coalesce(range_agg(o.own), '{}')
-              FROM (SELECT array_agg(a.lane_id) AS lanes, array_agg(a.claim_no) AS nos,
-                           array_agg(a.lane_seq) AS seqs
-                      FROM awa.rule_attempts a WHERE a.rule_id = p_rule HAVING count(*) > 0) k,
-                   awa.own_positions(NULL, k.lanes, k.nos, k.seqs) o);
+    RETURN (SELECT coalesce(range_agg(owned.own), '{}')
+              FROM (SELECT array_agg(attempt.lane_id) AS lanes, array_agg(attempt.claim_no) AS nos,
+                           array_agg(attempt.lane_seq) AS seqs
+                      FROM awa.rule_attempts attempt WHERE attempt.rule_id = p_rule
+                    HAVING count(*) > 0) counted,
+                   awa.own_positions(NULL, counted.lanes, counted.nos, counted.seqs) owned);
 END $$;
 
 -- Returns an object with the number of a rule's open attempts for each key, and deletes the rows of
@@ -71,20 +83,22 @@ CREATE OR REPLACE FUNCTION awa.running_by_value(p_rule uuid) RETURNS jsonb
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     -- Read first, so that the attempts of a concurrent claim aren't mistaken for ended attempts.
-    known constant int8multirange := (SELECT range_agg(int8range(a.lane_seq, a.lane_seq + 1))
-                                        FROM awa.rule_attempts a WHERE a.rule_id = p_rule);
+    known constant int8multirange := (
+        SELECT range_agg(int8range(attempt.lane_seq, attempt.lane_seq + 1))
+          FROM awa.rule_attempts attempt WHERE attempt.rule_id = p_rule);
     open constant int8multirange := awa.running_under(p_rule);
 BEGIN
     PERFORM awa.pause_point('rules.after_running');
     IF NOT known <@ open THEN
-        DELETE FROM awa.rule_attempts a
-         WHERE a.ctid = ANY (ARRAY(SELECT x.ctid FROM awa.rule_attempts x
-                                    WHERE x.rule_id = p_rule AND known @> x.lane_seq
-                                      AND NOT open @> x.lane_seq FOR UPDATE SKIP LOCKED));
+        DELETE FROM awa.rule_attempts attempt
+         WHERE attempt.ctid = ANY (ARRAY(SELECT ended.ctid FROM awa.rule_attempts ended
+                                          WHERE ended.rule_id = p_rule AND known @> ended.lane_seq
+                                            AND NOT open @> ended.lane_seq FOR UPDATE SKIP LOCKED));
     END IF;
-    RETURN (SELECT coalesce(jsonb_object_agg(k.value_key, k.jobs), '{}')
-              FROM (SELECT a.value_key, count(*) AS jobs FROM awa.rule_attempts a
-                     WHERE a.rule_id = p_rule AND open @> a.lane_seq GROUP BY 1) k);
+    RETURN (SELECT coalesce(jsonb_object_agg(by_value.value_key, by_value.jobs), '{}')
+              FROM (SELECT attempt.value_key, count(*) AS jobs FROM awa.rule_attempts attempt
+                     WHERE attempt.rule_id = p_rule AND open @> attempt.lane_seq
+                     GROUP BY 1) by_value);
 END $$;
 
 -- Returns which of the jobs that match a limit are not to be held. For a claim, these are the jobs
@@ -100,40 +114,42 @@ CREATE OR REPLACE FUNCTION awa.exempt_from_limit(
 RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
-    queue constant text := (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = p_lane);
-    spec jsonb := (SELECT r.spec FROM awa.rules r WHERE r.id = p_rule);
+    queue constant text := (SELECT lane.queue FROM awa.lanes lane WHERE lane.lane_id = p_lane);
+    spec jsonb := (SELECT rule.spec FROM awa.rules rule WHERE rule.id = p_rule);
     keys bigint[];
     blocked bigint[];
     ids bigint[] := p_ids;
     rooms jsonb;
 BEGIN
     IF p_claim_no IS NULL AND awa.observes(spec) THEN RETURN p_ids; END IF;
-    SELECT array_agg(u.key), array_agg(coalesce(u.key, 0)) FILTER (
-               WHERE u.key IS NULL AND p_claim_no IS NULL OR awa.is_holding(p_rule, u.key, queue))
-      INTO keys, blocked FROM (SELECT DISTINCT unnest(p_keys)) u(key);
+    SELECT array_agg(job.key), array_agg(coalesce(job.key, 0)) FILTER (
+               WHERE job.key IS NULL AND p_claim_no IS NULL
+               OR awa.is_holding(p_rule, job.key, queue))
+      INTO keys, blocked FROM (SELECT DISTINCT unnest(p_keys)) job(key);
     IF blocked IS NOT NULL THEN
-        SELECT coalesce(array_agg(u.id), '{}'), array_agg(u.key), array_agg(u.value)
-          INTO ids, p_keys, p_values FROM unnest(p_ids, p_keys, p_values) u(id, key, value)
-         WHERE coalesce(u.key, 0) <> ALL (blocked)
-            OR (SELECT c.outcome FROM awa.rule_jobs c
-                 WHERE c.rule_id = p_rule AND c.job_id = u.id) = 'let_through';
+        SELECT coalesce(array_agg(job.id), '{}'), array_agg(job.key), array_agg(job.value)
+          INTO ids, p_keys, p_values FROM unnest(p_ids, p_keys, p_values) job(id, key, value)
+         WHERE coalesce(job.key, 0) <> ALL (blocked)
+            OR (SELECT ruled.outcome FROM awa.rule_jobs ruled
+                 WHERE ruled.rule_id = p_rule AND ruled.job_id = job.id) = 'let_through';
     END IF;
     IF p_claim_no IS NOT NULL AND ids <> '{}' THEN
-        PERFORM FROM awa.rules r WHERE r.id = p_rule FOR NO KEY UPDATE SKIP LOCKED;
+        PERFORM FROM awa.rules rule WHERE rule.id = p_rule FOR NO KEY UPDATE SKIP LOCKED;
         IF NOT FOUND THEN RETURN CASE WHEN awa.observes(spec) THEN p_ids ELSE '{}' END; END IF;
         PERFORM awa.pause_point('rules.after_limit_lock');
         -- New statements, so that they count the claims of earlier holders of the lock.
-        spec := (SELECT r.spec FROM awa.rules r WHERE r.id = p_rule);
-        rooms := (SELECT jsonb_object_agg(coalesce(m.value_key, 0), m.room)
-                    FROM awa.rooms_in_limit(p_rule, spec, keys) m);
+        spec := (SELECT rule.spec FROM awa.rules rule WHERE rule.id = p_rule);
+        rooms := (SELECT jsonb_object_agg(coalesce(capacity.value_key, 0), capacity.room)
+                    FROM awa.rooms_in_limit(p_rule, spec, keys) capacity);
         IF awa.observes(spec) THEN
             PERFORM awa.note_excess(p_rule, p_keys, p_values, rooms);
         ELSE
-            ids := ARRAY(SELECT k.id FROM (
-                             SELECT u.id, coalesce(u.key, 0) AS key,
-                                    row_number() OVER (PARTITION BY u.key ORDER BY u.no) AS place
-                               FROM unnest(ids, p_keys) WITH ORDINALITY u(id, key, no)) k
-                          WHERE k.place <= (rooms ->> k.key::text)::bigint);
+            ids := ARRAY(SELECT ranked.id FROM (
+                             SELECT job.id, coalesce(job.key, 0) AS key,
+                                    row_number() OVER (PARTITION BY job.key ORDER BY job.no)
+                                        AS place
+                               FROM unnest(ids, p_keys) WITH ORDINALITY job(id, key, no)) ranked
+                          WHERE ranked.place <= (rooms ->> ranked.key::text)::bigint);
         END IF;
     END IF;
     RETURN CASE WHEN awa.observes(spec) THEN p_ids ELSE ids END;
@@ -144,13 +160,13 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.note_excess(p_rule uuid, p_keys bigint[], p_values text[],
                                            p_rooms jsonb) RETURNS void
 LANGUAGE sql VOLATILE AS $$
-    INSERT INTO awa.rule_values AS v (rule_id, value_key, value, state, due_at)
-    SELECT p_rule, coalesce(u.key, 0), left(min(u.value), 200), 'limited',
+    INSERT INTO awa.rule_values AS tracked (rule_id, value_key, value, state, due_at)
+    SELECT p_rule, coalesce(given.key, 0), left(min(given.value), 200), 'limited',
            clock_timestamp() + interval '1 minute'
-      FROM unnest(p_keys, p_values) u(key, value)
-     GROUP BY u.key HAVING count(*) > (p_rooms ->> coalesce(u.key, 0)::text)::bigint
+      FROM unnest(p_keys, p_values) given(key, value)
+     GROUP BY given.key HAVING count(*) > (p_rooms ->> coalesce(given.key, 0)::text)::bigint
     ON CONFLICT (rule_id, value_key) DO UPDATE SET due_at = excluded.due_at
-     WHERE v.due_at < excluded.due_at - interval '10 seconds';
+     WHERE tracked.due_at < excluded.due_at - interval '10 seconds';
 $$;
 
 -- Returns whether a rule needs to know its running jobs.
@@ -162,23 +178,27 @@ CREATE OR REPLACE FUNCTION awa.count_starts(p_rule uuid, p_lane int, p_seqs bigi
                                             p_keys bigint[], p_claim_no bigint) RETURNS void
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
-    rule constant awa.rules := (SELECT r FROM awa.rules r WHERE r.id = p_rule);
+    rule constant awa.rules := (SELECT stored FROM awa.rules stored WHERE stored.id = p_rule);
     now_ constant timestamptz := clock_timestamp();
     before bigint;
 BEGIN
     IF awa.counts_running(rule.action, rule.spec) THEN
         INSERT INTO awa.rule_attempts (rule_id, lane_seq, claim_no, lane_id, value_key)
-        SELECT p_rule, u.seq, p_claim_no, p_lane, u.key FROM unnest(p_seqs, p_keys) u(seq, key);
+        SELECT p_rule, given.seq, p_claim_no, p_lane, given.key
+          FROM unnest(p_seqs, p_keys) given(seq, key);
     END IF;
     IF rule.spec ? 'rate_limit' THEN
         before := awa.starts_so_far(p_rule, now_);
         INSERT INTO awa.rule_starts (rule_id, at, value_key, jobs, total, value_total)
-        SELECT p_rule, now_, k.key, k.jobs, before + sum(k.jobs) OVER (ORDER BY k.key),
-               awa.value_starts_so_far(p_rule, k.key, now_) + k.jobs
-          FROM (SELECT u.key, count(*) - awa.count_expired(
-                           p_lane, range_agg(int8range(u.seq, u.seq + 1)), statement_timestamp())
-                  FROM unnest(p_seqs, p_keys) u(seq, key) GROUP BY u.key) k(key, jobs)
-         WHERE k.jobs > 0 ON CONFLICT DO NOTHING;
+        SELECT p_rule, now_, by_value.key, by_value.jobs,
+               before + sum(by_value.jobs) OVER (ORDER BY by_value.key),
+               awa.value_starts_so_far(p_rule, by_value.key, now_) + by_value.jobs
+          FROM (SELECT given.key, count(*) - awa.count_expired(
+                           p_lane, range_agg(int8range(given.seq, given.seq + 1)),
+                           statement_timestamp())
+                  FROM unnest(p_seqs, p_keys) given(seq, key) GROUP BY given.key)
+               by_value(key, jobs)
+         WHERE by_value.jobs > 0 ON CONFLICT DO NOTHING;
     END IF;
 END $$;
 
@@ -186,8 +206,8 @@ END $$;
 -- index: deferred_jobs_held
 CREATE OR REPLACE FUNCTION awa.limits_holding(p_queue text) RETURNS TABLE (id uuid, spec jsonb)
 LANGUAGE sql STABLE AS $$
-    SELECT r.id, r.spec FROM awa.active_rules r
-     WHERE CASE r.action WHEN 'limit' THEN awa.is_holding(r.id, NULL, p_queue) END;
+    SELECT rule.id, rule.spec FROM awa.active_rules rule
+     WHERE CASE rule.action WHEN 'limit' THEN awa.is_holding(rule.id, NULL, p_queue) END;
 $$;
 
 -- Puts jobs of a queue that limits hold back into lanes, as far as there is room. Returns the
@@ -212,9 +232,9 @@ BEGIN
         ids := '{}';
         FOR value IN SELECT * FROM awa.rooms_in_limit(rule.id, rule.spec, CASE
                          WHEN rule.spec ? 'per' THEN awa.held_keys(rule.id, values_max)
-                         ELSE '{NULL}' END) m WHERE m.room > 0 LOOP
+                         ELSE '{NULL}' END) capacity WHERE capacity.room > 0 LOOP
             -- Without the lock, the next claim couldn't start them either.
-            PERFORM FROM awa.rules r WHERE r.id = rule.id FOR NO KEY UPDATE SKIP LOCKED;
+            PERFORM FROM awa.rules stored WHERE stored.id = rule.id FOR NO KEY UPDATE SKIP LOCKED;
             EXIT WHEN NOT FOUND;
             ids := ids || awa.lock_held(rule.id, value.value_key, p_queue,
                                         least(value.room, p_limit - cardinality(ids)));

@@ -1,13 +1,21 @@
 -- Create, confirm, end and close rules.
+--
+--   create   Triggers check the new row and notify the workers. Later claims obey the rule.
+--   confirm  The caller waits for the claims and workers that may have missed it.
+--   end      Claims ignore the rule, and the leader releases its jobs (sweep.sql).
+--   close    Its working state is deleted, and its changes become an operation that can be undone.
+--
+-- The hold of an operation is a rule too. It has the operation's id, and in `guards_up_to` the
+-- highest job id that it covers.
 
 -- Returns whether the default of AWA_MASKED_KEYS hides an argument. The database doesn't know the
 -- setting, so programs also hide the values when they read them. A test compares the two lists.
 CREATE OR REPLACE FUNCTION awa.is_secret_name(p_path text) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
     SELECT EXISTS (
-        SELECT FROM (SELECT w, lead(w, 1, '') OVER () FROM regexp_split_to_table(
+        SELECT FROM (SELECT piece, lead(piece, 1, '') OVER () FROM regexp_split_to_table(
                          lower(regexp_replace(p_path, '([a-z])([A-Z])', E'\\1_\\2', 'g')),
-                         '[^a-z]+') w) k(word, next_word)
+                         '[^a-z]+') piece) pair(word, next_word)
          WHERE ARRAY[word, rtrim(word, 's'), word || next_word, rtrim(word || next_word, 's')] &&
             '{accesskey,accesstoken,apikey,apitoken,authorization,authtoken,card,cardnumber,'
             'clientsecret,cookie,credential,creditcard,cvc,cvv,dsn,iban,jwt,newpassword,'
@@ -35,12 +43,12 @@ BEGIN
         RAISE EXCEPTION 'a hidden argument can''t be the value of a rule'
             USING ERRCODE = '22023', COLUMN = 'per', HINT = 'Use another argument, or a tag.';
     END IF;
-    INSERT INTO awa.rules AS r (action, spec, filter, reason, expires_at)
+    INSERT INTO awa.rules AS rule (action, spec, filter, reason, expires_at)
     VALUES (action, spec, filter, reason,
             nullif(coalesce(expires_at, CASE WHEN action <> 'breaker' AND NOT spec ? 'per'
                                              THEN clock_timestamp() + interval '24 hours' END),
                    'infinity'))
-    RETURNING r.id INTO created;
+    RETURNING rule.id INTO created;
     RETURN created;
 END $$;
 
@@ -60,8 +68,8 @@ BEGIN
             AND jsonb_typeof(operand -> 'path') = 'string' AND length(operand ->> 'path') <= 200
             AND operand ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
             AND CASE jsonb_typeof(operand -> 'values') WHEN 'array' THEN (
-                SELECT count(*) <= 100 AND bool_and(jsonb_typeof(e) IN ('string', 'number'))
-                  FROM jsonb_array_elements(operand -> 'values') e) END
+                SELECT count(*) <= 100 AND bool_and(jsonb_typeof(element) IN ('string', 'number'))
+                  FROM jsonb_array_elements(operand -> 'values') element) END
         WHEN p_field ~ '^ties' THEN operand <> '[]'
             AND operand <@ to_jsonb(awa.filter_fields('ties'))
         WHEN p_field = 'exclude' THEN jsonb_array_length(operand) BETWEEN 1 AND 20
@@ -73,8 +81,8 @@ BEGIN
         WHEN p_field ~ '_at_' THEN words ~* E'\\d:\\d\\d(\\.\\d+)? ?(Z|UTC|[-+][\\d:]+)$'
                                    AND (words::timestamptz < below::timestamptz) IS NOT FALSE
         WHEN jsonb_typeof(operand) = 'array' THEN jsonb_array_length(operand) <= 1000 AND (
-            SELECT bool_and(jsonb_typeof(e) = 'string' AND e #>> '{}' ~ E'\\S')
-              FROM jsonb_array_elements(operand) e)
+            SELECT bool_and(jsonb_typeof(element) = 'string' AND element #>> '{}' ~ E'\\S')
+              FROM jsonb_array_elements(operand) element)
         ELSE words ~ E'\\S' AND length(words) <= 1000 END) IS TRUE;
 END $$;
 
@@ -84,12 +92,14 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     fields jsonb;
 BEGIN
-    SELECT to_jsonb(f) || '{"queue": "", "queues": [], "args_in": {}, "exclude": []}' INTO fields
-      FROM awa.rule_filter(p_filter) f;
-    RETURN (SELECT f.key FROM jsonb_each(p_filter) f
-             WHERE NOT fields - awa.filter_fields('not_in_rules') ? f.key
-                OR jsonb_typeof(f.value) <> jsonb_typeof(fields -> f.key)
-                OR NOT awa.is_filter_value(p_filter, f.key) LIMIT 1);
+    -- An object with all known fields, whose values have the expected JSON types.
+    SELECT to_jsonb(parsed) || '{"queue": "", "queues": [], "args_in": {}, "exclude": []}'
+      INTO fields
+      FROM awa.rule_filter(p_filter) parsed;
+    RETURN (SELECT field.key FROM jsonb_each(p_filter) field
+             WHERE NOT fields - awa.filter_fields('not_in_rules') ? field.key
+                OR jsonb_typeof(field.value) <> jsonb_typeof(fields -> field.key)
+                OR NOT awa.is_filter_value(p_filter, field.key) LIMIT 1);
 END $$;
 
 -- Raises an error unless claims can evaluate an exclusion. The hold of an operation may also
@@ -133,19 +143,22 @@ BEGIN
         RAISE EXCEPTION 'expected a JSON object' USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     PERFORM awa.check_predicate(new.filter ->> 'args_match', true);
-    SELECT f INTO bad_field FROM unnest(awa.filter_fields('not_in_holds')) f WHERE new.filter ? f;
+    SELECT field INTO bad_field FROM unnest(awa.filter_fields('not_in_holds')) field
+     WHERE new.filter ? field;
     IF bad_field IS NOT NULL THEN
         RAISE EXCEPTION 'a rule or hold_jobs can''t select jobs by %', quote_literal(bad_field)
             USING ERRCODE = '22023', COLUMN = 'filter';
     END IF;
     BEGIN
-        PERFORM to_jsonb(f) FROM awa.rule_filter(new.filter) f;
-        PERFORM awa.check_exclusion(x, new.guards_up_to IS NOT NULL)
-           FROM jsonb_array_elements(new.filter -> 'exclude') x;
-        SELECT CASE WHEN q.queue IS NULL THEN q.queues
-                    WHEN q.queues IS NULL OR q.queue = ANY (q.queues) THEN ARRAY[q.queue]
+        -- Reading the filter raises an error for a value of the wrong type.
+        PERFORM to_jsonb(parsed) FROM awa.rule_filter(new.filter) parsed;
+        PERFORM awa.check_exclusion(exclusion, new.guards_up_to IS NOT NULL)
+           FROM jsonb_array_elements(new.filter -> 'exclude') exclusion;
+        SELECT CASE WHEN named.queue IS NULL THEN named.queues
+                    WHEN named.queues IS NULL OR named.queue = ANY (named.queues)
+                    THEN ARRAY[named.queue]
                     ELSE '{}' END INTO new.queues
-          FROM jsonb_to_record(new.filter) q(queue text, queues text[]);
+          FROM jsonb_to_record(new.filter) named(queue text, queues text[]);
     EXCEPTION WHEN data_exception THEN
         RAISE EXCEPTION '%', SQLERRM USING ERRCODE = '22023', COLUMN = 'filter';
     END;
@@ -154,8 +167,8 @@ BEGIN
     IF bad_field IS NOT NULL THEN
         RAISE EXCEPTION 'a rule can''t select jobs by % with this value', quote_literal(bad_field)
             USING ERRCODE = '22023', COLUMN = 'filter';
-    ELSIF (SELECT count(*) FROM awa.active_rules r
-            WHERE r.guards_up_to IS NULL AND r.id IS DISTINCT FROM old.id) >= rules_max THEN
+    ELSIF (SELECT count(*) FROM awa.active_rules rule
+            WHERE rule.guards_up_to IS NULL AND rule.id IS DISTINCT FROM old.id) >= rules_max THEN
         RAISE EXCEPTION 'there are % active rules, which is the maximum', rules_max
             USING ERRCODE = '55006', HINT = 'End one first: awa rule list';
     END IF;
@@ -169,7 +182,8 @@ CREATE OR REPLACE TRIGGER append_only
     BEFORE UPDATE OF id, action, queues, reason, created_by, created_at, guards_up_to, job_ids
     ON awa.rules EXECUTE FUNCTION awa.refuse_change();
 
-CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by ON awa.rules
+CREATE OR REPLACE TRIGGER end_once BEFORE UPDATE OF spec, expires_at, ended_at, ended_by
+                                              ON awa.rules
     FOR EACH ROW WHEN (old.ended_at IS NOT NULL) EXECUTE FUNCTION awa.refuse_change();
 
 -- Records what happens to a rule, and tells the workers about a new one. A transaction can name
@@ -192,10 +206,10 @@ BEGIN
                coalesce(nullif(current_setting('awa.actor', true), ''), session_user),
                CASE WHEN new.filter <> old.filter THEN 'its declaration has another filter'
                     ELSE nullif(current_setting('awa.reason', true), '') END,
-               jsonb_object_agg(c.name, jsonb_build_array(to_jsonb(old) -> c.name,
-                                                          to_jsonb(new) -> c.name))
-          FROM unnest('{spec,expires_at}'::text[]) c(name)
-         WHERE to_jsonb(old) -> c.name <> to_jsonb(new) -> c.name;
+               jsonb_object_agg(field.name, jsonb_build_array(to_jsonb(old) -> field.name,
+                                                              to_jsonb(new) -> field.name))
+          FROM unnest('{spec,expires_at}'::text[]) field(name)
+         WHERE to_jsonb(old) -> field.name <> to_jsonb(new) -> field.name;
     END IF;
     IF new.ended_at IS NULL AND awa.counts_running(new.action, new.spec) THEN
         PERFORM awa.count_running_under(new.id);
@@ -219,17 +233,20 @@ BEGIN
     PERFORM awa.begin_ring_read();
     RETURN QUERY
     WITH open AS MATERIALIZED (
-        SELECT t.id, o.lane_id, o.claim_no, o.lane_seq
-          FROM awa.runtimes t, awa.open_attempts(t.id, t.open_since - interval '1 second') o
-         WHERE t.state = 'alive' AND t.id = coalesce(p_runtime, t.id)
+        SELECT worker.id, attempt.lane_id, attempt.claim_no, attempt.lane_seq
+          FROM awa.runtimes worker,
+               awa.open_attempts(worker.id, worker.open_since - interval '1 second') attempt
+         WHERE worker.state = 'alive' AND worker.id = coalesce(p_runtime, worker.id)
     ), matches AS MATERIALIZED (  -- by position
-        SELECT jsonb_object_agg(m.lane_seq, m.value_key) AS keys
+        SELECT jsonb_object_agg(matched.lane_seq, matched.value_key) AS keys
           FROM (SELECT lane_id, range_agg(int8range(lane_seq, lane_seq + 1)) AS seqs
-                  FROM open GROUP BY lane_id) l, awa.match_rules(l.lane_id, l.seqs, NULL) m
-         WHERE m.rule_id = p_rule AND (m.is_sure OR m.action = 'hold')
+                  FROM open GROUP BY lane_id) by_lane,
+               awa.match_rules(by_lane.lane_id, by_lane.seqs, NULL) matched
+         WHERE matched.rule_id = p_rule AND (matched.is_sure OR matched.action = 'hold')
     )
-    SELECT o.*, (m.keys ->> o.lane_seq::text)::bigint FROM open o, matches m
-     WHERE m.keys ? o.lane_seq::text;
+    SELECT open.*, (matches.keys ->> open.lane_seq::text)::bigint FROM open, matches
+     WHERE matches.keys ? open.lane_seq::text;
+    -- Rolling the block back releases its locks, and keeps the result.
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
@@ -242,7 +259,9 @@ CREATE OR REPLACE FUNCTION awa.still_open(
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     PERFORM awa.begin_ring_read();
-    SELECT range_agg(o.own) INTO seqs FROM awa.own_positions(NULL, p_lanes, p_claim_nos, p_seqs) o;
+    SELECT range_agg(owned.own) INTO seqs
+      FROM awa.own_positions(NULL, p_lanes, p_claim_nos, p_seqs) owned;
+    -- Rolling the block back releases its locks, and keeps the result.
     RAISE EXCEPTION 'release the locks' USING ERRCODE = 'AW003';
 EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
@@ -252,8 +271,9 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.count_running_under(p_rule uuid) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.rule_attempts (rule_id, lane_seq, claim_no, lane_id, value_key)
-    SELECT p_rule, a.lane_seq, a.claim_no, a.lane_id, coalesce(a.value_key, 0)
-      FROM awa.attempts_under(p_rule, NULL) a
+    SELECT p_rule, attempt.lane_seq, attempt.claim_no, attempt.lane_id,
+           coalesce(attempt.value_key, 0)
+      FROM awa.attempts_under(p_rule, NULL) attempt
     ON CONFLICT DO NOTHING;
 $$;
 
@@ -276,33 +296,38 @@ DECLARE
     late uuid[];
 BEGIN
     PERFORM awa.require_read_committed();
+    -- 1. Wait for the claims in flight. The list only shrinks, because later claims see the rule.
     LOOP
         EXIT WHEN NOT has_table_privilege('pg_locks', 'SELECT');
-        SELECT coalesce(array_agg(l.virtualtransaction), '{}'), array_agg(l.pid) INTO claims, pids
-          FROM pg_locks l JOIN pg_database d ON d.oid = l.database
-         WHERE d.datname = current_database() AND l.relation = 'awa.rules'::regclass
-           AND l.mode = 'RowShareLock' AND l.pid IS DISTINCT FROM pg_backend_pid()
-           AND (claims IS NULL OR l.virtualtransaction = ANY (claims));
+        SELECT coalesce(array_agg(held.virtualtransaction), '{}'), array_agg(held.pid)
+          INTO claims, pids
+          FROM pg_locks held JOIN pg_database db ON db.oid = held.database
+         WHERE db.datname = current_database() AND held.relation = 'awa.rules'::regclass
+           AND held.mode = 'RowShareLock' AND held.pid IS DISTINCT FROM pg_backend_pid()
+           AND (claims IS NULL OR held.virtualtransaction = ANY (claims));
         EXIT WHEN claims = '{}' OR clock_timestamp() > until;
         PERFORM pg_sleep(0.002);
     END LOOP;
     RETURN QUERY SELECT NULL::uuid, NULL::text, unnest(pids);
-    SELECT array_agg(a.runtime_id) AS runtimes, array_agg(a.lane_id) AS lanes,
-           array_agg(a.claim_no) AS nos, array_agg(a.lane_seq) AS seqs INTO open
-      FROM awa.attempts_under(rule, NULL) a;
+    -- 2. Wait for the workers that have matching attempts.
+    SELECT array_agg(attempt.runtime_id) AS runtimes, array_agg(attempt.lane_id) AS lanes,
+           array_agg(attempt.claim_no) AS nos, array_agg(attempt.lane_seq) AS seqs INTO open
+      FROM awa.attempts_under(rule, NULL) attempt;
     WHILE open.seqs IS NOT NULL LOOP
-        SELECT array_agg(DISTINCT u.runtime) INTO late
-          FROM unnest(open.runtimes, open.seqs) u(runtime, seq)
-         WHERE u.runtime NOT IN (SELECT c.runtime_id FROM awa.rule_confirmations c
-                                  WHERE c.rule_id = rule)
-           AND u.seq <@ (SELECT awa.still_open(open.lanes, open.nos, open.seqs));
+        SELECT array_agg(DISTINCT attempt.runtime) INTO late
+          FROM unnest(open.runtimes, open.seqs) attempt(runtime, seq)
+         WHERE attempt.runtime NOT IN (
+                   SELECT confirmed.runtime_id FROM awa.rule_confirmations confirmed
+                    WHERE confirmed.rule_id = rule)
+           AND attempt.seq <@ (SELECT awa.still_open(open.lanes, open.nos, open.seqs));
         EXIT WHEN late IS NULL OR clock_timestamp() > until;
         PERFORM pg_sleep(0.005);
     END LOOP;
-    RETURN QUERY SELECT t.id, t.host, t.pid FROM awa.runtimes t WHERE t.id = ANY (late);
+    RETURN QUERY SELECT worker.id, worker.host, worker.pid FROM awa.runtimes worker
+                  WHERE worker.id = ANY (late);
     -- Last, because claims may wait for these rows until this transaction has ended.
-    PERFORM awa.count_running_under(r.id) FROM awa.rules r
-      WHERE r.id = rule AND r.spec ? 'max_running';
+    PERFORM awa.count_running_under(stored.id) FROM awa.rules stored
+      WHERE stored.id = rule AND stored.spec ? 'max_running';
 END $$;
 
 -- Ends a rule, and returns whether it was active. The leader then releases the jobs that it holds.
@@ -323,17 +348,17 @@ BEGIN
         RAISE EXCEPTION 'must be between 0 and 366 days, got %', spread_seconds
             USING ERRCODE = '22023', COLUMN = 'spread_seconds';
     ELSIF spread_seconds > 0 THEN
-        gap_s := spread_seconds / (SELECT greatest(count(*), 1) FROM awa.deferred_jobs d
-                                    WHERE d.held_by = rule);
+        gap_s := spread_seconds / (SELECT greatest(count(*), 1) FROM awa.deferred_jobs deferred
+                                    WHERE deferred.held_by = rule);
     END IF;
     -- Repeating the call without a spread must not release everything at once.
-    UPDATE awa.rules r SET release_gap_s = gap_s, release_at = clock_timestamp()
-     WHERE r.id = rule AND spread_seconds IS NOT NULL;
-    UPDATE awa.active_rules r SET ended_at = clock_timestamp(), ended_reason = end_rule.reason,
+    UPDATE awa.rules stored SET release_gap_s = gap_s, release_at = clock_timestamp()
+     WHERE stored.id = rule AND spread_seconds IS NOT NULL;
+    UPDATE awa.active_rules active SET ended_at = clock_timestamp(), ended_reason = end_rule.reason,
            ended_by = coalesce(actor, session_user)
-     WHERE r.id = rule;
+     WHERE active.id = rule;
     IF FOUND THEN RETURN true; END IF;
-    IF NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = rule) THEN
+    IF NOT EXISTS (SELECT FROM awa.rules stored WHERE stored.id = rule) THEN
         RAISE EXCEPTION 'there is no rule %', rule USING ERRCODE = 'P0002';
     END IF;
     RETURN false;
@@ -352,20 +377,23 @@ DECLARE
     jobs bigint;
 BEGIN
     PERFORM awa.require_read_committed();
-    SELECT * INTO rule FROM awa.rules r
-     WHERE r.id = p_id AND r.ended_at IS NOT NULL AND r.closed_at IS NULL FOR UPDATE;
+    SELECT * INTO rule FROM awa.rules stored
+     WHERE stored.id = p_id AND stored.ended_at IS NOT NULL AND stored.closed_at IS NULL FOR UPDATE;
     IF NOT FOUND THEN RETURN; END IF;
-    UPDATE awa.rules r SET closed_at = now_ WHERE r.id = p_id;
-    DELETE FROM awa.rule_attempts a WHERE a.rule_id = p_id;
-    DELETE FROM awa.rule_starts s WHERE s.rule_id = p_id;
-    DELETE FROM awa.rule_confirmations c WHERE c.rule_id = p_id;
-    DELETE FROM awa.rule_values v WHERE v.rule_id = p_id;  -- first: its events read the others
-    DELETE FROM awa.rule_tallies t WHERE t.rule_id = p_id;
-    DELETE FROM awa.rule_failures f WHERE f.rule_id = p_id;
-    IF NOT (SELECT a.changes_jobs FROM awa.rule_actions a WHERE a.action = rule.action) THEN
+    UPDATE awa.rules stored SET closed_at = now_ WHERE stored.id = p_id;
+    DELETE FROM awa.rule_attempts attempt WHERE attempt.rule_id = p_id;
+    DELETE FROM awa.rule_starts starts WHERE starts.rule_id = p_id;
+    DELETE FROM awa.rule_confirmations confirmed WHERE confirmed.rule_id = p_id;
+    DELETE FROM awa.rule_values tracked
+     WHERE tracked.rule_id = p_id;  -- first: its events read the others
+    DELETE FROM awa.rule_tallies tally WHERE tally.rule_id = p_id;
+    DELETE FROM awa.rule_failures failure WHERE failure.rule_id = p_id;
+    IF NOT (SELECT traits.changes_jobs FROM awa.rule_actions traits
+             WHERE traits.action = rule.action) THEN
         RETURN;
     END IF;
-    jobs := (SELECT count(*) FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed');
+    jobs := (SELECT count(*) FROM awa.rule_jobs ruled
+              WHERE ruled.rule_id = p_id AND ruled.outcome = 'changed');
     WITH recorded_event AS (
         INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
         VALUES (p_id, rule.created_by, 'completed', 'the changes of the rule with this id')
@@ -379,9 +407,9 @@ BEGIN
     INSERT INTO awa.batch_operation_items
            (operation_id, job_id, state, processed_at, lane_id, lane_seq, slot, before, attempt,
             found_seq, found_deferred_at)
-    SELECT p_id, c.job_id, 'processed', c.at, c.lane_id, c.lane_seq, c.slot, c.before, c.attempt,
-           c.found_seq, c.found_deferred_at
-      FROM awa.rule_jobs c WHERE c.rule_id = p_id AND c.outcome = 'changed';
+    SELECT p_id, ruled.job_id, 'processed', ruled.at, ruled.lane_id, ruled.lane_seq, ruled.slot,
+           ruled.before, ruled.attempt, ruled.found_seq, ruled.found_deferred_at
+      FROM awa.rule_jobs ruled WHERE ruled.rule_id = p_id AND ruled.outcome = 'changed';
     INSERT INTO awa.batch_operation_totals SELECT p_id, 'processed', 'changed', jobs WHERE jobs > 0;
     INSERT INTO awa.fleet_operations (operation_id, databases, left_out)
     SELECT p_id, rule.databases, '{}' WHERE rule.databases IS NOT NULL;
@@ -394,24 +422,28 @@ DECLARE
     states jsonb := coalesce(new.filter -> 'states', '["available", "scheduled", "retryable"]');
 BEGIN
     IF tg_op = 'UPDATE' THEN
-        UPDATE awa.rules r SET ended_at = clock_timestamp(), ended_by = session_user
-         WHERE r.id = new.id AND r.ended_at IS NULL;
+        UPDATE awa.rules rule SET ended_at = clock_timestamp(), ended_by = session_user
+         WHERE rule.id = new.id AND rule.ended_at IS NULL;
         RETURN NULL;
     ELSIF awa.kind_is(new.op_kind, 'without_hold') THEN
         RAISE EXCEPTION 'an operation of the kind % can''t hold its jobs', new.op_kind
             USING ERRCODE = '22023', COLUMN = 'hold_jobs';
     END IF;
-    states := to_jsonb(ARRAY(SELECT s FROM jsonb_array_elements_text(states) s
-                              WHERE s = coalesce(new.filter ->> 'state', s)
-                                AND (s = 'retryable' OR new.op_kind <> 'retry'
-                                     AND NOT new.filter ?| '{failed_at_gte,failed_at_lt}')));
+    states := to_jsonb(ARRAY(
+        SELECT selected_state FROM jsonb_array_elements_text(states) selected_state
+         WHERE selected_state = coalesce(new.filter ->> 'state', selected_state)
+           AND (selected_state = 'retryable' OR new.op_kind <> 'retry'
+                AND NOT new.filter ?| '{failed_at_gte,failed_at_lt}')));
+    -- A sequence that was never called hasn't given out its last_value. HAVING makes job_ids null,
+    -- rather than empty, for a filter without ids.
     INSERT INTO awa.rules (id, action, spec, filter, reason, created_by, guards_up_to, job_ids)
     SELECT new.id, 'hold', '{}', new.filter - 'ids' || jsonb_build_object('states', states),
-           new.reason, coalesce(new.submitted_by, session_user), p.last_value - (NOT p.is_called)::int,
-           (SELECT coalesce(range_agg(int8range(j::bigint, j::bigint, '[]')), '{}')
-              FROM jsonb_array_elements_text(new.filter -> 'ids') j
-             WHERE j::bigint < 9223372036854775807 HAVING new.filter ? 'ids')
-      FROM awa.job_positions p
+           new.reason, coalesce(new.submitted_by, session_user),
+           counter.last_value - (NOT counter.is_called)::int,
+           (SELECT coalesce(range_agg(int8range(listed_id::bigint, listed_id::bigint, '[]')), '{}')
+              FROM jsonb_array_elements_text(new.filter -> 'ids') listed_id
+             WHERE listed_id::bigint < 9223372036854775807 HAVING new.filter ? 'ids')
+      FROM awa.job_positions counter
      -- These fields select ended or running jobs, which can't start.
      WHERE NOT new.filter ?| awa.filter_fields('not_waiting');
     RETURN NULL;

@@ -13,33 +13,38 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET jit = off AS $$
 DECLARE
     seqs int8multirange;
-    k record;
+    to_lock record;
 BEGIN
     SELECT * INTO walked, next_seq, seqs FROM awa.waiting_positions(p_lane, p_from, p_limit);
     IF isempty(seqs) THEN RETURN; END IF;
     -- Claims skip locked jobs, so those that would stay in the lane anyway aren't locked.
     WITH matches AS MATERIALIZED (
-        SELECT x.*, x.action = 'limit' AS is_limit FROM awa.match_rules(p_lane, seqs, NULL) x
-         WHERE NOT x.has_turn
+        SELECT matched.*, matched.action = 'limit' AS is_limit
+          FROM awa.match_rules(p_lane, seqs, NULL) matched
+         WHERE NOT matched.has_turn
     ), limited AS MATERIALIZED (
-        SELECT v.* FROM (SELECT DISTINCT x.rule_id, x.value_key FROM matches x WHERE x.is_limit
-                         OFFSET 0) v
-         WHERE (SELECT NOT awa.observes(r.spec) FROM awa.rules r WHERE r.id = v.rule_id)
-           AND (v.value_key IS NULL OR awa.is_holding(
-                v.rule_id, v.value_key, (SELECT l.queue FROM awa.lanes l WHERE l.lane_id = p_lane)))
+        SELECT pair.*
+          FROM (SELECT DISTINCT matches.rule_id, matches.value_key FROM matches
+                 WHERE matches.is_limit
+                OFFSET 0) pair
+         WHERE (SELECT NOT awa.observes(rule.spec) FROM awa.rules rule WHERE rule.id = pair.rule_id)
+           AND (pair.value_key IS NULL OR awa.is_holding(
+                pair.rule_id, pair.value_key,
+                (SELECT lane.queue FROM awa.lanes lane WHERE lane.lane_id = p_lane)))
     )
-    SELECT array_agg(m.job_id) AS ids, array_agg(p_lane) AS lanes, array_agg(m.lane_seq) AS seqs,
-           array_agg(m.slot) AS slots INTO k
-      FROM (SELECT DISTINCT x.lane_seq, x.job_id, x.slot FROM matches x
-             WHERE NOT x.is_limit OR NOT x.is_sure OR (x.rule_id, coalesce(x.value_key, 0)) IN (
-                       SELECT v.rule_id, coalesce(v.value_key, 0) FROM limited v)
-             ORDER BY x.lane_seq) m;
-    IF k.ids IS NULL THEN RETURN; END IF;
+    SELECT array_agg(job.job_id) AS ids, array_agg(p_lane) AS lanes,
+           array_agg(job.lane_seq) AS seqs, array_agg(job.slot) AS slots INTO to_lock
+      FROM (SELECT DISTINCT matches.lane_seq, matches.job_id, matches.slot FROM matches
+             WHERE NOT matches.is_limit OR NOT matches.is_sure
+                OR (matches.rule_id, coalesce(matches.value_key, 0)) IN (
+                          SELECT limited.rule_id, coalesce(limited.value_key, 0) FROM limited)
+             ORDER BY matches.lane_seq) job;
+    IF to_lock.ids IS NULL THEN RETURN; END IF;
     PERFORM awa.pause_point('rules.before_sweep_locks');
-    SELECT range_agg(int8range(u.seq, u.seq + 1)) INTO seqs
-      FROM awa.lock_waiting_set(k.ids, k.lanes, k.seqs, k.slots) w,
-           unnest(w.lanes, w.seqs) u(lane_id, seq)
-     WHERE u.lane_id = p_lane;
+    SELECT range_agg(int8range(job.seq, job.seq + 1)) INTO seqs
+      FROM awa.lock_waiting_set(to_lock.ids, to_lock.lanes, to_lock.seqs, to_lock.slots) locked,
+           unnest(locked.lanes, locked.seqs) job(lane_id, seq)
+     WHERE job.lane_id = p_lane;
     IF seqs IS NOT NULL THEN PERFORM awa.apply_rules(p_lane, seqs, NULL, NULL); END IF;
 END $$;
 
@@ -51,40 +56,46 @@ CREATE OR REPLACE FUNCTION awa.sweep_deferred(p_from bigint, p_limit int,
                                               OUT walked int, OUT next_id bigint)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    changes constant boolean := EXISTS (SELECT FROM awa.active_rules r
-                                          JOIN awa.rule_actions a USING (action)
-                                         WHERE a.changes_jobs);
-    holds constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r WHERE r.action = 'hold');
-    breakers constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r
-                                       WHERE r.action = 'breaker' AND r.swept_at IS NULL);
-    unswept constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r
-                                      WHERE r.name IS NOT NULL AND r.swept_at IS NULL);
+    changes constant boolean := EXISTS (SELECT FROM awa.active_rules rule
+                                          JOIN awa.rule_actions traits USING (action)
+                                         WHERE traits.changes_jobs);
+    holds constant uuid[] := ARRAY(
+        SELECT rule.id FROM awa.active_rules rule WHERE rule.action = 'hold');
+    breakers constant uuid[] := ARRAY(SELECT rule.id FROM awa.active_rules rule
+                                       WHERE rule.action = 'breaker' AND rule.swept_at IS NULL);
+    unswept constant uuid[] := ARRAY(SELECT rule.id FROM awa.active_rules rule
+                                      WHERE rule.name IS NOT NULL AND rule.swept_at IS NULL);
     ids bigint[];
     sleeping bigint[];
     doubtful bigint[];
 BEGIN
     walked := 0; next_id := p_from;
     IF NOT changes AND holds || breakers || unswept = '{}' THEN RETURN; END IF;
-    SELECT count(*), coalesce(max(w.job_id) + 1, p_from),
-           array_agg(w.job_id) FILTER (
-               WHERE CASE WHEN changes THEN w.state <> 'waiting_external'
-                          ELSE w.state = 'available' AND holds <> '{}'
-                               AND (w.held_by = ANY (holds)) IS NOT TRUE END),
-           array_agg(w.job_id) FILTER (WHERE w.state = 'retryable' AND breakers <> '{}'),
-           array_agg(w.job_id) FILTER (WHERE w.held_by = ANY (unswept) AND w.held_by <> ALL (holds))
+    SELECT count(*), coalesce(max(page.job_id) + 1, p_from),
+           array_agg(page.job_id) FILTER (
+               WHERE CASE WHEN changes THEN page.state <> 'waiting_external'
+                          ELSE page.state = 'available' AND holds <> '{}'
+                               AND (page.held_by = ANY (holds)) IS NOT TRUE END),
+           array_agg(page.job_id) FILTER (WHERE page.state = 'retryable' AND breakers <> '{}'),
+           array_agg(page.job_id)
+               FILTER (WHERE page.held_by = ANY (unswept) AND page.held_by <> ALL (holds))
       INTO walked, next_id, ids, sleeping, doubtful
-      FROM (SELECT d.job_id, d.state, d.held_by FROM awa.deferred_jobs d WHERE d.job_id >= p_from
-             ORDER BY d.job_id LIMIT p_limit) w;
+      FROM (SELECT deferred.job_id, deferred.state, deferred.held_by FROM awa.deferred_jobs deferred
+             WHERE deferred.job_id >= p_from
+             ORDER BY deferred.job_id LIMIT p_limit) page;
     IF sleeping IS NOT NULL THEN PERFORM awa.note_earlier_failures(breakers, sleeping); END IF;
     IF doubtful IS NOT NULL THEN PERFORM awa.release_unmatched(unswept, doubtful); END IF;
     IF ids IS NULL THEN RETURN; END IF;
     ids := ARRAY(
-        SELECT k.job_id FROM (SELECT DISTINCT m.job_id FROM awa.match_rules(NULL, NULL, ids) m
-                                 JOIN awa.rule_actions a USING (action)
-                               WHERE NOT a.admits ORDER BY m.job_id) u
-         CROSS JOIN LATERAL (SELECT d.job_id, d.state, d.held_by FROM awa.deferred_jobs d
-                              WHERE d.job_id = u.job_id FOR UPDATE SKIP LOCKED) k
-         WHERE k.state <> 'waiting_external');
+        SELECT locked.job_id
+          FROM (SELECT DISTINCT matched.job_id FROM awa.match_rules(NULL, NULL, ids) matched
+                   JOIN awa.rule_actions traits USING (action)
+                 WHERE NOT traits.admits ORDER BY matched.job_id) candidate
+         CROSS JOIN LATERAL (
+               SELECT deferred.job_id, deferred.state, deferred.held_by
+                 FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = candidate.job_id FOR UPDATE SKIP LOCKED) locked
+         WHERE locked.state <> 'waiting_external');
     IF ids <> '{}' THEN PERFORM awa.apply_rules(NULL, NULL, ids, NULL); END IF;
 END $$;
 
@@ -95,13 +106,16 @@ CREATE OR REPLACE FUNCTION awa.release_unmatched(p_rules uuid[], p_ids bigint[])
 LANGUAGE plpgsql VOLATILE SET enable_hashjoin = on AS $$
 DECLARE
     ids constant bigint[] := ARRAY(
-        SELECT k.job_id
-          FROM (SELECT d.job_id, d.held_by FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids)
-                EXCEPT SELECT v.job_id, v.rule_id
-                         FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) v) u
-         CROSS JOIN LATERAL (SELECT d.job_id FROM awa.deferred_jobs d
-                              WHERE d.job_id = u.job_id AND (d.held_by = ANY (p_rules)) IS TRUE
-                                FOR UPDATE SKIP LOCKED) k);
+        SELECT locked.job_id
+          FROM (SELECT deferred.job_id, deferred.held_by FROM awa.deferred_jobs deferred
+                 WHERE deferred.job_id = ANY (p_ids)
+                EXCEPT SELECT matched.job_id, matched.rule_id
+                         FROM awa.rule_verdicts(NULL, NULL, p_ids, p_rules) matched) unmatched
+         CROSS JOIN LATERAL (
+               SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = unmatched.job_id
+                  AND (deferred.held_by = ANY (p_rules)) IS TRUE
+                  FOR UPDATE SKIP LOCKED) locked);
 BEGIN
     IF ids <> '{}' THEN PERFORM awa.release_jobs(ids); END IF;
 END $$;
@@ -116,8 +130,8 @@ LANGUAGE plpgsql VOLATILE SET enable_seqscan = off SET enable_bitmapscan = off S
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     -- The hold of an operation needs no sweep: the operation itself goes through the backlog.
-    in_force constant uuid[] := ARRAY(SELECT r.id FROM awa.active_rules r
-                                       WHERE r.guards_up_to IS NULL);
+    in_force constant uuid[] := ARRAY(SELECT rule.id FROM awa.active_rules rule
+                                       WHERE rule.guards_up_to IS NULL);
     sweep awa.rule_sweep;
     lane int;
     step record;
@@ -130,8 +144,8 @@ BEGIN
     IF awa.watch_rules() THEN
         -- Commit first. Claims that don't see the value yet would start the jobs behind those that
         -- the sweep has locked.
-        UPDATE awa.rule_sweep s SET began_at = now_, ended_at = NULL,
-               positions = awa.only_keys(s.positions, '{deferred}');
+        UPDATE awa.rule_sweep progress SET began_at = now_, ended_at = NULL,
+               positions = awa.only_keys(progress.positions, '{deferred}');
         RETURN p_limit;
     END IF;
     IF NOT in_force <@ sweep.rules OR now_ < sweep.began_at OR now_ > sweep.ended_at
@@ -141,9 +155,11 @@ BEGIN
         sweep.began_at := now_; sweep.ended_at := NULL;
     END IF;
     FOR lane IN SELECT * FROM awa.used_lanes(ARRAY(
-                    SELECT l.lane_id FROM awa.lanes l
-                     WHERE EXISTS (SELECT FROM awa.enforced_rules r WHERE r.id = ANY (in_force)
-                                      AND (r.queues IS NULL OR l.queue = ANY (r.queues)))))
+                    SELECT queue_lane.lane_id FROM awa.lanes queue_lane
+                     WHERE EXISTS (SELECT FROM awa.enforced_rules rule
+                                    WHERE rule.id = ANY (in_force)
+                                      AND (rule.queues IS NULL
+                                           OR queue_lane.queue = ANY (rule.queues)))))
                  ORDER BY random() LOOP
         step := awa.sweep_lane(lane, coalesce((sweep.positions ->> lane::text)::bigint, 0),
                                p_limit - walked);
@@ -159,13 +175,14 @@ BEGIN
     END IF;
     IF walked < p_limit THEN
         sweep.ended_at := coalesce(sweep.ended_at, clock_timestamp());
-        UPDATE awa.rules r SET swept_at = sweep.ended_at
-         WHERE r.id IN (SELECT x.id FROM awa.rules x WHERE x.id = ANY (sweep.rules)
-                           AND x.swept_at IS NULL FOR NO KEY UPDATE SKIP LOCKED);
+        UPDATE awa.rules rule SET swept_at = sweep.ended_at
+         WHERE rule.id IN (SELECT unswept.id FROM awa.rules unswept
+                            WHERE unswept.id = ANY (sweep.rules)
+                              AND unswept.swept_at IS NULL FOR NO KEY UPDATE SKIP LOCKED);
     END IF;
-    UPDATE awa.rule_sweep s SET positions = sweep.positions, rules = sweep.rules,
+    UPDATE awa.rule_sweep progress SET positions = sweep.positions, rules = sweep.rules,
            began_at = sweep.began_at, ended_at = sweep.ended_at
-     WHERE (s.positions, s.rules, s.began_at, s.ended_at)
+     WHERE (progress.positions, progress.rules, progress.began_at, progress.ended_at)
            IS DISTINCT FROM (sweep.positions, sweep.rules, sweep.began_at, sweep.ended_at);
     RETURN walked;
 END $$;
@@ -183,19 +200,20 @@ LANGUAGE plpgsql VOLATILE
 SET enable_seqscan = off SET enable_hashjoin = on SET enable_mergejoin = on SET jit = off AS $$
 DECLARE
     own_txid constant xid8 := pg_current_xact_id();
-    k record;
+    jobs record;
 BEGIN
-    SELECT array_agg(DISTINCT d.queue) AS queues,
-           array_agg(d.job_id) FILTER (WHERE d.concurrency_key IS NOT NULL) AS keyed INTO k
-      FROM awa.deferred_jobs d WHERE d.job_id = ANY (p_ids);
-    IF k.keyed IS NOT NULL THEN
-        UPDATE awa.deferred_jobs d SET held_by = NULL, held_key = NULL
-         WHERE d.job_id = ANY (k.keyed);
+    SELECT array_agg(DISTINCT deferred.queue) AS queues,
+           array_agg(deferred.job_id) FILTER (WHERE deferred.concurrency_key IS NOT NULL) AS keyed
+      INTO jobs
+      FROM awa.deferred_jobs deferred WHERE deferred.job_id = ANY (p_ids);
+    IF jobs.keyed IS NOT NULL THEN
+        UPDATE awa.deferred_jobs deferred SET held_by = NULL, held_key = NULL
+         WHERE deferred.job_id = ANY (jobs.keyed);
         PERFORM awa.make_ready(own_txid, p_ids, p_ahead);
     ELSE
         PERFORM awa.enter_lanes(own_txid, p_ids, p_ahead);
     END IF;
-    PERFORM awa.notify_if_idle(q) FROM unnest(k.queues) q;
+    PERFORM awa.notify_if_idle(queue_name) FROM unnest(jobs.queues) queue_name;
 END $$;
 
 -- Releases the jobs whose rule has ended or only observes, and returns how many.
@@ -216,33 +234,40 @@ DECLARE
     released int := 0;
 BEGIN
     PERFORM awa.require_read_committed();
-    holder := (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by IS NOT NULL
-                ORDER BY d.held_by LIMIT 1);
+    -- Jump from one rule to the next in the index, without reading their jobs.
+    holder := (SELECT deferred.held_by FROM awa.deferred_jobs deferred
+                WHERE deferred.held_by IS NOT NULL
+                ORDER BY deferred.held_by LIMIT 1);
     WHILE holder IS NOT NULL AND released < p_limit LOOP
-        IF NOT EXISTS (SELECT FROM awa.active_rules r
-                        WHERE r.id = holder AND NOT awa.observes(r.spec)) THEN
+        IF NOT EXISTS (SELECT FROM awa.active_rules active
+                        WHERE active.id = holder AND NOT awa.observes(active.spec)) THEN
             -- One release at a time, to keep the order.
-            SELECT r.release_gap_s, r.release_at INTO rule FROM awa.rules r WHERE r.id = holder
+            SELECT stored.release_gap_s, stored.release_at INTO rule FROM awa.rules stored
+             WHERE stored.id = holder
                FOR NO KEY UPDATE SKIP LOCKED;
-            IF FOUND OR NOT EXISTS (SELECT FROM awa.rules r WHERE r.id = holder) THEN
+            IF FOUND OR NOT EXISTS (SELECT FROM awa.rules stored WHERE stored.id = holder) THEN
                 due_at := greatest(rule.release_at, now_ - interval '2 s');
+                -- Without a spread the gap is null, which `least` ignores.
                 wanted := greatest(0, least(p_limit - released,
                     floor(extract(epoch FROM now_ - due_at) / rule.release_gap_s) + 1));
-                ids := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d WHERE d.held_by = holder
-                              ORDER BY d.queue, d.priority, d.run_at, d.job_id LIMIT wanted
+                ids := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                              WHERE deferred.held_by = holder
+                              ORDER BY deferred.queue, deferred.priority, deferred.run_at,
+                                       deferred.job_id LIMIT wanted
                                 FOR UPDATE SKIP LOCKED);
                 IF ids <> '{}' THEN
                     PERFORM awa.pause_point('rules.before_release');
                     PERFORM awa.release_jobs(ids);
                     released := released + cardinality(ids);
-                    UPDATE awa.rules r SET release_at = due_at
-                               + make_interval(secs => r.release_gap_s * cardinality(ids))
-                     WHERE r.id = holder AND r.release_gap_s IS NOT NULL;
+                    UPDATE awa.rules stored SET release_at = due_at
+                               + make_interval(secs => stored.release_gap_s * cardinality(ids))
+                     WHERE stored.id = holder AND stored.release_gap_s IS NOT NULL;
                 END IF;
             END IF;
         END IF;
-        holder := (SELECT d.held_by FROM awa.deferred_jobs d WHERE d.held_by > holder
-                    ORDER BY d.held_by LIMIT 1);
+        holder := (SELECT deferred.held_by FROM awa.deferred_jobs deferred
+                    WHERE deferred.held_by > holder
+                    ORDER BY deferred.held_by LIMIT 1);
     END LOOP;
     RETURN released;
 END $$;

@@ -1,4 +1,6 @@
 -- The ties of core/query/ties.py, for filters. `make schema` writes the generated parts.
+--
+-- They use three fixed aliases: `j` is the job, `r` the rule, and `f` its filter as columns.
 
 -- Returns the keys of a job, which the views of jobs lack.
 -- index: finished_jobs and deferred_jobs primary keys; ready_entries (job_id)
@@ -8,17 +10,17 @@ LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqs
 SET jit = off AS $$
 BEGIN
     SELECT * INTO unique_key, concurrency_key, route_shard
-      FROM (SELECT f.unique_key, f.concurrency_key, f.route_shard
-              FROM awa.finished_jobs f WHERE f.job_id = p_id
+      FROM (SELECT finished.unique_key, finished.concurrency_key, finished.route_shard
+              FROM awa.finished_jobs finished WHERE finished.job_id = p_id
             UNION ALL
-            SELECT d.unique_key, d.concurrency_key, d.route_shard
-              FROM awa.deferred_jobs d WHERE d.job_id = p_id) k;
+            SELECT deferred.unique_key, deferred.concurrency_key, deferred.route_shard
+              FROM awa.deferred_jobs deferred WHERE deferred.job_id = p_id) job;
     IF FOUND THEN RETURN; END IF;
-    SELECT r.unique_key, r.concurrency_key, r.route_shard
+    SELECT entry.unique_key, entry.concurrency_key, entry.route_shard
       INTO unique_key, concurrency_key, route_shard
-      FROM (SELECT x.unique_key, x.concurrency_key, x.route_shard, x.lane_seq
-              FROM awa.ready_entries x WHERE x.job_id = p_id OFFSET 0) r
-     ORDER BY r.lane_seq DESC LIMIT 1;
+      FROM (SELECT entry.unique_key, entry.concurrency_key, entry.route_shard, entry.lane_seq
+              FROM awa.ready_entries entry WHERE entry.job_id = p_id OFFSET 0) entry
+     ORDER BY entry.lane_seq DESC LIMIT 1;
 END $$;
 
 -- Returns the concurrency key of each job that has one, among the completed jobs or the others.
@@ -26,16 +28,18 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.keyed_jobs(p_completed boolean)
 RETURNS TABLE (job_id bigint, concurrency_key text)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT f.job_id, f.concurrency_key FROM awa.finished_jobs f
+    SELECT finished.job_id, finished.concurrency_key FROM awa.finished_jobs finished
     UNION ALL
-    SELECT d.job_id, d.concurrency_key FROM awa.deferred_jobs d WHERE NOT p_completed
+    SELECT deferred.job_id, deferred.concurrency_key FROM awa.deferred_jobs deferred
+     WHERE NOT p_completed
     UNION ALL
-    SELECT a.job_id, a.key FROM awa.concurrency_admissions a WHERE NOT p_completed
+    SELECT admitted.job_id, admitted.key FROM awa.concurrency_admissions admitted
+     WHERE NOT p_completed
     UNION ALL
-    SELECT r.job_id, r.concurrency_key FROM awa.ready_entries r
+    SELECT entry.job_id, entry.concurrency_key FROM awa.ready_entries entry
      WHERE p_completed AND NOT EXISTS (
                SELECT FROM awa.ready_entries later
-                WHERE later.job_id = r.job_id AND later.lane_seq > r.lane_seq);
+                WHERE later.job_id = entry.job_id AND later.lane_seq > entry.lane_seq);
 END;
 
 -- Returns what the application has put into a job's metadata, and into its Celery headers.
@@ -90,8 +94,9 @@ LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off A
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
-    SELECT r.id, r.action, v.value, r.action = 'hold' OR EXISTS (
-               SELECT FROM awa.deferred_jobs d WHERE d.job_id = p_id AND d.held_by = r.id)
+    SELECT r.id, r.action, split.value, r.action = 'hold' OR EXISTS (
+               SELECT FROM awa.deferred_jobs deferred
+                WHERE deferred.job_id = p_id AND deferred.held_by = r.id)
       FROM (SELECT
             -- generated: job_columns
             p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority, p_state AS state,
@@ -100,13 +105,13 @@ BEGIN
                 (awa.stored_keys(p_id)).concurrency_key
             -- end generated
            ) j
-     CROSS JOIN (SELECT x.* FROM awa.active_rules x
-                  WHERE x.guards_up_to IS NULL AND NOT awa.observes(x.spec)
-                    AND NOT x.filter @> '{"ties": ["held"]}'
-                    AND NOT x.filter @> '{"ties_none": ["held"]}' OFFSET 0) r
+     CROSS JOIN (SELECT rule.* FROM awa.active_rules rule
+                  WHERE rule.guards_up_to IS NULL AND NOT awa.observes(rule.spec)
+                    AND NOT rule.filter @> '{"ties": ["held"]}'
+                    AND NOT rule.filter @> '{"ties_none": ["held"]}' OFFSET 0) r
      CROSS JOIN LATERAL awa.rule_filter(r.filter) f
      CROSS JOIN LATERAL awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind,
-                                       j.tags, j.args) v(value)
+                                       j.tags, j.args) split(value)
      WHERE CASE WHEN ((j.queue = ANY (r.queues)) IS NOT FALSE
                 -- generated: conditions
                 AND (f.kind IS NULL OR j.kind = f.kind)
@@ -173,10 +178,11 @@ DECLARE
     options constant jsonb := jsonb_strip_nulls(
         jsonb_build_object('large_args', p_filter -> 'large_args'));
 BEGIN
+    -- Unlike NOT EXISTS, this gives null if none matches but one is undecided.
     RETURN false = ALL (
-        SELECT (coalesce(x -> 'queue', x -> 'queues') ? j.queue
-                AND coalesce(x -> 'state', x -> 'states') ? j.state
-                AND x -> 'ids' @> to_jsonb(j.id)) IS NOT FALSE
+        SELECT (coalesce(exclusion -> 'queue', exclusion -> 'queues') ? j.queue
+                AND coalesce(exclusion -> 'state', exclusion -> 'states') ? j.state
+                AND exclusion -> 'ids' @> to_jsonb(j.id)) IS NOT FALSE
                -- generated: exclusions
                AND (f.kind IS NULL OR j.kind = f.kind)
                AND (f.kinds IS NULL OR j.kind = ANY (f.kinds::text[]))
@@ -205,17 +211,18 @@ BEGIN
                -- end generated
                AND (f.text IS NULL OR awa.has_words(f.text, j.kind, j.queue, j.tags))
                AND (f.workflow_id IS NULL OR (j.id <@ awa.descendants(f.workflow_id)) IS TRUE)
-               AND CASE WHEN x ?| '{args_contains,args_match,args_in}'
+               AND CASE WHEN exclusion ?| '{args_contains,args_match,args_in}'
                              AND awa.args_are_unchecked(j.args, NULL, options <> '{}') THEN NULL
-                        ELSE awa.contents_verdict(x || options, j.id, j.errors, j.args) END
-          FROM jsonb_array_elements(p_filter -> 'exclude') x, awa.rule_filter(x) f, (SELECT
-               -- generated: job_columns
-               p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority,
-                   p_state AS state, p_attempt AS attempt, p_created_at AS created_at,
-                   p_run_at AS run_at, p_tags AS tags, p_metadata AS metadata, p_errors AS errors,
-                   p_args AS args, (awa.stored_keys(p_id)).concurrency_key
-               -- end generated
-               ) j);
+                        ELSE awa.contents_verdict(exclusion || options, j.id, j.errors, j.args) END
+          FROM jsonb_array_elements(p_filter -> 'exclude') exclusion, awa.rule_filter(exclusion) f,
+               (SELECT
+                    -- generated: job_columns
+                    p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority,
+                        p_state AS state, p_attempt AS attempt, p_created_at AS created_at,
+                        p_run_at AS run_at, p_tags AS tags, p_metadata AS metadata,
+                        p_errors AS errors, p_args AS args, (awa.stored_keys(p_id)).concurrency_key
+                    -- end generated
+                    ) j);
 END $$;
 
 -- Returns whether each word of a text is in a job's kind, its queue or one of its tags.
@@ -235,14 +242,15 @@ BEGIN
     IF NOT p_filter ?| '{error_contains,error_fingerprint,args_contains,args_match,args_in}' THEN
         RETURN true;
     END IF;
-    RETURN (SELECT (num_nonnulls(f.error_contains, f.error_fingerprint) = 0
-                    OR awa.errors_verdict(p_errors, f.error_contains, f.error_fingerprint,
+    RETURN (SELECT (num_nonnulls(parsed.error_contains, parsed.error_fingerprint) = 0
+                    OR awa.errors_verdict(p_errors, parsed.error_contains, parsed.error_fingerprint,
                                           NULL, NULL))
-               AND (num_nonnulls(f.args_contains, f.args_match) = 0
-                    OR awa.args_verdict(p_args, f.args_contains, f.args_match,
-                                        f.large_args IS NOT NULL, most.max_bytes, most.max_values))
+               AND (num_nonnulls(parsed.args_contains, parsed.args_match) = 0
+                    OR awa.args_verdict(p_args, parsed.args_contains, parsed.args_match,
+                                        parsed.large_args IS NOT NULL, most.max_bytes,
+                                        most.max_values))
                AND (NOT p_filter ? 'args_in' OR awa.lists_verdict(p_filter, p_id, p_args))
-              FROM awa.rule_filter(p_filter) f,
+              FROM awa.rule_filter(p_filter) parsed,
                    awa.predicate_limits(p_filter ->> 'args_match') most);
 END $$;
 
@@ -257,7 +265,7 @@ CREATE OR REPLACE FUNCTION awa.ties_among(p_ties text[],
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT t.tie FROM unnest(p_ties) t(tie), (SELECT
+        SELECT asked.tie FROM unnest(p_ties) asked(tie), (SELECT
                -- generated: job_columns
                p_id AS id, p_kind AS kind, p_queue AS queue, p_priority AS priority,
                    p_state AS state, p_attempt AS attempt, p_created_at AS created_at,
@@ -265,7 +273,7 @@ BEGIN
                    p_args AS args, (awa.stored_keys(p_id)).concurrency_key
                -- end generated
                ) j
-         WHERE CASE t.tie
+         WHERE CASE asked.tie
                -- generated: ties
                WHEN 'held' THEN EXISTS (SELECT FROM awa.rules_of_job(j.id, j.kind, j.queue,
                    j.priority, j.state, j.attempt, j.created_at, j.run_at, j.tags, j.metadata,

@@ -1,3 +1,6 @@
+-- What the timeline shows about the values of rules: outages, floods and exceeded limits. A trigger
+-- on awa.rule_values adds the events, so the functions that change a value needn't.
+
 -- Returns whether a job or a Celery task would expire instead of starting at this time.
 CREATE OR REPLACE FUNCTION awa.is_too_late(p_metadata jsonb, p_created_at timestamptz,
                                            p_at timestamptz) RETURNS boolean
@@ -17,45 +20,49 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     now_ constant timestamptz := clock_timestamp();
     deleting constant uuid[] := ARRAY(
-        SELECT o.id FROM awa.batch_operations o
-         WHERE o.op_kind IN ('erase', 'discard', 'purge_dlq')
-           AND coalesce(o.finalized_at, now_) >= p_value.opened_at);
+        SELECT operation.id FROM awa.batch_operations operation
+         WHERE operation.op_kind IN ('erase', 'discard', 'purge_dlq')
+           AND coalesce(operation.finalized_at, now_) >= p_value.opened_at);
 BEGIN
     RETURN (
         WITH affected AS MATERIALIZED (
-            SELECT k.job_id, d.job_id IS NOT NULL AS is_deferred,
-                   awa.is_too_late(d.metadata, d.created_at, now_) AS is_too_late
-              FROM (SELECT c.job_id FROM awa.rule_jobs c
-                     WHERE c.rule_id = p_value.rule_id AND c.value_key = p_value.value_key
-                       AND c.at >= p_value.opened_at
-                    UNION SELECT f.job_id FROM awa.failures_of_outage(p_value) f) k
-              LEFT JOIN LATERAL (SELECT x.job_id, x.metadata, x.created_at FROM awa.deferred_jobs x
-                                  WHERE x.job_id = k.job_id OFFSET 0) d ON true
+            SELECT touched.job_id, deferred.job_id IS NOT NULL AS is_deferred,
+                   awa.is_too_late(deferred.metadata, deferred.created_at, now_) AS is_too_late
+              FROM (SELECT ruled.job_id FROM awa.rule_jobs ruled
+                     WHERE ruled.rule_id = p_value.rule_id AND ruled.value_key = p_value.value_key
+                       AND ruled.at >= p_value.opened_at
+                    UNION SELECT failure.job_id
+                            FROM awa.failures_of_outage(p_value) failure) touched
+              LEFT JOIN LATERAL (
+                   SELECT deferred.job_id, deferred.metadata, deferred.created_at
+                     FROM awa.deferred_jobs deferred
+                    WHERE deferred.job_id = touched.job_id OFFSET 0) deferred ON true
         ), fates AS (
             -- After a long outage most jobs are still held, and needn't be searched elsewhere.
-            SELECT CASE WHEN a.is_too_late THEN 'expired' ELSE 'waiting' END AS fate
-              FROM affected a WHERE a.is_deferred
+            SELECT CASE WHEN affected.is_too_late THEN 'expired' ELSE 'waiting' END AS fate
+              FROM affected WHERE affected.is_deferred
             UNION ALL
-            SELECT CASE WHEN j.id IS NULL AND EXISTS (
-                            SELECT FROM awa.batch_operation_items i
-                             WHERE i.operation_id = ANY (deleting) AND i.job_id = a.job_id
-                               AND i.state = 'processed')
+            SELECT CASE WHEN job.id IS NULL AND EXISTS (
+                            SELECT FROM awa.batch_operation_items item
+                             WHERE item.operation_id = ANY (deleting)
+                               AND item.job_id = affected.job_id
+                               AND item.state = 'processed')
                         THEN 'deleted'
-                        WHEN j.id IS NULL THEN 'completed'
-                        WHEN j.state = 'cancelled' AND j.errors -> -1 ->> 'kind' = 'Expired'
+                        WHEN job.id IS NULL THEN 'completed'
+                        WHEN job.state = 'cancelled' AND job.errors -> -1 ->> 'kind' = 'Expired'
                         THEN 'expired'
-                        WHEN j.state IN ('completed', 'failed', 'cancelled') THEN j.state::text
-                        WHEN awa.is_too_late(j.metadata, j.created_at,
-                                 CASE j.state WHEN 'running' THEN j.attempted_at ELSE now_ END)
+                        WHEN job.state IN ('completed', 'failed', 'cancelled') THEN job.state::text
+                        WHEN awa.is_too_late(job.metadata, job.created_at,
+                                 CASE job.state WHEN 'running' THEN job.attempted_at ELSE now_ END)
                         THEN 'expired' ELSE 'waiting' END
-              FROM affected a LEFT JOIN LATERAL awa.find_job(a.job_id) j ON true
-             WHERE NOT a.is_deferred
+              FROM affected LEFT JOIN LATERAL awa.find_job(affected.job_id) job ON true
+             WHERE NOT affected.is_deferred
         )
         SELECT '{"completed": 0, "waiting": 0, "failed": 0, "expired": 0, "cancelled": 0,
-                 "deleted": 0}' || coalesce(jsonb_object_agg(k.fate, k.jobs), '{}')
+                 "deleted": 0}' || coalesce(jsonb_object_agg(by_fate.fate, by_fate.jobs), '{}')
                || jsonb_build_object('delayed', coalesce(
-                      sum(k.jobs) FILTER (WHERE k.fate IN ('completed', 'waiting')), 0))
-          FROM (SELECT f.fate, count(*) AS jobs FROM fates f GROUP BY f.fate) k);
+                      sum(by_fate.jobs) FILTER (WHERE by_fate.fate IN ('completed', 'waiting')), 0))
+          FROM (SELECT fates.fate, count(*) AS jobs FROM fates GROUP BY fates.fate) by_fate);
 END $$;
 
 -- Adds each change of a value's state to the timeline. When a breaker closes, or its rule ends, the
@@ -81,11 +88,11 @@ BEGIN
                            || jsonb_build_object('closed_at', clock_timestamp());
     END IF;
     PERFORM awa.add_selection_event(
-                'rule.' || happened, r.id, r.filter, r.spec,
-                details || jsonb_build_object('rule_action', r.action),
-                (SELECT 'runtime ' || l.holder FROM awa.leases l
-                  WHERE l.name = 'maintenance' AND r.ended_at IS NULL), NULL)
-       FROM awa.rules r WHERE r.id = value.rule_id;
+                'rule.' || happened, rule.id, rule.filter, rule.spec,
+                details || jsonb_build_object('rule_action', rule.action),
+                (SELECT 'runtime ' || lease.holder FROM awa.leases lease
+                  WHERE lease.name = 'maintenance' AND rule.ended_at IS NULL), NULL)
+       FROM awa.rules rule WHERE rule.id = value.rule_id;
     RETURN NULL;
 END $$;
 

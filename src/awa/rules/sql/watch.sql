@@ -10,25 +10,26 @@ LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     sample_interval constant interval := '0.4 s';
     now_ constant timestamptz := clock_timestamp();
-    samples constant boolean := (SELECT s.sampled_at BETWEEN now_ - sample_interval AND now_
-                                   FROM awa.rule_sweep s) IS NOT TRUE;
+    samples constant boolean := (SELECT progress.sampled_at BETWEEN now_ - sample_interval AND now_
+                                   FROM awa.rule_sweep progress) IS NOT TRUE;
     rule awa.rules;
     has_new boolean := false;
 BEGIN
-    FOR rule IN SELECT r.* FROM awa.active_rules r JOIN awa.rule_actions a USING (action)
-                 WHERE a.admits LOOP
+    FOR rule IN SELECT active.* FROM awa.active_rules active
+                  JOIN awa.rule_actions traits USING (action)
+                 WHERE traits.admits LOOP
         CONTINUE WHEN rule.action = 'limit'
-            AND NOT EXISTS (SELECT FROM awa.rule_values v WHERE v.rule_id = rule.id);
+            AND NOT EXISTS (SELECT FROM awa.rule_values tracked WHERE tracked.rule_id = rule.id);
         -- awa.close_rule waits for this lock, and then deletes the values.
-        PERFORM FROM awa.rules r WHERE r.id = rule.id AND r.ended_at IS NULL
+        PERFORM FROM awa.rules stored WHERE stored.id = rule.id AND stored.ended_at IS NULL
             FOR KEY SHARE SKIP LOCKED;
         CONTINUE WHEN NOT FOUND;
         PERFORM awa.pause_point('rules.before_watch');
         IF rule.action = 'breaker' THEN
             has_new := awa.watch_breaker(rule) OR has_new;
         ELSIF rule.action = 'limit' THEN
-            DELETE FROM awa.rule_values v WHERE v.rule_id = rule.id
-               AND (v.due_at < now_ OR NOT awa.observes(rule.spec));
+            DELETE FROM awa.rule_values tracked WHERE tracked.rule_id = rule.id
+               AND (tracked.due_at < now_ OR NOT awa.observes(rule.spec));
             CONTINUE;
         ELSIF samples THEN
             has_new := awa.watch_fairness(rule) OR has_new;
@@ -50,10 +51,11 @@ DECLARE
     key_ bigint;
     ids bigint[] := '{}';
 BEGIN
-    FOR key_ IN SELECT k FROM unnest(awa.held_keys(p_rule, values_max)) k
-                 WHERE NOT EXISTS (SELECT FROM awa.rule_values v
-                                    WHERE v.rule_id = p_rule AND v.value_key = k
-                                      AND v.state <> 'closed') LOOP
+    FOR key_ IN SELECT candidate_key FROM unnest(awa.held_keys(p_rule, values_max)) candidate_key
+                 WHERE NOT EXISTS (
+                           SELECT FROM awa.rule_values tracked
+                            WHERE tracked.rule_id = p_rule AND tracked.value_key = candidate_key
+                              AND tracked.state <> 'closed') LOOP
         ids := ids || awa.lock_held_anywhere(p_rule, key_, jobs_max - cardinality(ids));
     END LOOP;
     IF ids <> '{}' THEN PERFORM awa.release_jobs(ids); END IF;

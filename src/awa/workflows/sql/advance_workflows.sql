@@ -1,3 +1,10 @@
+-- How a waiting workflow is woken. It waits as a scheduled job, and _awa_awaits in its metadata
+-- says for what. Events don't lock it, but append an unread row to awa.workflow_inbox.
+--
+-- The inbox also counts children. A step adds their number as `delta`, and completions subtract
+-- from it, so the sum is the number of children that haven't completed. The step has ended when all
+-- of those count as failed.
+
 -- Reads the inboxes of workflows, and wakes those that can continue. Returns how many inboxes it
 -- has dealt with. It waits for no lock.
 -- moves: scheduled -> available
@@ -24,33 +31,37 @@ DECLARE
 BEGIN
     PERFORM awa.require_read_committed();
     IF ids IS NULL THEN
-        ids := ARRAY(SELECT i.workflow_id FROM awa.workflow_inbox i WHERE i.unread
-                      ORDER BY i.added_at LIMIT p_limit);
+        ids := ARRAY(SELECT inbox.workflow_id FROM awa.workflow_inbox inbox WHERE inbox.unread
+                      ORDER BY inbox.added_at LIMIT p_limit);
     END IF;
     PERFORM awa.pause_point('wake.before_read');
+    -- Replace the rows of each step with their sum, so that the inbox stays small.
     WITH gone AS (
-        DELETE FROM awa.workflow_inbox d WHERE d.ctid = ANY (ARRAY(
-            SELECT r.ctid
-              FROM (SELECT i.workflow_id, i.step_id FROM awa.workflow_inbox i
-                     WHERE i.workflow_id = ANY (ids) GROUP BY i.workflow_id, i.step_id
-                    HAVING bool_or(i.unread)
-                       AND (p_ids IS NULL OR sum(i.delta) <= worker_max_children)) k
-             CROSS JOIN LATERAL (SELECT x.ctid FROM awa.workflow_inbox x
-                                  WHERE x.workflow_id = k.workflow_id AND x.step_id = k.step_id
-                                    FOR UPDATE SKIP LOCKED) r))
-        RETURNING d.workflow_id, d.step_id, d.delta
+        DELETE FROM awa.workflow_inbox inbox WHERE inbox.ctid = ANY (ARRAY(
+            SELECT locked.ctid
+              FROM (SELECT inbox.workflow_id, inbox.step_id FROM awa.workflow_inbox inbox
+                     WHERE inbox.workflow_id = ANY (ids) GROUP BY inbox.workflow_id, inbox.step_id
+                    HAVING bool_or(inbox.unread)
+                       AND (p_ids IS NULL OR sum(inbox.delta) <= worker_max_children)) step
+             CROSS JOIN LATERAL (
+                   SELECT event.ctid FROM awa.workflow_inbox event
+                    WHERE event.workflow_id = step.workflow_id AND event.step_id = step.step_id
+                      FOR UPDATE SKIP LOCKED) locked))
+        RETURNING inbox.workflow_id, inbox.step_id, inbox.delta
     ), sums AS (
         INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta, unread)
-        SELECT g.workflow_id, g.step_id, sum(g.delta), false FROM gone g
-         GROUP BY g.workflow_id, g.step_id HAVING sum(g.delta) <> 0
+        SELECT gone.workflow_id, gone.step_id, sum(gone.delta), false FROM gone
+         GROUP BY gone.workflow_id, gone.step_id HAVING sum(gone.delta) <> 0
     )
-    SELECT array_agg(DISTINCT g.workflow_id) INTO read_ids FROM gone g;
+    SELECT array_agg(DISTINCT gone.workflow_id) INTO read_ids FROM gone;
     IF read_ids IS NULL THEN RETURN 0; END IF;
     -- A new statement, so that it sees the events of all rows that were deleted.
-    due := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
-                  WHERE d.job_id = ANY (read_ids)
-                    AND CASE WHEN d.state = 'scheduled'
-                        THEN awa.can_continue(d.job_id, d.metadata -> '_awa_awaits', now_) END);
+    -- The CASE saves the check for workflows in other states.
+    due := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                  WHERE deferred.job_id = ANY (read_ids)
+                    AND CASE WHEN deferred.state = 'scheduled'
+                        THEN awa.can_continue(deferred.job_id, deferred.metadata -> '_awa_awaits',
+                                              now_) END);
     IF cardinality(due) > 0 THEN busy := awa.wake_workflows(due); END IF;
     RETURN cardinality(read_ids) - busy;
 END $$;
@@ -69,20 +80,21 @@ BEGIN
     -- The wait is over. If it stayed in the metadata, it would also end the snooze of a
     -- middleware, or of a worker that doesn't know the kind.
     WITH changed AS (
-        UPDATE awa.deferred_jobs u SET run_at = least(u.run_at, clock_timestamp()),
-               metadata = u.metadata || '{"_awa_awaits": null}'
-         WHERE u.job_id = ANY (ARRAY(
-               SELECT k.job_id FROM (SELECT d.job_id, d.state FROM awa.deferred_jobs d
-                                      WHERE d.job_id = ANY (p_ids) OFFSET 0
-                                        FOR UPDATE SKIP LOCKED) k
-                WHERE k.state = 'scheduled'))
-        RETURNING u.job_id, u.queue
+        UPDATE awa.deferred_jobs workflow SET run_at = least(workflow.run_at, clock_timestamp()),
+               metadata = workflow.metadata || '{"_awa_awaits": null}'
+         WHERE workflow.job_id = ANY (ARRAY(
+               SELECT locked.job_id
+                 FROM (SELECT deferred.job_id, deferred.state FROM awa.deferred_jobs deferred
+                        WHERE deferred.job_id = ANY (p_ids) OFFSET 0
+                          FOR UPDATE SKIP LOCKED) locked
+                WHERE locked.state = 'scheduled'))
+        RETURNING workflow.job_id, workflow.queue
     )
-    SELECT array_agg(c.job_id) AS ids, array_agg(DISTINCT c.queue) AS queues INTO woken
-      FROM changed c;
+    SELECT array_agg(changed.job_id) AS ids, array_agg(DISTINCT changed.queue) AS queues INTO woken
+      FROM changed;
     IF woken.ids IS NOT NULL THEN
         PERFORM awa.make_ready(pg_current_xact_id(), woken.ids);
-        PERFORM awa.notify_if_idle(q) FROM unnest(woken.queues) q;
+        PERFORM awa.notify_if_idle(queue_name) FROM unnest(woken.queues) queue_name;
     END IF;
     -- The session that holds a workflow may leave it waiting, so it is checked again.
     INSERT INTO awa.workflow_inbox (workflow_id)
@@ -102,19 +114,21 @@ RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF p_awaits ? 'losers' THEN
-        RETURN NOT EXISTS (SELECT FROM awa.workflow_chores c
-                            WHERE c.workflow_id = p_id AND c.action IN ('abandon', 'outlast'));
+        RETURN NOT EXISTS (SELECT FROM awa.workflow_chores chore
+                            WHERE chore.workflow_id = p_id
+                              AND chore.action IN ('abandon', 'outlast'));
     ELSIF EXISTS (
-        SELECT FROM jsonb_path_query(p_awaits, '$.steps[*]') k
-         CROSS JOIN LATERAL (SELECT x.id FROM awa.workflow_steps x
-                              WHERE x.workflow_id = p_id AND x.key = k #>> '{}' OFFSET 0) s
-         WHERE (SELECT coalesce(sum(i.delta), 0) FROM awa.workflow_inbox i
-                 WHERE i.workflow_id = p_id AND i.step_id = s.id)
-               <= (SELECT count(*) FROM awa.failed_children(s.id, p_now))) THEN
+        SELECT FROM jsonb_path_query(p_awaits, '$.steps[*]') awaited_key
+         CROSS JOIN LATERAL (
+               SELECT step.id FROM awa.workflow_steps step
+                WHERE step.workflow_id = p_id AND step.key = awaited_key #>> '{}' OFFSET 0) step
+         WHERE (SELECT coalesce(sum(inbox.delta), 0) FROM awa.workflow_inbox inbox
+                 WHERE inbox.workflow_id = p_id AND inbox.step_id = step.id)
+               <= (SELECT count(*) FROM awa.failed_children(step.id, p_now))) THEN
         RETURN true;
     ELSIF p_awaits ? 'signals' THEN
-        RETURN EXISTS (SELECT FROM awa.unreceived_signals(p_id) g
-                        WHERE p_awaits -> 'signals' ? g.name);
+        RETURN EXISTS (SELECT FROM awa.unreceived_signals(p_id) signal
+                        WHERE p_awaits -> 'signals' ? signal.name);
     END IF;
     RETURN false;
 END $$;

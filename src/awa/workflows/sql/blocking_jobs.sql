@@ -1,3 +1,6 @@
+-- Explains why a workflow doesn't continue. The query walks down its open steps, finds a reason for
+-- their deferred, failed and available children, and keeps one job for each reason.
+
 -- Returns the descendants that keep a workflow waiting: the deepest one for each reason.
 --   held       a rule or an operation holds it
 --   no_worker  no worker serves its queue, or knows its kind
@@ -20,46 +23,52 @@ DECLARE
 BEGIN
     RETURN QUERY
     WITH RECURSIVE below(step_id, children) AS (
-        SELECT s.step_id, s.children FROM awa.open_steps(ARRAY[p_workflow]) s
+        SELECT step.step_id, step.children FROM awa.open_steps(ARRAY[p_workflow]) step
         UNION ALL
-        SELECT s.step_id, s.children FROM below b CROSS JOIN unnest(b.children) r
+        SELECT step.step_id, step.children FROM below CROSS JOIN unnest(below.children) id_range
          CROSS JOIN LATERAL awa.open_steps(ARRAY(
-               SELECT DISTINCT i.workflow_id FROM awa.workflow_inbox i
-                WHERE i.workflow_id >= lower(r) AND i.workflow_id < upper(r)
-                LIMIT p_max_steps)) s
+               SELECT DISTINCT inbox.workflow_id FROM awa.workflow_inbox inbox
+                WHERE inbox.workflow_id >= lower(id_range) AND inbox.workflow_id < upper(id_range)
+                LIMIT p_max_steps)) step
     ), steps AS MATERIALIZED (
-        SELECT b.* FROM below b LIMIT p_max_steps
+        -- The limit also ends the recursion, whose rows are computed on demand.
+        SELECT below.* FROM below LIMIT p_max_steps
     ), runs AS MATERIALIZED (
-        SELECT lower(r) AS first, upper(r) - 1 AS last FROM steps s, unnest(s.children) r
+        SELECT lower(id_range) AS first, upper(id_range) - 1 AS last
+          FROM steps, unnest(steps.children) id_range
     ), served AS MATERIALIZED (
-        SELECT DISTINCT jsonb_object_keys(w.queues) AS queue FROM awa.runtimes w
-         WHERE w.state = 'alive'
+        SELECT DISTINCT jsonb_object_keys(worker.queues) AS queue FROM awa.runtimes worker
+         WHERE worker.state = 'alive'
     ), jobs AS (
-        SELECT d.* FROM runs r CROSS JOIN LATERAL (
-            SELECT x.job_id,
-                   CASE WHEN x.held_by IS NOT NULL THEN 'held'
-                        WHEN x.unknown_until = x.run_at THEN 'no_worker'
-                        WHEN x.state = 'retryable' THEN 'failing'
-                        WHEN x.state = 'waiting_external' THEN 'callback'
-                        WHEN x.metadata -> '_awa_awaits' ? 'signals' THEN 'signal' END AS reason
-              FROM awa.deferred_jobs x WHERE x.job_id BETWEEN r.first AND r.last OFFSET 0) d
+        SELECT deferred.* FROM runs CROSS JOIN LATERAL (
+            SELECT deferred.job_id,
+                   CASE WHEN deferred.held_by IS NOT NULL THEN 'held'
+                        WHEN deferred.unknown_until = deferred.run_at THEN 'no_worker'
+                        WHEN deferred.state = 'retryable' THEN 'failing'
+                        WHEN deferred.state = 'waiting_external' THEN 'callback'
+                        WHEN deferred.metadata -> '_awa_awaits' ? 'signals' THEN 'signal' END
+                       AS reason
+              FROM awa.deferred_jobs deferred
+             WHERE deferred.job_id BETWEEN runs.first AND runs.last OFFSET 0) deferred
         UNION ALL
-        SELECT f.job_id, 'failed' FROM steps s CROSS JOIN LATERAL (
-            SELECT x.job_id FROM awa.finished_jobs x
-             WHERE x.parent_step = s.step_id AND x.state <> 'completed' LIMIT 1) f
+        SELECT finished.job_id, 'failed' FROM steps CROSS JOIN LATERAL (
+            SELECT finished.job_id FROM awa.finished_jobs finished
+             WHERE finished.parent_step = steps.step_id AND finished.state <> 'completed'
+             LIMIT 1) finished
         UNION ALL
-        SELECT l.job_id, CASE WHEN m.paused THEN 'paused'
-                              WHEN l.queue NOT IN (SELECT w.queue FROM served w)
-                              THEN 'no_worker' END
+        SELECT in_lane.job_id, CASE WHEN meta.paused THEN 'paused'
+                                    WHEN in_lane.queue NOT IN (SELECT served.queue FROM served)
+                                    THEN 'no_worker' END
           FROM awa.lane_states_of(ARRAY(
-                   SELECT generate_series(greatest(r.first, r.last - max_children + 1), r.last)
-                     FROM runs r LIMIT 10 * max_children)) l
-          LEFT JOIN awa.queue_meta m ON m.queue = l.queue
-         WHERE l.state = 'available'
+                   SELECT generate_series(greatest(runs.first, runs.last - max_children + 1),
+                                          runs.last)
+                     FROM runs LIMIT 10 * max_children)) in_lane
+          LEFT JOIN awa.queue_meta meta ON meta.queue = in_lane.queue
+         WHERE in_lane.state = 'available'
     )
     -- A job is younger than the workflows above it.
-    SELECT j.id, j.kind::text, j.queue::text, k.reason
-      FROM (SELECT x.reason, max(x.job_id) AS job_id FROM jobs x WHERE x.reason IS NOT NULL
-             GROUP BY x.reason) k, awa.find_job(k.job_id) j
-     ORDER BY array_position(reasons, k.reason);
+    SELECT job.id, job.kind::text, job.queue::text, deepest.reason
+      FROM (SELECT jobs.reason, max(jobs.job_id) AS job_id FROM jobs WHERE jobs.reason IS NOT NULL
+             GROUP BY jobs.reason) deepest, awa.find_job(deepest.job_id) job
+     ORDER BY array_position(reasons, deepest.reason);
 END $$;

@@ -1,3 +1,19 @@
+-- How the leader passes a change of a workflow on to its children. There can be a million of them,
+-- so the change itself only adds rows to awa.workflow_chores. Their actions are:
+--
+--   cancel      cancel the children of a cancelled workflow
+--   restore     bring these children back after an undo
+--   retry       run the failed and cancelled children of a retried workflow again
+--   abandon     cancel the children that have lost an `awa.first`
+--   await       keep a step open until its retried descendants have ended
+--   wake        check a workflow when the time to undo a child's cancellation has passed
+--   compensate  enqueue the jobs of awa.on_cancel (on_cancel.sql)
+--   outlast     wait until a handler has stopped (outlast_handlers.sql)
+--   delete      delete a journal (delete_journals.sql)
+--
+-- The first five go through their `children` in passes. `after` is the last id that the current
+-- pass has examined, and the chore ends when no child is left.
+
 -- Processes a batch of due chores, which are the leader's pending tasks for workflows. Returns how
 -- many chores and children it has processed. It never waits for a lock.
 -- moves: the moves of awa.cancel_children and awa.revive_children
@@ -16,29 +32,36 @@ DECLARE
     done int := 0;
 BEGIN
     PERFORM awa.require_read_committed();
+    -- Store a changed setting for other sessions, and recheck the chores that wait for it.
     IF p_undo_s <> awa.workflow_undo_s() THEN
         INSERT INTO awa.workflow_settings (undo_s) VALUES (p_undo_s)
         ON CONFLICT (only_row) DO UPDATE SET undo_s = excluded.undo_s;
-        UPDATE awa.workflow_chores c SET due_at = c.added_at
-         WHERE c.action IN ('wake', 'compensate');
+        UPDATE awa.workflow_chores chore SET due_at = chore.added_at
+         WHERE chore.action IN ('wake', 'compensate');
     END IF;
-    SELECT array_agg(k.id) FILTER (WHERE k.action = 'wake') AS wake,
-           array_agg(k.id) FILTER (WHERE k.action = 'delete') AS deletions,
-           array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND NOT k.waits) AS compensations,
-           array_agg(k.id) FILTER (WHERE k.action = 'compensate' AND k.waits) AS undoable,
-           array_agg(k.id) FILTER (WHERE k.action = 'outlast') AS outlasting,
-           array_agg(k.id) FILTER (WHERE k.action NOT IN ('wake', 'delete', 'compensate', 'outlast'))
+    SELECT array_agg(locked.id) FILTER (WHERE locked.action = 'wake') AS wake,
+           array_agg(locked.id) FILTER (WHERE locked.action = 'delete') AS deletions,
+           array_agg(locked.id) FILTER (WHERE locked.action = 'compensate' AND NOT locked.waits)
+               AS compensations,
+           array_agg(locked.id) FILTER (WHERE locked.action = 'compensate' AND locked.waits)
+               AS undoable,
+           array_agg(locked.id) FILTER (WHERE locked.action = 'outlast') AS outlasting,
+           array_agg(locked.id)
+               FILTER (WHERE locked.action NOT IN ('wake', 'delete', 'compensate', 'outlast'))
                AS others INTO due
-      FROM (SELECT c.id, c.action, c.is_undoable AND c.added_at + undo > now_ AS waits
-              FROM awa.workflow_chores c WHERE c.due_at <= now_
-             ORDER BY c.due_at LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
+      FROM (SELECT chore.id, chore.action,
+                   chore.is_undoable AND chore.added_at + undo > now_ AS waits
+              FROM awa.workflow_chores chore WHERE chore.due_at <= now_
+             ORDER BY chore.due_at LIMIT p_limit FOR UPDATE SKIP LOCKED) locked;
     IF due.wake IS NOT NULL THEN
         WITH expired AS (
-            DELETE FROM awa.workflow_chores c WHERE c.id = ANY (due.wake)
-               AND c.added_at + undo <= now_ RETURNING c.workflow_id
+            DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (due.wake)
+               AND chore.added_at + undo <= now_ RETURNING chore.workflow_id
         )
-        INSERT INTO awa.workflow_inbox (workflow_id) SELECT DISTINCT e.workflow_id FROM expired e;
-        UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.wake);
+        INSERT INTO awa.workflow_inbox (workflow_id)
+        SELECT DISTINCT expired.workflow_id FROM expired;
+        UPDATE awa.workflow_chores chore SET due_at = chore.added_at + undo
+         WHERE chore.id = ANY (due.wake);
         done := cardinality(due.wake);
     END IF;
     IF due.outlasting IS NOT NULL THEN
@@ -46,7 +69,8 @@ BEGIN
     END IF;
     IF due.others IS NOT NULL THEN done := done + awa.do_child_chores(due.others, p_limit); END IF;
     IF due.undoable IS NOT NULL THEN
-        UPDATE awa.workflow_chores c SET due_at = c.added_at + undo WHERE c.id = ANY (due.undoable);
+        UPDATE awa.workflow_chores chore SET due_at = chore.added_at + undo
+         WHERE chore.id = ANY (due.undoable);
     END IF;
     IF due.compensations IS NOT NULL THEN
         done := done + awa.compensate_workflows(
@@ -72,21 +96,25 @@ DECLARE
     to_await bigint[];
     to_abandon bigint[];
 BEGIN
-    SELECT array_agg(k.id) AS chores, array_agg(k.job_id) AS jobs, array_agg(k.action) AS actions,
-           array_agg(k.workflow_id) FILTER (WHERE k.action = 'cancel') AS workflows,
-           array_agg(k.job_id) FILTER (WHERE k.action = 'cancel') AS cancelled,
-           bool_or(k.is_undoable) AS is_undoable,
-           array_agg(k.job_id) FILTER (WHERE k.action = 'abandon') AS abandoned,
-           array_agg(k.id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revivals,
-           array_agg(k.job_id) FILTER (WHERE k.action IN ('restore', 'retry')) AS revived,
-           array_agg(k.job_id) FILTER (WHERE k.action = 'await') AS awaited INTO chunk
-      FROM (SELECT c.id, c.workflow_id, c.action, c.is_undoable, j.job_id
-              FROM unnest(p_chores) u(id)
-             CROSS JOIN LATERAL (SELECT x.* FROM awa.workflow_chores x WHERE x.id = u.id OFFSET 0) c
+    SELECT array_agg(child.id) AS chores, array_agg(child.job_id) AS jobs,
+           array_agg(child.action) AS actions,
+           array_agg(child.workflow_id) FILTER (WHERE child.action = 'cancel') AS workflows,
+           array_agg(child.job_id) FILTER (WHERE child.action = 'cancel') AS cancelled,
+           bool_or(child.is_undoable) AS is_undoable,
+           array_agg(child.job_id) FILTER (WHERE child.action = 'abandon') AS abandoned,
+           array_agg(child.id) FILTER (WHERE child.action IN ('restore', 'retry')) AS revivals,
+           array_agg(child.job_id) FILTER (WHERE child.action IN ('restore', 'retry')) AS revived,
+           array_agg(child.job_id) FILTER (WHERE child.action = 'await') AS awaited INTO chunk
+      FROM (SELECT chore.id, chore.workflow_id, chore.action, chore.is_undoable, remaining.job_id
+              FROM unnest(p_chores) given(id)
              CROSS JOIN LATERAL (
-                   SELECT generate_series(lower(r), upper(r) - 1) AS job_id
-                     FROM unnest(c.children - int8multirange(int8range(0, c.after + 1))) r) j
-             LIMIT p_limit) k;
+                   SELECT chore.* FROM awa.workflow_chores chore
+                    WHERE chore.id = given.id OFFSET 0) chore
+             CROSS JOIN LATERAL (
+                   SELECT generate_series(lower(id_range), upper(id_range) - 1) AS job_id
+                     FROM unnest(chore.children - int8multirange(int8range(0, chore.after + 1)))
+                              id_range) remaining
+             LIMIT p_limit) child;
     IF chunk.abandoned IS NOT NULL THEN
         to_abandon := awa.cancel_losing_children(chunk.abandoned);
     END IF;
@@ -100,18 +128,18 @@ BEGIN
         to_revive := awa.revive_children(chunk.revivals, chunk.revived);
     END IF;
     IF chunk.awaited IS NOT NULL THEN
-        to_await := ARRAY(SELECT d.job_id FROM awa.deferred_jobs d
-                           WHERE d.job_id = ANY (chunk.awaited)
+        to_await := ARRAY(SELECT deferred.job_id FROM awa.deferred_jobs deferred
+                           WHERE deferred.job_id = ANY (chunk.awaited)
                           UNION ALL
-                          SELECT s.job_id FROM awa.lane_states_of(chunk.awaited) s
-                           WHERE s.state IN ('available', 'running'));
+                          SELECT in_lane.job_id FROM awa.lane_states_of(chunk.awaited) in_lane
+                           WHERE in_lane.state IN ('available', 'running'));
     END IF;
     RETURN awa.advance_chores(chunk.chores, chunk.jobs, ARRAY(
-        SELECT CASE k.action WHEN 'cancel' THEN k.job_id IN (SELECT unnest(to_cancel))
-                             WHEN 'await' THEN k.job_id IN (SELECT unnest(to_await))
-                             WHEN 'abandon' THEN k.job_id IN (SELECT unnest(to_abandon))
-                             ELSE k.job_id IN (SELECT unnest(to_revive)) END
-          FROM unnest(chunk.jobs, chunk.actions) k(job_id, action)));
+        SELECT CASE child.action WHEN 'cancel' THEN child.job_id IN (SELECT unnest(to_cancel))
+                                 WHEN 'await' THEN child.job_id IN (SELECT unnest(to_await))
+                                 WHEN 'abandon' THEN child.job_id IN (SELECT unnest(to_abandon))
+                                 ELSE child.job_id IN (SELECT unnest(to_revive)) END
+          FROM unnest(chunk.jobs, chunk.actions) child(job_id, action)));
 END $$;
 
 -- Removes examined children from their chores, and ends the empty chores. Returns how many children
@@ -125,38 +153,40 @@ DECLARE
     done int;
 BEGIN
     WITH parts AS MATERIALIZED (
-        SELECT u.id, max(u.job_id) AS last, count(*) FILTER (WHERE NOT u.stays) AS jobs,
-               coalesce(range_agg(int8range(u.job_id, u.job_id + 1)) FILTER (WHERE NOT u.stays),
+        SELECT child.id, max(child.job_id) AS last, count(*) FILTER (WHERE NOT child.stays) AS jobs,
+               coalesce(range_agg(int8range(child.job_id, child.job_id + 1))
+                            FILTER (WHERE NOT child.stays),
                         '{}') AS dealt_with
-          FROM unnest(p_chores, p_ids, p_stays) u(id, job_id, stays)
-         GROUP BY u.id
+          FROM unnest(p_chores, p_ids, p_stays) child(id, job_id, stays)
+         GROUP BY child.id
     ), rest AS MATERIALIZED (
-        SELECT p.id, p.last, c.children - p.dealt_with AS children,
-               p.last + 1 = upper(c.children) AS ends_pass
-          FROM parts p CROSS JOIN LATERAL (SELECT x.children FROM awa.workflow_chores x
-                                            WHERE x.id = p.id OFFSET 0) c
+        SELECT parts.id, parts.last, chore.children - parts.dealt_with AS children,
+               parts.last + 1 = upper(chore.children) AS ends_pass
+          FROM parts CROSS JOIN LATERAL (SELECT chore.children FROM awa.workflow_chores chore
+                                          WHERE chore.id = parts.id OFFSET 0) chore
     ), continued AS (
-        UPDATE awa.workflow_chores c
-           SET children = r.children, after = CASE WHEN r.ends_pass THEN 0 ELSE r.last END,
-               due_at = clock_timestamp() + CASE WHEN NOT r.ends_pass THEN '0 s'
-                   ELSE least(interval '0.1 s' + (now() - c.added_at) / 10, '2 s') END
-          FROM rest r WHERE c.id = r.id AND NOT isempty(r.children)
+        UPDATE awa.workflow_chores chore
+           SET children = rest.children, after = CASE WHEN rest.ends_pass THEN 0 ELSE rest.last END,
+               -- The pause between two passes grows with the age of the chore.
+               due_at = clock_timestamp() + CASE WHEN NOT rest.ends_pass THEN '0 s'
+                   ELSE least(interval '0.1 s' + (now() - chore.added_at) / 10, '2 s') END
+          FROM rest WHERE chore.id = rest.id AND NOT isempty(rest.children)
     ), ended AS (
-        DELETE FROM awa.workflow_chores c
-         WHERE c.id = ANY (ARRAY(SELECT r.id FROM rest r WHERE isempty(r.children)))
-        RETURNING c.workflow_id, c.action
+        DELETE FROM awa.workflow_chores chore
+         WHERE chore.id = ANY (ARRAY(SELECT rest.id FROM rest WHERE isempty(rest.children)))
+        RETURNING chore.workflow_id, chore.action
     ), woken AS (  -- the failures that remain count from now on
         INSERT INTO awa.workflow_inbox (workflow_id)
-        SELECT e.workflow_id FROM ended e WHERE e.action <> 'cancel'
+        SELECT ended.workflow_id FROM ended WHERE ended.action <> 'cancel'
         UNION
-        SELECT s.workflow_id FROM ended e
-         CROSS JOIN LATERAL (SELECT x.parent_step FROM awa.finished_jobs x
-                              WHERE x.job_id = e.workflow_id OFFSET 0) f
-         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
-                              WHERE x.id = f.parent_step OFFSET 0) s
-         WHERE e.action = 'abandon'
+        SELECT step.workflow_id FROM ended
+         CROSS JOIN LATERAL (SELECT finished.parent_step FROM awa.finished_jobs finished
+                              WHERE finished.job_id = ended.workflow_id OFFSET 0) finished
+         CROSS JOIN LATERAL (SELECT step.workflow_id FROM awa.workflow_steps step
+                              WHERE step.id = finished.parent_step OFFSET 0) step
+         WHERE ended.action = 'abandon'
     )
-    SELECT coalesce(sum(p.jobs), 0) INTO done FROM parts p;
+    SELECT coalesce(sum(parts.jobs), 0) INTO done FROM parts;
     RETURN done;
 END $$;
 
@@ -177,39 +207,44 @@ DECLARE
     locked record;
     changed record;
 BEGIN
-    ended := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                    WHERE f.job_id = ANY (p_workflows) AND nullif(f.state, 'cancelled') IS NULL
+    ended := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                    WHERE finished.job_id = ANY (p_workflows)
+                      AND nullif(finished.state, 'cancelled') IS NULL
                       FOR SHARE SKIP LOCKED);
     PERFORM awa.pause_point('cascade.after_workflows');
-    busy := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                   WHERE f.job_id = ANY (p_workflows) AND nullif(f.state, 'cancelled') IS NULL
+    -- Reading again without a lock finds the workflows that were skipped.
+    busy := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                   WHERE finished.job_id = ANY (p_workflows)
+                     AND nullif(finished.state, 'cancelled') IS NULL
                   EXCEPT SELECT unnest(ended));
     ended := ended || awa.gone_jobs(ARRAY(SELECT unnest(p_workflows) EXCEPT SELECT unnest(ended)));
     -- An operation that has listed a child cancels it itself, so that its totals are as previewed.
     later := awa.pending_in_operations(p_ids, '{cancel}') || ARRAY(
-        SELECT u.id FROM unnest(p_workflows, p_ids) u(workflow_id, id)
-         WHERE (u.workflow_id IN (SELECT unnest(busy))) IS TRUE);
+        SELECT given.id FROM unnest(p_workflows, p_ids) given(workflow_id, id)
+         WHERE (given.workflow_id IN (SELECT unnest(busy))) IS TRUE);
     SELECT * INTO locked FROM awa.lock_waiting_set(ARRAY(
-        SELECT u.id FROM unnest(p_workflows, p_ids) u(workflow_id, id)
-         WHERE (u.workflow_id IN (SELECT unnest(ended))) IS TRUE
+        SELECT given.id FROM unnest(p_workflows, p_ids) given(workflow_id, id)
+         WHERE (given.workflow_id IN (SELECT unnest(ended))) IS TRUE
         EXCEPT SELECT unnest(later)));
     IF cardinality(locked.ids) > 0 THEN
-        SELECT array_agg(c.job_id) AS ids, array_agg(c.before) AS befores INTO changed
+        SELECT array_agg(change.job_id) AS ids, array_agg(change.before) AS befores INTO changed
           FROM awa.cancel_many(locked.ids, locked.lanes, locked.seqs, locked.slots,
-                               'its workflow was cancelled') c;
+                               'its workflow was cancelled') change;
         INSERT INTO awa.cancelled_children (workflow_id, job_id, finalized_at, before)
-        SELECT s.workflow_id, u.id, f.finalized_at, u.before
-          FROM unnest(changed.ids, changed.befores) u(id, before)
-         CROSS JOIN LATERAL (SELECT x.finalized_at, x.parent_step FROM awa.finished_jobs x
-                              WHERE x.job_id = u.id OFFSET 0) f
-         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
-                              WHERE x.id = f.parent_step OFFSET 0) s
+        SELECT step.workflow_id, given.id, finished.finalized_at, given.before
+          FROM unnest(changed.ids, changed.befores) given(id, before)
+         CROSS JOIN LATERAL (
+               SELECT finished.finalized_at, finished.parent_step FROM awa.finished_jobs finished
+                WHERE finished.job_id = given.id OFFSET 0) finished
+         CROSS JOIN LATERAL (SELECT step.workflow_id FROM awa.workflow_steps step
+                              WHERE step.id = finished.parent_step OFFSET 0) step
         ON CONFLICT (workflow_id, job_id) DO UPDATE
            SET finalized_at = excluded.finalized_at, before = excluded.before;
     END IF;
-    PERFORM awa.ask_to_stop(ARRAY(SELECT a.lane_seq FROM awa.running_attempts(locked.rest) a));
-    RETURN later || ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
-                           WHERE e.reason IN ('claimed', 'locked'));
+    PERFORM awa.ask_to_stop(ARRAY(
+        SELECT running.lane_seq FROM awa.running_attempts(locked.rest) running));
+    RETURN later || ARRAY(SELECT missed.job_id FROM awa.explain_not_waiting(locked.rest) missed
+                           WHERE missed.reason IN ('claimed', 'locked'));
 END $$;
 
 -- Restores the children that were cancelled with their workflow. For a retry, the other failed and
@@ -223,49 +258,59 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.revive_children(p_chores bigint[], p_ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    ended bigint[] := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                             WHERE f.job_id = ANY (p_ids) AND nullif(f.state, 'completed') > '');
+    ended bigint[] := ARRAY(
+        SELECT finished.job_id FROM awa.finished_jobs finished
+         WHERE finished.job_id = ANY (p_ids) AND nullif(finished.state, 'completed') > '');
     locked bigint[];
     chosen record;
 BEGIN
-    locked := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                     WHERE f.job_id = ANY (ARRAY(
+    locked := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                     WHERE finished.job_id = ANY (ARRAY(
                            SELECT unnest(ended) EXCEPT
                            SELECT unnest(awa.pending_in_operations(ended, NULL))))
-                     ORDER BY f.job_id FOR UPDATE SKIP LOCKED);
-    SELECT array_agg(k.id) AS ids, array_agg(k.changes) AS changes,
-           array_agg(k.retried) AS retried, array_agg(k.run_at) AS children_at INTO chosen
-      FROM (SELECT DISTINCT ON (u.id) u.id, c.run_at,
-                   CASE WHEN c.action = 'retry' THEN c.workflow_id END AS retried,
+                     ORDER BY finished.job_id FOR UPDATE SKIP LOCKED);
+    -- If a child has both chores, the descending order lets `retry` win over `restore`.
+    SELECT array_agg(revival.id) AS ids, array_agg(revival.changes) AS changes,
+           array_agg(revival.retried) AS retried, array_agg(revival.run_at) AS children_at
+      INTO chosen
+      FROM (SELECT DISTINCT ON (child.id) child.id, request.run_at,
+                   CASE WHEN request.action = 'retry' THEN request.workflow_id END AS retried,
                    -- Keeping the error makes a child that is a workflow retry its own children.
-                   CASE WHEN c.action = 'restore' THEN b.before
+                   CASE WHEN request.action = 'restore' THEN cancelled.before
                         -- A retry that is spread over a period starts them with their workflow.
-                        WHEN c.run_at > greatest(clock_timestamp(),
-                                                 (b.before ->> 'run_at')::timestamptz)
-                             AND b.before ->> 'callback_id' IS NULL
-                        THEN jsonb_build_object('state', 'scheduled', 'run_at', c.run_at)
-                        ELSE coalesce(b.before - 'error', jsonb_build_object(
+                        WHEN request.run_at > greatest(clock_timestamp(),
+                                                       (cancelled.before ->> 'run_at')::timestamptz)
+                             AND cancelled.before ->> 'callback_id' IS NULL
+                        THEN jsonb_build_object('state', 'scheduled', 'run_at', request.run_at)
+                        ELSE coalesce(cancelled.before - 'error', jsonb_build_object(
                                  'state', 'available', 'run_at', clock_timestamp())) END AS changes
-              FROM unnest(p_chores, p_ids) u(chore, id)
-             CROSS JOIN LATERAL (SELECT x.workflow_id, x.action, x.added_at, x.run_at
-                                   FROM awa.workflow_chores x WHERE x.id = u.chore OFFSET 0) c
-             CROSS JOIN LATERAL (SELECT x.finalized_at FROM awa.finished_jobs x
-                                  WHERE x.job_id = u.id AND x.state <> 'completed' OFFSET 0) f
+              FROM unnest(p_chores, p_ids) child(chore, id)
+             CROSS JOIN LATERAL (
+                   SELECT request.workflow_id, request.action, request.added_at, request.run_at
+                     FROM awa.workflow_chores request
+                    WHERE request.id = child.chore OFFSET 0) request
+             CROSS JOIN LATERAL (
+                   SELECT finished.finalized_at FROM awa.finished_jobs finished
+                    WHERE finished.job_id = child.id AND finished.state <> 'completed'
+                   OFFSET 0) finished
               LEFT JOIN LATERAL (
-                   SELECT x.before FROM awa.cancelled_children x
-                    WHERE x.workflow_id = c.workflow_id AND x.job_id = u.id
-                      AND x.finalized_at = f.finalized_at
+                   SELECT cancelled.before FROM awa.cancelled_children cancelled
+                    WHERE cancelled.workflow_id = request.workflow_id
+                      AND cancelled.job_id = child.id
+                      -- Otherwise, the record is from an earlier cancellation.
+                      AND cancelled.finalized_at = finished.finalized_at
                       -- It can only wait for a callback that is still open.
-                      AND (x.before ->> 'callback_id' IS NULL OR EXISTS (
-                           SELECT FROM awa.callbacks k WHERE k.resolution IS NULL
-                              AND k.callback_id = (x.before ->> 'callback_id')::uuid))
-                   OFFSET 0) b ON true
-             WHERE (u.id IN (SELECT unnest(locked))) IS TRUE
-               AND (b.before IS NOT NULL
-                    OR c.action = 'retry' AND f.finalized_at <= c.added_at
-                       AND NOT EXISTS (SELECT FROM awa.dlq_entries q
-                                        WHERE q.job_id = u.id OFFSET 0))
-             ORDER BY u.id, c.action DESC) k;
+                      AND (cancelled.before ->> 'callback_id' IS NULL OR EXISTS (
+                           SELECT FROM awa.callbacks callback WHERE callback.resolution IS NULL
+                              AND callback.callback_id
+                                      = (cancelled.before ->> 'callback_id')::uuid))
+                   OFFSET 0) cancelled ON true
+             WHERE (child.id IN (SELECT unnest(locked))) IS TRUE
+               AND (cancelled.before IS NOT NULL
+                    OR request.action = 'retry' AND finished.finalized_at <= request.added_at
+                       AND NOT EXISTS (SELECT FROM awa.dlq_entries dead_letter
+                                        WHERE dead_letter.job_id = child.id OFFSET 0))
+             ORDER BY child.id, request.action DESC) revival;
     ended := ARRAY(SELECT unnest(ended) EXCEPT SELECT unnest(locked));
     IF chosen.ids IS NULL THEN RETURN ended; END IF;
     RETURN ended || awa.restore_children(chosen.ids, chosen.changes, chosen.children_at,
@@ -284,18 +329,18 @@ DECLARE
     busy bigint[];
 BEGIN
     WITH changed AS MATERIALIZED (
-        SELECT c.* FROM awa.restore_jobs(p_ids, NULL, NULL, NULL, p_changes, p_run_ats) c
+        SELECT change.* FROM awa.restore_jobs(p_ids, NULL, NULL, NULL, p_changes, p_run_ats) change
     ), noted AS (
-        INSERT INTO awa.revived_children AS r (workflow_id, job_id, attempt, before)
-        SELECT u.workflow_id, c.job_id, c.attempt, c.before
-          FROM changed c FULL JOIN unnest(p_ids, p_retried) u(id, workflow_id)
-            ON u.id = c.job_id
-         WHERE (c.outcome = 'moved' AND u.workflow_id IS NOT NULL) IS TRUE
+        INSERT INTO awa.revived_children AS revival (workflow_id, job_id, attempt, before)
+        SELECT given.workflow_id, changed.job_id, changed.attempt, changed.before
+          FROM changed FULL JOIN unnest(p_ids, p_retried) given(id, workflow_id)
+            ON given.id = changed.job_id
+         WHERE (changed.outcome = 'moved' AND given.workflow_id IS NOT NULL) IS TRUE
         ON CONFLICT (workflow_id, job_id) DO UPDATE
            SET revived_at = excluded.revived_at, attempt = excluded.attempt,
                before = excluded.before
     )
-    SELECT ARRAY(SELECT c.job_id FROM changed c WHERE c.outcome = 'locked') INTO busy;
+    SELECT ARRAY(SELECT changed.job_id FROM changed WHERE changed.outcome = 'locked') INTO busy;
     RETURN busy;
 END $$;
 

@@ -1,3 +1,6 @@
+-- What the completion of a child does for its workflow: it lowers the count of the child's step
+-- (see advance_workflows.sql), and keeps the result for replays.
+
 -- Counts children that this transaction completes. It locks neither their workflow nor a counter.
 -- index: workflow_steps primary key
 -- bound: the given rows
@@ -8,10 +11,11 @@ CREATE OR REPLACE FUNCTION awa.count_children(p_ids bigint[], p_steps bigint[]) 
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta)
-    SELECT s.workflow_id, k.step, -k.jobs
-      FROM (SELECT step, count(*) AS jobs FROM unnest(p_steps) step GROUP BY step) k
-     CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = k.step
-                         OFFSET 0) s;
+    SELECT entry.workflow_id, counted.step, -counted.jobs
+      FROM (SELECT step, count(*) AS jobs FROM unnest(p_steps) step GROUP BY step) counted
+     CROSS JOIN LATERAL (SELECT entry.workflow_id FROM awa.workflow_steps entry
+                          WHERE entry.id = counted.step
+                         OFFSET 0) entry;
     PERFORM set_config('awa.completed_children', (
         coalesce(nullif(current_setting('awa.completed_children', true), ''), '{}')::jsonb
         || jsonb_object(p_ids::text[], p_steps::text[]))::text, true);
@@ -28,9 +32,9 @@ DECLARE
     steps constant jsonb := current_setting('awa.completed_children');
 BEGIN
     INSERT INTO awa.workflow_values (workflow_id, step_id, job_id, bytes, value)
-    SELECT s.workflow_id, s.id, u.id, octet_length(u.value::text), u.value
-      FROM unnest(p_ids, p_values) u(id, value)
-     CROSS JOIN LATERAL (SELECT x.workflow_id, x.id FROM awa.workflow_steps x
-                          WHERE x.id = (steps ->> u.id::text)::bigint OFFSET 0) s
-     WHERE u.value IS NOT NULL;
+    SELECT step.workflow_id, step.id, given.id, octet_length(given.value::text), given.value
+      FROM unnest(p_ids, p_values) given(id, value)
+     CROSS JOIN LATERAL (SELECT step.workflow_id, step.id FROM awa.workflow_steps step
+                          WHERE step.id = (steps ->> given.id::text)::bigint OFFSET 0) step
+     WHERE given.value IS NOT NULL;
 END $$;

@@ -1,3 +1,5 @@
+-- Starts a workflow afresh under the same job id, so that its journal doesn't grow forever.
+
 -- Gives workflows that this transaction has snoozed new arguments and an empty journal.
 -- moves: scheduled -> available
 -- index: deferred_jobs primary key; each table's index on workflow_id
@@ -12,34 +14,37 @@ DECLARE
     keep_keys constant interval := '30 days';
     queues text[];
 BEGIN
-    DELETE FROM awa.workflow_signals g
-     WHERE g.workflow_id = ANY (p_ids)
-       AND g.id IN (SELECT s.signal_id FROM awa.workflow_steps s
-                     WHERE s.workflow_id = ANY (p_ids)
-                       AND (s.type = 'signal' OR s.function IS NULL));
-    DELETE FROM awa.workflow_signal_keys k
-     WHERE k.workflow_id = ANY (p_ids) AND k.sent_at < now() - keep_keys;
-    DELETE FROM awa.workflow_steps s WHERE s.workflow_id = ANY (p_ids);
-    DELETE FROM awa.workflow_values v WHERE v.workflow_id = ANY (p_ids);
-    DELETE FROM awa.workflow_inbox i WHERE i.workflow_id = ANY (p_ids);
-    DELETE FROM awa.cancelled_children c WHERE c.workflow_id = ANY (p_ids);
-    DELETE FROM awa.revived_children r WHERE r.workflow_id = ANY (p_ids);
+    -- The signals of awa.kept_signals stay for the next run.
+    DELETE FROM awa.workflow_signals signal
+     WHERE signal.workflow_id = ANY (p_ids)
+       AND signal.id IN (SELECT step.signal_id FROM awa.workflow_steps step
+                          WHERE step.workflow_id = ANY (p_ids)
+                            AND (step.type = 'signal' OR step.function IS NULL));
+    DELETE FROM awa.workflow_signal_keys signal_key
+     WHERE signal_key.workflow_id = ANY (p_ids) AND signal_key.sent_at < now() - keep_keys;
+    DELETE FROM awa.workflow_steps step WHERE step.workflow_id = ANY (p_ids);
+    DELETE FROM awa.workflow_values stored WHERE stored.workflow_id = ANY (p_ids);
+    DELETE FROM awa.workflow_inbox inbox WHERE inbox.workflow_id = ANY (p_ids);
+    DELETE FROM awa.cancelled_children cancelled WHERE cancelled.workflow_id = ANY (p_ids);
+    DELETE FROM awa.revived_children revival WHERE revival.workflow_id = ANY (p_ids);
     INSERT INTO awa.workflow_steps (workflow_id, key, type, value)
     SELECT unnest(p_ids), '#1!', 'handled', '[]';
     WITH changed AS (
-        UPDATE awa.deferred_jobs d
-           SET args = u.args, attempt = 0,
-               metadata = d.metadata - '_awa_call' || jsonb_build_object(
-                   '_awa_continued', CASE WHEN d.metadata ->> '_awa_continued' ~ E'^\\d{1,15}$'
-                                          THEN (d.metadata ->> '_awa_continued')::bigint + 1
-                                          ELSE 1 END)
-                   || CASE WHEN u.shape = 'null' THEN '{}'
-                           ELSE jsonb_build_object('_awa_call', u.shape) END
+        UPDATE awa.deferred_jobs deferred
+           SET args = given.args, attempt = 0,
+               -- Any program can write metadata, so check the counter before the cast.
+               metadata = deferred.metadata - '_awa_call' || jsonb_build_object(
+                   '_awa_continued',
+                   CASE WHEN deferred.metadata ->> '_awa_continued' ~ E'^\\d{1,15}$'
+                        THEN (deferred.metadata ->> '_awa_continued')::bigint + 1
+                        ELSE 1 END)
+                   || CASE WHEN given.shape = 'null' THEN '{}'
+                           ELSE jsonb_build_object('_awa_call', given.shape) END
           FROM ROWS FROM (unnest(p_ids), unnest(p_args), jsonb_array_elements(p_shapes))
-               u(id, args, shape)
-         WHERE d.job_id = u.id AND d.job_id = ANY (p_ids) RETURNING d.queue
+               given(id, args, shape)
+         WHERE deferred.job_id = given.id AND deferred.job_id = ANY (p_ids) RETURNING deferred.queue
     )
-    SELECT array_agg(DISTINCT c.queue) INTO queues FROM changed c;
+    SELECT array_agg(DISTINCT changed.queue) INTO queues FROM changed;
     PERFORM awa.make_ready(pg_current_xact_id(), p_ids);
-    PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;
+    PERFORM awa.notify_if_idle(queue_name) FROM unnest(queues) queue_name;
 END $$;

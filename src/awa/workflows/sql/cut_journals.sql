@@ -1,6 +1,13 @@
 -- Functions that choose the part of a journal that a rerun from a step keeps. The cut is the first
 -- entry of that step. See docs/internals/workflows.md#journal-and-replay for the entries and their
 -- rounds.
+--
+-- The patterns in this file take the keys of entries apart:
+--
+--   pack#2         the second call of `pack`
+--   ship#1/pack#2  such a call in the branch ship#1
+--   pack#2!        a note about that call; a number may follow
+--   #3!            the third round, whose value lists events in their order
 
 -- Returns the name in the key of a call, without its branches and its count.
 CREATE OR REPLACE FUNCTION awa.step_name(p_key text) RETURNS text
@@ -30,10 +37,10 @@ LANGUAGE sql IMMUTABLE
 -- Returns whether two values of workflow_steps.branch lie in different branches of one group.
 CREATE OR REPLACE FUNCTION awa.are_concurrent(p_branch text, p_other text) RETURNS boolean
 LANGUAGE sql IMMUTABLE STRICT
-    RETURN (SELECT min(u.no) % 2 = 0  -- the first difference is an index, and not a group
+    RETURN (SELECT min(part.no) % 2 = 0  -- the first difference is an index, and not a group
               FROM unnest(string_to_array(p_branch, '/'), string_to_array(p_other, '/'))
-                   WITH ORDINALITY u(own, other, no)
-             WHERE u.own <> u.other) IS TRUE;
+                   WITH ORDINALITY part(own, other, no)
+             WHERE part.own <> part.other) IS TRUE;
 
 -- Returns whether an entry is a call that runs or waits, and not a marker or a note about a call.
 CREATE OR REPLACE FUNCTION awa.is_step(p_type text, p_function text) RETURNS boolean
@@ -58,26 +65,30 @@ CREATE OR REPLACE FUNCTION awa.events_at_cut(p_cut awa.workflow_steps)
 RETURNS TABLE (round bigint, no bigint, event text, call text, is_expiry boolean,
                is_unclear boolean, precedes boolean)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT k.round, k.no, k.event, k.call, k.is_expiry,
-           k.is_next AND k.is_unclear AND NOT bool_or(k.is_next AND k.is_later) OVER so_far,
-           k.round < p_cut.id OR k.is_next
-               AND NOT bool_or(k.is_next AND (k.is_later OR k.is_unclear)) OVER so_far
-      FROM (SELECT r.id AS round, e.no, e.event, c.call, x.is_expiry, r.is_next,
-                   x.is_expiry AND r.recorded_at <> p_cut.recorded_at AS is_unclear,
-                   r.is_next AND ((SELECT min(s.id) FROM awa.workflow_steps s
-                                    WHERE s.workflow_id = p_cut.workflow_id
-                                      AND s.key IN (c.call, c.call || '!', c.call || '!1'))
-                                  >= p_cut.id) IS TRUE AS is_later
-              FROM (SELECT s.id, s.recorded_at, s.value,
-                           (s.id = min(s.id) FILTER (WHERE s.id > p_cut.id) OVER ()) IS TRUE
-                               AS is_next
-                      FROM awa.workflow_steps s
-                     WHERE s.workflow_id = p_cut.workflow_id AND s.key ~ '^#[0-9]+!$') r
-             CROSS JOIN json_array_elements_text(r.value) WITH ORDINALITY e(event, no)
-             CROSS JOIN LATERAL (SELECT e.event ~ '~timeout[0-9]+$') x(is_expiry)
-             CROSS JOIN regexp_replace(e.event, CASE WHEN x.is_expiry
-                  THEN '^(.*/)?>|~timeout[0-9]+$' ELSE '^=|!$' END, '', 'g') c(call)) k
-    WINDOW so_far AS (ORDER BY k.round, k.no);
+    SELECT logged.round, logged.no, logged.event, logged.call, logged.is_expiry,
+           logged.is_next AND logged.is_unclear
+               AND NOT bool_or(logged.is_next AND logged.is_later) OVER so_far,
+           logged.round < p_cut.id OR logged.is_next
+               AND NOT bool_or(logged.is_next AND (logged.is_later OR logged.is_unclear))
+               OVER so_far
+      FROM (SELECT rounds.id AS round, listed.no, listed.event, parsed.call, expiry.is_expiry,
+                   rounds.is_next,
+                   expiry.is_expiry AND rounds.recorded_at <> p_cut.recorded_at AS is_unclear,
+                   rounds.is_next AND ((SELECT min(step.id) FROM awa.workflow_steps step
+                                         WHERE step.workflow_id = p_cut.workflow_id
+                                           AND step.key IN (parsed.call, parsed.call || '!',
+                                                            parsed.call || '!1'))
+                                       >= p_cut.id) IS TRUE AS is_later
+              FROM (SELECT step.id, step.recorded_at, step.value,
+                           (step.id = min(step.id) FILTER (WHERE step.id > p_cut.id) OVER ())
+                               IS TRUE AS is_next
+                      FROM awa.workflow_steps step
+                     WHERE step.workflow_id = p_cut.workflow_id AND step.key ~ '^#[0-9]+!$') rounds
+             CROSS JOIN json_array_elements_text(rounds.value) WITH ORDINALITY listed(event, no)
+             CROSS JOIN LATERAL (SELECT listed.event ~ '~timeout[0-9]+$') expiry(is_expiry)
+             CROSS JOIN regexp_replace(listed.event, CASE WHEN expiry.is_expiry
+                  THEN '^(.*/)?>|~timeout[0-9]+$' ELSE '^=|!$' END, '', 'g') parsed(call)) logged
+    WINDOW so_far AS (ORDER BY logged.round, logged.no);
 END;
 
 -- As awa.cut_journal, for a journal with rounds. It keeps the calls that had ended before the cut.
@@ -95,43 +106,50 @@ BEGIN
     WITH events AS MATERIALIZED (
         SELECT * FROM awa.events_at_cut(p_cut)
     ), entries AS MATERIALIZED (
-        SELECT s.*, awa.call_of(s.key) AS call, s.key ~ '^#[0-9]+!$' AS is_round
-          FROM awa.workflow_steps s
-         WHERE s.workflow_id = p_cut.workflow_id AND awa.is_heritable(s.type, s.function, s.wake_at)
+        SELECT entry.*, awa.call_of(entry.key) AS call, entry.key ~ '^#[0-9]+!$' AS is_round
+          FROM awa.workflow_steps entry
+         WHERE entry.workflow_id = p_cut.workflow_id
+           AND awa.is_heritable(entry.type, entry.function, entry.wake_at)
     ), later AS MATERIALIZED (
-        SELECT min(s.id) FILTER (WHERE s.is_round) AS round,
-               bool_or(s.function = 'awa.first' AND s.type = 'step') IS TRUE
-               OR EXISTS (SELECT FROM events e WHERE e.is_expiry AND NOT e.precedes)
-               OR (SELECT f.state = 'failed' FROM awa.finished_jobs f
-                    WHERE f.job_id = p_cut.workflow_id) AS has_race
-          FROM entries s WHERE s.id > p_cut.id
+        SELECT min(entry.id) FILTER (WHERE entry.is_round) AS round,
+               bool_or(entry.function = 'awa.first' AND entry.type = 'step') IS TRUE
+               OR EXISTS (SELECT FROM events WHERE events.is_expiry AND NOT events.precedes)
+               OR (SELECT finished.state = 'failed' FROM awa.finished_jobs finished
+                    WHERE finished.job_id = p_cut.workflow_id) AS has_race
+          FROM entries entry WHERE entry.id > p_cut.id
     ), calls AS (
-        SELECT s.call, min(s.id) AS id, array_agg(s.id) AS ids,
-               bool_or(s.function = 'awa.on_cancel') IS TRUE AS is_on_cancel,
-               min(s.id) < p_cut.id AND coalesce(min(e.precedes::int) = 1, (
-                   bool_or(s.type = 'children' AND s.recorded_at = p_cut.recorded_at)
-                   OR bool_or(s.function = 'awa.first' AND s.id > p_cut.id)
-                   OR (SELECT l.has_race FROM later l) AND bool_and(s.type = 'receive'
-                       OR s.type = 'sleep' AND s.wake_at > p_cut.recorded_at)) IS NOT TRUE)
+        SELECT entry.call, min(entry.id) AS id, array_agg(entry.id) AS ids,
+               bool_or(entry.function = 'awa.on_cancel') IS TRUE AS is_on_cancel,
+               -- The events of a call decide. Without any, it has ended unless it began together
+               -- with the cut, or may belong to a later race.
+               min(entry.id) < p_cut.id AND coalesce(min(by_call.precedes::int) = 1, (
+                   bool_or(entry.type = 'children' AND entry.recorded_at = p_cut.recorded_at)
+                   OR bool_or(entry.function = 'awa.first' AND entry.id > p_cut.id)
+                   OR (SELECT later.has_race FROM later) AND bool_and(entry.type = 'receive'
+                       OR entry.type = 'sleep' AND entry.wake_at > p_cut.recorded_at)) IS NOT TRUE)
                    AS has_ended
-          FROM entries s
-          LEFT JOIN (SELECT x.call COLLATE "C", bool_or(x.precedes) AS precedes FROM events x
-                      GROUP BY 1) e ON e.call = s.call
-         WHERE NOT s.is_round GROUP BY s.call
+          FROM entries entry
+          LEFT JOIN (SELECT events.call COLLATE "C", bool_or(events.precedes) AS precedes
+                       FROM events
+                      GROUP BY 1) by_call ON by_call.call = entry.call
+         WHERE NOT entry.is_round GROUP BY entry.call
     ), judged AS (  -- the on_cancel of a kept step in another branch may be recorded after the cut
-        SELECT c.ids, c.has_ended OR c.is_on_cancel AND NOT starts_with(p_cut.key, b.path)
-                   AND bool_and(c.has_ended) FILTER (WHERE NOT c.is_on_cancel)
-                       OVER (PARTITION BY b.path ORDER BY c.id) AS is_kept
-          FROM calls c, awa.path_of_call(c.call) b(path)
+        SELECT calls.ids,
+               calls.has_ended OR calls.is_on_cancel AND NOT starts_with(p_cut.key, prefix.path)
+                   AND bool_and(calls.has_ended) FILTER (WHERE NOT calls.is_on_cancel)
+                       OVER (PARTITION BY prefix.path ORDER BY calls.id) AS is_kept
+          FROM calls, awa.path_of_call(calls.call) prefix(path)
     )
-    SELECT EXISTS (SELECT FROM events e WHERE e.is_unclear),
-           ARRAY(SELECT unnest(j.ids) FROM judged j WHERE j.is_kept
+    SELECT EXISTS (SELECT FROM events WHERE events.is_unclear),
+           ARRAY(SELECT unnest(judged.ids) FROM judged WHERE judged.is_kept
                  UNION ALL
-                 SELECT s.id FROM entries s WHERE s.is_round AND s.id <= coalesce(l.round, s.id)),
-           l.round,
-           to_json(ARRAY(SELECT e.event FROM events e WHERE e.round = l.round AND e.precedes
-                          ORDER BY e.no))
-      INTO is_unclear, kept, last_round, last_events FROM later l;
+                 SELECT entry.id FROM entries entry
+                  WHERE entry.is_round AND entry.id <= coalesce(later.round, entry.id)),
+           later.round,
+           to_json(ARRAY(SELECT events.event FROM events
+                          WHERE events.round = later.round AND events.precedes
+                          ORDER BY events.no))
+      INTO is_unclear, kept, last_round, last_events FROM later;
 END $$;
 
 -- Returns whether a workflow went on after a failed child or step, a timeout, or any other
@@ -143,20 +161,22 @@ LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN (
-        SELECT bool_or(s.compensates
-                       OR s.type = 'children' AND o.id IS NOT NULL AND o.function IS NULL
-                       OR s.type = 'failed_step' AND s.wake_at IS NULL AND o.id IS NULL
-                       OR s.type = 'timeout' AND s.value IS NULL)
-               OR sum(r.expiries) > count(*) FILTER (WHERE s.key ~ '~timeout[0-9]+![0-9]+$')
-          FROM awa.workflow_steps s
-          LEFT JOIN LATERAL (SELECT x.id, x.function FROM awa.workflow_steps x
-                              WHERE x.workflow_id = p_workflow AND x.key = s.key || '!'
-                             OFFSET 0) o ON true
+        SELECT bool_or(step.compensates
+                       OR step.type = 'children' AND handled.id IS NOT NULL
+                          AND handled.function IS NULL
+                       OR step.type = 'failed_step' AND step.wake_at IS NULL AND handled.id IS NULL
+                       OR step.type = 'timeout' AND step.value IS NULL)
+               OR sum(round.expiries) > count(*) FILTER (WHERE step.key ~ '~timeout[0-9]+![0-9]+$')
+          FROM awa.workflow_steps step
+          LEFT JOIN LATERAL (SELECT note.id, note.function FROM awa.workflow_steps note
+                              WHERE note.workflow_id = p_workflow AND note.key = step.key || '!'
+                             OFFSET 0) handled ON true
          CROSS JOIN LATERAL (
                SELECT count(*)
-                 FROM json_array_elements_text(CASE WHEN s.key ~ '^#[0-9]+!$' THEN s.value END) e
-                WHERE e ~ '~timeout[0-9]+$') r(expiries)
-         WHERE s.workflow_id = p_workflow) IS TRUE;
+                 FROM json_array_elements_text(CASE WHEN step.key ~ '^#[0-9]+!$'
+                                                    THEN step.value END) event
+                WHERE event ~ '~timeout[0-9]+$') round(expiries)
+         WHERE step.workflow_id = p_workflow) IS TRUE;
 END $$;
 
 -- Returns why a failed workflow can't be rerun from a step, or null. A failure cancels no children,
@@ -172,11 +192,12 @@ DECLARE
         := awa.descendants(p_workflow) + int8multirange(int8range(p_workflow, p_workflow + 1));
 BEGIN
     IF awa.has_caught_failure(p_workflow) THEN RETURN 'failure_caught'; END IF;
-    PERFORM FROM unnest(family) r(ids) CROSS JOIN LATERAL (
-            SELECT i.step_id, sum(i.delta) AS not_completed FROM awa.workflow_inbox i
-             WHERE i.workflow_id >= lower(r.ids) AND i.workflow_id < upper(r.ids)
-             GROUP BY i.step_id) k
-      WHERE k.not_completed > (SELECT count(*) FROM awa.failed_children(k.step_id, now())) LIMIT 1;
+    PERFORM FROM unnest(family) span(ids) CROSS JOIN LATERAL (
+            SELECT inbox.step_id, sum(inbox.delta) AS not_completed FROM awa.workflow_inbox inbox
+             WHERE inbox.workflow_id >= lower(span.ids) AND inbox.workflow_id < upper(span.ids)
+             GROUP BY inbox.step_id) step
+      WHERE step.not_completed > (SELECT count(*) FROM awa.failed_children(step.step_id, now()))
+      LIMIT 1;
     RETURN CASE WHEN FOUND THEN 'children_open' END;
 END $$;
 
@@ -192,14 +213,16 @@ BEGIN
     RETURN ARRAY(
         SELECT unnest(p_entries)
         EXCEPT
-        SELECT unnest(array_agg(s.id)) FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow
-         GROUP BY awa.call_of(s.key)
-        HAVING NOT bool_or(s.key = awa.call_of(s.key) || '!')  -- the loser of a decided race
-           AND bool_or(s.type = 'children' AND (
-               EXISTS (SELECT FROM awa.finished_jobs f
-                        WHERE f.parent_step = s.id AND f.state <> 'completed' OFFSET 0)
-               OR EXISTS (SELECT FROM awa.workflow_values v
-                           WHERE v.step_id = s.id AND v.error IS NOT NULL OFFSET 0))));
+        SELECT unnest(array_agg(step.id)) FROM awa.workflow_steps step
+         WHERE step.workflow_id = p_workflow
+         GROUP BY awa.call_of(step.key)
+        HAVING NOT bool_or(step.key = awa.call_of(step.key) || '!')  -- the loser of a decided race
+           AND bool_or(step.type = 'children' AND (
+               EXISTS (SELECT FROM awa.finished_jobs finished
+                        WHERE finished.parent_step = step.id AND finished.state <> 'completed'
+                       OFFSET 0)
+               OR EXISTS (SELECT FROM awa.workflow_values stored
+                           WHERE stored.step_id = step.id AND stored.error IS NOT NULL OFFSET 0))));
 END $$;
 
 -- Returns the entries of a completed or failed workflow that a rerun from a step keeps, and the
@@ -215,35 +238,40 @@ CREATE OR REPLACE FUNCTION awa.cut_journal(p_workflow bigint, p_step text)
 RETURNS TABLE (refusal text, kept bigint[], last_round bigint, last_events json,
                cut awa.workflow_steps)
 LANGUAGE sql STABLE BEGIN ATOMIC
-    SELECT CASE WHEN f.parent_step > 0 THEN 'workflow_child'
-                WHEN (c.cut).id IS NULL THEN 'step_not_found'
-                WHEN EXISTS (SELECT FROM awa.workflow_chores h WHERE h.workflow_id = p_workflow
-                                AND h.action IN ('abandon', 'outlast') OFFSET 0)
+    SELECT CASE WHEN finished.parent_step > 0 THEN 'workflow_child'
+                WHEN (chosen.cut).id IS NULL THEN 'step_not_found'
+                WHEN EXISTS (SELECT FROM awa.workflow_chores chore
+                              WHERE chore.workflow_id = p_workflow
+                                AND chore.action IN ('abandon', 'outlast') OFFSET 0)
                     THEN 'children_open'
-                WHEN coalesce(b.is_unclear, j.has_unordered_branches) THEN 'step_overlaps'
-                WHEN f.state = 'failed' THEN awa.refusal_of_failed(p_workflow) END,
-           CASE WHEN f.state = 'failed'
-                THEN awa.without_failed_calls(p_workflow, coalesce(b.kept, j.earlier))
-                ELSE coalesce(b.kept, j.earlier, '{}') END,
-           b.last_round, b.last_events, c.cut
-      FROM (SELECT (SELECT s FROM awa.workflow_steps s
-                     WHERE s.workflow_id = p_workflow AND awa.names_step(p_step, s.key)
-                       AND awa.is_step(s.type, s.function)
-                     ORDER BY s.type IN ('receive', 'signal', 'timeout'), s.id LIMIT 1)
-            OFFSET 0) c(cut)
-      LEFT JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
-                          WHERE x.job_id = p_workflow OFFSET 0) f ON true
+                WHEN coalesce(branches.is_unclear, journal.has_unordered_branches)
+                THEN 'step_overlaps'
+                WHEN finished.state = 'failed' THEN awa.refusal_of_failed(p_workflow) END,
+           CASE WHEN finished.state = 'failed'
+                THEN awa.without_failed_calls(p_workflow, coalesce(branches.kept, journal.earlier))
+                ELSE coalesce(branches.kept, journal.earlier, '{}') END,
+           branches.last_round, branches.last_events, chosen.cut
+      FROM (SELECT (SELECT entry FROM awa.workflow_steps entry
+                     WHERE entry.workflow_id = p_workflow AND awa.names_step(p_step, entry.key)
+                       AND awa.is_step(entry.type, entry.function)
+                     ORDER BY entry.type IN ('receive', 'signal', 'timeout'), entry.id LIMIT 1)
+            OFFSET 0) chosen(cut)
+      LEFT JOIN LATERAL (SELECT finished.state, finished.parent_step FROM awa.finished_jobs finished
+                          WHERE finished.job_id = p_workflow OFFSET 0) finished ON true
      CROSS JOIN LATERAL (
-           SELECT array_agg(s.id) FILTER (
-                      WHERE s.id < (c.cut).id AND awa.is_heritable(s.type, s.function, s.wake_at)
-                        AND (s.type <> 'children' OR s.recorded_at <> (c.cut).recorded_at))
+           SELECT array_agg(entry.id) FILTER (
+                      WHERE entry.id < (chosen.cut).id
+                      AND awa.is_heritable(entry.type, entry.function, entry.wake_at)
+                        AND (entry.type <> 'children'
+                             OR entry.recorded_at <> (chosen.cut).recorded_at))
                       AS earlier,
-                  bool_or(s.key = '#1!') AS has_rounds,
-                  bool_or(s.function IS NULL AND s.type IN ('step', 'children')
-                          AND strpos(s.key, '/') > 0) AS has_unordered_branches
-             FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow) j
-      LEFT JOIN LATERAL (SELECT x.* FROM awa.cut_branches(c.cut) x
-                          WHERE j.has_rounds AND (c.cut).id IS NOT NULL OFFSET 0) b ON true;
+                  bool_or(entry.key = '#1!') AS has_rounds,
+                  bool_or(entry.function IS NULL AND entry.type IN ('step', 'children')
+                          AND strpos(entry.key, '/') > 0) AS has_unordered_branches
+             FROM awa.workflow_steps entry WHERE entry.workflow_id = p_workflow) journal
+      LEFT JOIN LATERAL (SELECT branches.* FROM awa.cut_branches(chosen.cut) branches
+                          WHERE journal.has_rounds AND (chosen.cut).id IS NOT NULL
+                         OFFSET 0) branches ON true;
 END;
 
 -- Returns whether the failure of an inline step has failed its workflow, and no retry has followed.
@@ -252,9 +280,9 @@ END;
 -- bound: the entries of the workflow
 CREATE OR REPLACE FUNCTION awa.awaits_retry(p_workflow bigint, p_key text) RETURNS boolean
 LANGUAGE sql STABLE
-    RETURN (SELECT bool_or(s.key = awa.call_of(p_key) || '!')
-                   AND NOT bool_or(starts_with(s.key, awa.call_of(p_key) || '/'))
-              FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow);
+    RETURN (SELECT bool_or(step.key = awa.call_of(p_key) || '!')
+                   AND NOT bool_or(starts_with(step.key, awa.call_of(p_key) || '/'))
+              FROM awa.workflow_steps step WHERE step.workflow_id = p_workflow);
 
 -- Returns the steps that ran concurrently with a cut, whichever ended first.
 -- index: workflow_steps (workflow_id, key)
@@ -265,21 +293,24 @@ CREATE OR REPLACE FUNCTION awa.steps_beside(p_cut awa.workflow_steps)
 RETURNS TABLE (id bigint, is_certain boolean)
 LANGUAGE sql STABLE BEGIN ATOMIC
     WITH steps AS (
-        SELECT s.id, s.key, s.branch,
-               s.type = 'children' AND p_cut.type = 'children' AND s.recorded_at = p_cut.recorded_at
-                   OR awa.are_concurrent(s.branch, p_cut.branch) AS is_certain,
-               awa.path_of_call(s.key) <> '' OR awa.call_of(s.key) IN (
-                   SELECT e.call FROM awa.events_at_cut(p_cut) e WHERE NOT e.is_expiry) AS has_group
-          FROM awa.workflow_steps s
-         WHERE s.workflow_id = p_cut.workflow_id AND awa.is_step(s.type, s.function)
-           AND s.type NOT IN ('signal', 'timeout')  -- these conclude a receive
+        SELECT step.id, step.key, step.branch,
+               step.type = 'children' AND p_cut.type = 'children'
+               AND step.recorded_at = p_cut.recorded_at
+                   OR awa.are_concurrent(step.branch, p_cut.branch) AS is_certain,
+               awa.path_of_call(step.key) <> '' OR awa.call_of(step.key) IN (
+                   SELECT logged.call FROM awa.events_at_cut(p_cut) logged
+                    WHERE NOT logged.is_expiry) AS has_group
+          FROM awa.workflow_steps step
+         WHERE step.workflow_id = p_cut.workflow_id AND awa.is_step(step.type, step.function)
+           AND step.type NOT IN ('signal', 'timeout')  -- these conclude a receive
     )
-    SELECT s.id, s.is_certain IS TRUE FROM steps s
-     WHERE awa.call_of(s.key) <> awa.call_of(p_cut.key)
-       AND coalesce(s.is_certain,
-                    s.has_group AND (SELECT c.has_group FROM steps c WHERE c.id = p_cut.id)
-                    AND (awa.path_of_call(s.key) <> awa.path_of_call(p_cut.key)
-                         OR awa.path_of_call(s.key) = ''));
+    SELECT steps.id, steps.is_certain IS TRUE FROM steps
+     WHERE awa.call_of(steps.key) <> awa.call_of(p_cut.key)
+       AND coalesce(steps.is_certain,
+                    steps.has_group
+                    AND (SELECT at_cut.has_group FROM steps at_cut WHERE at_cut.id = p_cut.id)
+                    AND (awa.path_of_call(steps.key) <> awa.path_of_call(p_cut.key)
+                         OR awa.path_of_call(steps.key) = ''));
 END;
 
 -- Returns the notes of an inherited step without its follow-ups, which the original has enqueued.

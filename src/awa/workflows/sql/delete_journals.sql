@@ -1,3 +1,7 @@
+-- What happens to the records of workflows when jobs are deleted or erased. A deleted child leaves
+-- its failure with its workflow. The leader deletes a journal in chunks, but an erasure deletes it
+-- at once.
+
 -- Records a permanent failure for each child that is deleted without having completed.
 -- index: workflow_steps primary key
 -- bound: the given rows
@@ -8,18 +12,20 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     WITH kept AS (
-        INSERT INTO awa.workflow_values AS v (workflow_id, step_id, job_id, error)
-        SELECT s.workflow_id, u.step, u.id,
-               jsonb_build_object('state', u.state, 'kind', u.error ->> 'kind',
-                                  'error', left(u.error ->> 'error', 1000))
-          FROM unnest(p_ids, p_steps, p_states, p_errors) u(id, step, state, error)
-         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = u.step
-                             OFFSET 0) s
-         WHERE u.state <> 'completed'
-        RETURNING v.workflow_id, v.step_id
+        INSERT INTO awa.workflow_values AS stored (workflow_id, step_id, job_id, error)
+        SELECT entry.workflow_id, child.step, child.id,
+               jsonb_build_object('state', child.state, 'kind', child.error ->> 'kind',
+                                  'error', left(child.error ->> 'error', 1000))
+          FROM unnest(p_ids, p_steps, p_states, p_errors) child(id, step, state, error)
+         CROSS JOIN LATERAL (
+               SELECT entry.workflow_id FROM awa.workflow_steps entry WHERE entry.id = child.step
+               OFFSET 0) entry
+         WHERE child.state <> 'completed'
+        RETURNING stored.workflow_id, stored.step_id
     )
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta)
-    SELECT k.workflow_id, k.step_id, -count(*) FROM kept k GROUP BY k.workflow_id, k.step_id;
+    SELECT kept.workflow_id, kept.step_id, -count(*) FROM kept
+     GROUP BY kept.workflow_id, kept.step_id;
 END $$;
 
 -- Asks the leader to delete the journals of jobs that are being deleted. awa.find_orphans handles
@@ -78,19 +84,21 @@ DECLARE
     ready record;
     deleted int;
 BEGIN
-    SELECT array_agg(c.id) AS chores, array_agg(c.workflow_id) AS workflows INTO ready
-      FROM awa.workflow_chores c
-     WHERE c.id = ANY (p_chores)
-       AND NOT EXISTS (SELECT FROM awa.workflow_chores o
-                        WHERE o.workflow_id = c.workflow_id
-                          AND (o.action = 'cancel' OR o.action = 'compensate') OFFSET 0);
-    UPDATE awa.workflow_chores c SET due_at = clock_timestamp() + interval '1 s'
-     WHERE c.id = ANY (ARRAY(SELECT unnest(p_chores) EXCEPT SELECT unnest(ready.chores)));
+    SELECT array_agg(chore.id) AS chores, array_agg(chore.workflow_id) AS workflows INTO ready
+      FROM awa.workflow_chores chore
+     WHERE chore.id = ANY (p_chores)
+       AND NOT EXISTS (SELECT FROM awa.workflow_chores blocker
+                        WHERE blocker.workflow_id = chore.workflow_id
+                          AND (blocker.action = 'cancel' OR blocker.action = 'compensate')
+                       OFFSET 0);
+    UPDATE awa.workflow_chores chore SET due_at = clock_timestamp() + interval '1 s'
+     WHERE chore.id = ANY (ARRAY(SELECT unnest(p_chores) EXCEPT SELECT unnest(ready.chores)));
     deleted := awa.delete_journals(ready.workflows, p_limit);
     IF deleted < p_limit THEN
-        DELETE FROM awa.workflow_chores c WHERE c.id = ANY (ready.chores);
+        DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ready.chores);
     ELSE  -- the other chores have their turn first
-        UPDATE awa.workflow_chores c SET due_at = clock_timestamp() WHERE c.id = ANY (ready.chores);
+        UPDATE awa.workflow_chores chore SET due_at = clock_timestamp()
+         WHERE chore.id = ANY (ready.chores);
     END IF;
     RETURN deleted;
 END $$;
@@ -105,23 +113,29 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     ids constant bigint[] := ARRAY(
+        -- Jump from one workflow to the next, with one probe of each index.
         WITH RECURSIVE walk(id) AS (
             SELECT p_after
             UNION ALL
             SELECT least(
-                (SELECT min(x.workflow_id) FROM awa.workflow_steps x WHERE x.workflow_id > w.id),
-                (SELECT min(x.workflow_id) FROM awa.workflow_signals x WHERE x.workflow_id > w.id),
-                (SELECT min(x.workflow_id) FROM awa.workflow_values x WHERE x.workflow_id > w.id),
-                (SELECT min(x.workflow_id) FROM awa.workflow_inbox x WHERE x.workflow_id > w.id))
-              FROM walk w WHERE w.id IS NOT NULL
+                (SELECT min(step.workflow_id) FROM awa.workflow_steps step
+                  WHERE step.workflow_id > walk.id),
+                (SELECT min(signal.workflow_id) FROM awa.workflow_signals signal
+                  WHERE signal.workflow_id > walk.id),
+                (SELECT min(stored.workflow_id) FROM awa.workflow_values stored
+                  WHERE stored.workflow_id > walk.id),
+                (SELECT min(inbox.workflow_id) FROM awa.workflow_inbox inbox
+                  WHERE inbox.workflow_id > walk.id))
+              FROM walk WHERE walk.id IS NOT NULL
         )
-        SELECT w.id FROM walk w WHERE w.id > p_after LIMIT p_limit);
+        SELECT walk.id FROM walk WHERE walk.id > p_after LIMIT p_limit);
 BEGIN
     IF ids = '{}' THEN RETURN 0; END IF;
     INSERT INTO awa.workflow_chores (workflow_id, action)
-    SELECT u.id, 'delete' FROM unnest(awa.gone_jobs(ids)) u(id)
-     WHERE NOT EXISTS (SELECT FROM awa.workflow_chores c
-                        WHERE c.workflow_id = u.id AND c.action = 'delete' OFFSET 0);
+    SELECT orphan.id, 'delete' FROM unnest(awa.gone_jobs(ids)) orphan(id)
+     WHERE NOT EXISTS (SELECT FROM awa.workflow_chores chore
+                        WHERE chore.workflow_id = orphan.id AND chore.action = 'delete' OFFSET 0);
+    -- The subscript gives null if the page isn't full.
     RETURN coalesce(ids[p_limit], 0);
 END $$;
 
@@ -135,8 +149,8 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 DECLARE
     no_error constant jsonb := '{"kind": "Erased", "error": "(erased)"}';
     workflows constant bigint[] := awa.with_journal(p_ids) || ARRAY(
-        SELECT DISTINCT g.workflow_id FROM awa.workflow_signals g
-         WHERE g.workflow_id = ANY (p_ids));
+        SELECT DISTINCT signal.workflow_id FROM awa.workflow_signals signal
+         WHERE signal.workflow_id = ANY (p_ids));
     failed_steps bigint[];
 BEGIN
     IF workflows <> '{}' THEN
@@ -144,17 +158,22 @@ BEGIN
         PERFORM awa.forget_workflows(workflows);  -- again, after children that are ending now
         PERFORM awa.delete_journals(workflows, NULL);
     END IF;
-    IF (SELECT min(v.job_id) FROM awa.workflow_values v) IS NULL THEN RETURN; END IF;
+    -- One probe of the index shows whether the table is empty.
+    IF (SELECT min(stored.job_id) FROM awa.workflow_values stored) IS NULL THEN RETURN; END IF;
     WITH erased AS (
-        UPDATE awa.workflow_values v
-           SET value = NULL, notes = NULL, bytes = 0, error = v.error || no_error
-         WHERE v.job_id = ANY (p_ids) RETURNING v.step_id, v.error
+        UPDATE awa.workflow_values stored
+           SET value = NULL, notes = NULL, bytes = 0, error = stored.error || no_error
+         WHERE stored.job_id = ANY (p_ids) RETURNING stored.step_id, stored.error
     )
-    SELECT array_agg(DISTINCT e.step_id) INTO failed_steps FROM erased e WHERE e.error IS NOT NULL;
-    UPDATE awa.workflow_steps h
-       SET value = (SELECT json_agg(CASE WHEN (f ->> 'job_id')::bigint IN (SELECT unnest(p_ids))
-                                         THEN f || no_error ELSE f END)
-                      FROM jsonb_array_elements(h.value::jsonb) f)
-      FROM awa.workflow_steps s
-     WHERE s.id = ANY (failed_steps) AND h.workflow_id = s.workflow_id AND h.key = s.key || '!';
+    SELECT array_agg(DISTINCT erased.step_id) INTO failed_steps FROM erased
+     WHERE erased.error IS NOT NULL;
+    -- The entry for a handled failure has its own copy of the errors.
+    UPDATE awa.workflow_steps handled
+       SET value = (
+           SELECT json_agg(CASE WHEN (failure ->> 'job_id')::bigint IN (SELECT unnest(p_ids))
+                                THEN failure || no_error ELSE failure END)
+             FROM jsonb_array_elements(handled.value::jsonb) failure)
+      FROM awa.workflow_steps step
+     WHERE step.id = ANY (failed_steps) AND handled.workflow_id = step.workflow_id
+       AND handled.key = step.key || '!';
 END $$;

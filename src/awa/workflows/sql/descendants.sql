@@ -1,3 +1,6 @@
+-- Finds workflows and their families. A step stores the ids of its children as ranges, so one scan
+-- of a range finds the journals of all children in it.
+
 -- Returns the ids of a workflow's children, of their children, and so on.
 -- index: workflow_steps (workflow_id, key)
 -- bound: the entries of these workflows; one probe for each run of consecutive ids
@@ -7,13 +10,15 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 BEGIN
     RETURN (
         WITH RECURSIVE runs(ids) AS (
-            SELECT unnest(s.children) FROM awa.workflow_steps s WHERE s.workflow_id = p_workflow
+            SELECT unnest(step.children) FROM awa.workflow_steps step
+             WHERE step.workflow_id = p_workflow
             UNION ALL
-            SELECT k.ids FROM runs r CROSS JOIN LATERAL (
-                SELECT unnest(s.children) AS ids FROM awa.workflow_steps s
-                 WHERE s.workflow_id >= lower(r.ids) AND s.workflow_id < upper(r.ids) OFFSET 0) k
+            SELECT below.ids FROM runs CROSS JOIN LATERAL (
+                SELECT unnest(step.children) AS ids FROM awa.workflow_steps step
+                 WHERE step.workflow_id >= lower(runs.ids) AND step.workflow_id < upper(runs.ids)
+                OFFSET 0) below
         )
-        SELECT coalesce(range_agg(r.ids), '{}') FROM runs r);
+        SELECT coalesce(range_agg(runs.ids), '{}') FROM runs);
 END $$;
 
 -- Returns the given jobs that have a journal. The metadata doesn't show this, because a workflow
@@ -25,15 +30,18 @@ LANGUAGE plpgsql STABLE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
 DECLARE
-    first_id constant bigint := (SELECT min(s.workflow_id) FROM awa.workflow_steps s);
+    first_id constant bigint := (SELECT min(step.workflow_id) FROM awa.workflow_steps step);
 BEGIN
+    -- Most jobs aren't workflows, so try to rule them all out at once.
     IF first_id IS NULL OR NOT EXISTS (
-        SELECT FROM (SELECT min(id) AS low, max(id) AS high FROM unnest(p_ids) id) k
-         CROSS JOIN LATERAL (SELECT FROM awa.workflow_steps s
-                              WHERE s.workflow_id BETWEEN k.low AND k.high LIMIT 1) s) THEN
+        SELECT FROM (SELECT min(id) AS low, max(id) AS high FROM unnest(p_ids) id) bounds
+         CROSS JOIN LATERAL (
+               SELECT FROM awa.workflow_steps step
+                WHERE step.workflow_id BETWEEN bounds.low AND bounds.high LIMIT 1) step) THEN
         RETURN '{}';
     END IF;
-    RETURN ARRAY(SELECT u.id FROM unnest(p_ids) u(id)
-                  CROSS JOIN LATERAL (SELECT FROM awa.workflow_steps s WHERE s.workflow_id = u.id
-                                       LIMIT 1) s);
+    RETURN ARRAY(SELECT given.id FROM unnest(p_ids) given(id)
+                  CROSS JOIN LATERAL (
+                        SELECT FROM awa.workflow_steps step WHERE step.workflow_id = given.id
+                         LIMIT 1) step);
 END $$;

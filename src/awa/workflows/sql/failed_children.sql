@@ -1,7 +1,13 @@
+-- When a child counts as failed, and what follows from a failure or a cancellation. Failures aren't
+-- counted, but read from awa.finished_jobs, so a retry or an undo has no counter to repair.
+--
+-- An entry whose key is that of a step followed by `!` says that the step has been dealt with.
+
 -- Returns for how many seconds a child that an operation has cancelled counts as waiting.
 CREATE OR REPLACE FUNCTION awa.workflow_undo_s() RETURNS float8
 LANGUAGE sql STABLE
-    RETURN coalesce((SELECT s.undo_s FROM awa.workflow_settings s WHERE s.only_row), 600);
+    RETURN coalesce((SELECT settings.undo_s FROM awa.workflow_settings settings
+                      WHERE settings.only_row), 600);
 
 -- Returns the children of a step that count as failed, with their last error. A failed or cancelled
 -- child still counts as waiting while:
@@ -18,27 +24,30 @@ CREATE OR REPLACE FUNCTION awa.failed_children(p_step bigint, p_now timestamptz)
 RETURNS TABLE (job_id bigint, state text, error jsonb)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT f.job_id, f.state, f.errors -> -1 FROM awa.finished_jobs f
-     WHERE f.parent_step = p_step AND f.state <> 'completed'
-       -- Part of a condition on f, so that it is evaluated at the first failure, and only then.
+    SELECT child.job_id, child.state, child.errors -> -1 FROM awa.finished_jobs child
+     WHERE child.parent_step = p_step AND child.state <> 'completed'
+       -- Part of a condition on the child, so that it is only evaluated at the first failure.
        AND CASE WHEN EXISTS (
-                    SELECT FROM awa.workflow_chores c
-                     WHERE c.workflow_id = (SELECT s.workflow_id FROM awa.workflow_steps s
-                                             WHERE s.id = p_step)
-                       AND c.step_id = p_step AND c.action IN ('restore', 'retry', 'await'))
+                    SELECT FROM awa.workflow_chores chore
+                     WHERE chore.workflow_id = (SELECT step.workflow_id FROM awa.workflow_steps step
+                                                 WHERE step.id = p_step)
+                       AND chore.step_id = p_step AND chore.action IN ('restore', 'retry', 'await'))
                 THEN false
-                WHEN EXISTS (SELECT FROM awa.workflow_chores c
-                              WHERE c.workflow_id = f.job_id AND c.action IN ('abandon', 'outlast')
+                WHEN EXISTS (SELECT FROM awa.workflow_chores chore
+                              WHERE chore.workflow_id = child.job_id
+                                AND chore.action IN ('abandon', 'outlast')
                              OFFSET 0)
                 THEN false
-                WHEN f.state = 'failed' THEN true
+                WHEN child.state = 'failed' THEN true
                 ELSE NOT EXISTS (
-                    SELECT FROM awa.cancelled_children k
-                     WHERE k.workflow_id = (SELECT s.workflow_id FROM awa.workflow_steps s
-                                             WHERE s.id = p_step)
-                       AND k.job_id = f.job_id AND k.finalized_at = f.finalized_at
-                       AND k.before IS NULL
-                       AND k.cancelled_at
+                    SELECT FROM awa.cancelled_children cancelled
+                     WHERE cancelled.workflow_id = (
+                               SELECT step.workflow_id FROM awa.workflow_steps step
+                                WHERE step.id = p_step)
+                       AND cancelled.job_id = child.job_id
+                       AND cancelled.finalized_at = child.finalized_at
+                       AND cancelled.before IS NULL
+                       AND cancelled.cancelled_at
                            > (SELECT p_now - make_interval(secs => awa.workflow_undo_s()))
                     OFFSET 0) END;
 END;
@@ -51,13 +60,16 @@ CREATE OR REPLACE FUNCTION awa.open_steps(p_workflows bigint[])
 RETURNS TABLE (workflow_id bigint, step_id bigint, children int8multirange)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT s.workflow_id, s.id, s.children
-      FROM (SELECT i.step_id FROM awa.workflow_inbox i WHERE i.workflow_id = ANY (p_workflows)
-             GROUP BY i.step_id HAVING sum(i.delta) > 0) k
-     CROSS JOIN LATERAL (SELECT x.workflow_id, x.id, x.key, x.children FROM awa.workflow_steps x
-                          WHERE x.id = k.step_id OFFSET 0) s
-     WHERE NOT EXISTS (SELECT FROM awa.workflow_steps h
-                        WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0);
+    SELECT step.workflow_id, step.id, step.children
+      FROM (SELECT inbox.step_id FROM awa.workflow_inbox inbox
+             WHERE inbox.workflow_id = ANY (p_workflows)
+             GROUP BY inbox.step_id HAVING sum(inbox.delta) > 0) unfinished
+     CROSS JOIN LATERAL (SELECT step.workflow_id, step.id, step.key, step.children
+                           FROM awa.workflow_steps step
+                          WHERE step.id = unfinished.step_id OFFSET 0) step
+     WHERE NOT EXISTS (SELECT FROM awa.workflow_steps handled
+                        WHERE handled.workflow_id = step.workflow_id
+                          AND handled.key = step.key || '!' OFFSET 0);
 END;
 
 -- Returns whether this transaction cancels jobs on behalf of an operation or a rule.
@@ -73,10 +85,12 @@ CREATE OR REPLACE FUNCTION awa.cancel_jobs_of(p_workflows bigint[])
 RETURNS TABLE (workflow_id bigint, id bigint, key text, value json)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT s.workflow_id, s.id, s.key, s.value FROM awa.workflow_steps s
-     WHERE s.workflow_id = ANY (p_workflows) AND s.type = 'step' AND s.function = 'awa.on_cancel'
-       AND NOT EXISTS (SELECT FROM awa.workflow_steps h
-                        WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0);
+    SELECT step.workflow_id, step.id, step.key, step.value FROM awa.workflow_steps step
+     WHERE step.workflow_id = ANY (p_workflows) AND step.type = 'step'
+       AND step.function = 'awa.on_cancel'
+       AND NOT EXISTS (SELECT FROM awa.workflow_steps handled
+                        WHERE handled.workflow_id = step.workflow_id
+                          AND handled.key = step.key || '!' OFFSET 0);
 END;
 
 -- Asks the leader to cancel the children of these jobs, and to enqueue their awa.on_cancel jobs.
@@ -89,11 +103,11 @@ DECLARE
 BEGIN
     IF workflows = '{}' THEN RETURN; END IF;
     INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children, is_undoable)
-    SELECT s.workflow_id, s.step_id, 'cancel', s.children, awa.is_undoable()
-      FROM awa.open_steps(workflows) s;
+    SELECT step.workflow_id, step.step_id, 'cancel', step.children, awa.is_undoable()
+      FROM awa.open_steps(workflows) step;
     INSERT INTO awa.workflow_chores (workflow_id, action, is_undoable)
-    SELECT DISTINCT j.workflow_id, 'compensate', awa.is_undoable()
-      FROM awa.cancel_jobs_of(workflows) j;
+    SELECT DISTINCT entry.workflow_id, 'compensate', awa.is_undoable()
+      FROM awa.cancel_jobs_of(workflows) entry;
 END $$;
 
 -- Workers, operators, rules, callbacks and the leader all end jobs. One trigger covers them. The
@@ -103,41 +117,46 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     summary record;
 BEGIN
-    SELECT bool_or(e.parent_step IS NOT NULL) AS has_children,
-           array_agg(e.job_id) FILTER (WHERE e.state = 'cancelled') AS cancelled,
-           array_agg(e.job_id) FILTER (WHERE k.runs_on) AS stopped,
-           array_agg(e.errors -> -1) FILTER (WHERE k.runs_on) AS errors
-      INTO summary FROM ended e CROSS JOIN LATERAL (
+    SELECT bool_or(ended.parent_step IS NOT NULL) AS has_children,
+           array_agg(ended.job_id) FILTER (WHERE ended.state = 'cancelled') AS cancelled,
+           array_agg(ended.job_id) FILTER (WHERE handler.runs_on) AS stopped,
+           array_agg(ended.errors -> -1) FILTER (WHERE handler.runs_on) AS errors
+      INTO summary FROM ended CROSS JOIN LATERAL (
            -- An undo brings back an older end.
-           SELECT e.state <> 'completed' AND e.finalized_at >= now()
-                  AND (e.parent_step IS NOT NULL OR e.metadata ? '_awa_workflow')
-                  AND e.errors -> -1 ? 'runtime_id'
-                  AND e.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded')) k(runs_on);
+           SELECT ended.state <> 'completed' AND ended.finalized_at >= now()
+                  AND (ended.parent_step IS NOT NULL OR ended.metadata ? '_awa_workflow')
+                  AND ended.errors -> -1 ? 'runtime_id'
+                  AND ended.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded'))
+           handler(runs_on);
     IF summary.stopped IS NOT NULL THEN
         PERFORM awa.outlast_handlers(summary.stopped, summary.errors);
     END IF;
     IF summary.has_children THEN
         INSERT INTO awa.workflow_inbox (workflow_id, step_id)
-        SELECT s.workflow_id, k.parent_step
-          FROM (SELECT DISTINCT e.parent_step FROM ended e WHERE e.state <> 'completed') k
-         CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
-                              WHERE x.id = k.parent_step OFFSET 0) s;
+        SELECT step.workflow_id, parents.parent_step
+          FROM (SELECT DISTINCT ended.parent_step FROM ended
+                 WHERE ended.state <> 'completed') parents
+         CROSS JOIN LATERAL (SELECT step.workflow_id FROM awa.workflow_steps step
+                              WHERE step.id = parents.parent_step OFFSET 0) step;
     END IF;
     IF summary.cancelled IS NULL THEN RETURN NULL; END IF;
+    -- These cancellations can be undone. Check their workflows again when that time has passed.
     IF summary.has_children AND current_setting('awa.in_bulk', true) = 'on' THEN
         WITH noted AS (
-            INSERT INTO awa.cancelled_children AS c (workflow_id, job_id, finalized_at)
-            SELECT s.workflow_id, e.job_id, e.finalized_at
-              FROM ended e CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
-                                                WHERE x.id = e.parent_step OFFSET 0) s
-             WHERE e.state = 'cancelled'
+            INSERT INTO awa.cancelled_children AS earlier (workflow_id, job_id, finalized_at)
+            SELECT step.workflow_id, ended.job_id, ended.finalized_at
+              FROM ended CROSS JOIN LATERAL (SELECT step.workflow_id FROM awa.workflow_steps step
+                                              WHERE step.id = ended.parent_step OFFSET 0) step
+             WHERE ended.state = 'cancelled'
             ON CONFLICT (workflow_id, job_id) DO UPDATE
                SET finalized_at = excluded.finalized_at, cancelled_at = excluded.cancelled_at,
-                   before = CASE WHEN c.finalized_at = excluded.finalized_at THEN c.before END
-            RETURNING c.workflow_id, c.cancelled_at
+                   before = CASE WHEN earlier.finalized_at = excluded.finalized_at
+                                 THEN earlier.before END
+            RETURNING earlier.workflow_id, earlier.cancelled_at
         )
         INSERT INTO awa.workflow_chores (workflow_id, action, added_at)
-        SELECT n.workflow_id, 'wake', max(n.cancelled_at) FROM noted n GROUP BY n.workflow_id;
+        SELECT noted.workflow_id, 'wake', max(noted.cancelled_at) FROM noted
+         GROUP BY noted.workflow_id;
     END IF;
     PERFORM awa.abandon_children(summary.cancelled);
     RETURN NULL;

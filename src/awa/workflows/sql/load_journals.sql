@@ -1,3 +1,6 @@
+-- What a worker reads before it replays workflows. The branches of one UNION share the columns of
+-- an entry, and fill those that they don't need with nulls.
+
 -- Returns all that the replays of these workflows need, from one snapshot. `type` is the type of an
 -- entry, or one of these:
 --   open       step `id` has children that haven't ended
@@ -25,46 +28,56 @@ DECLARE
     now_ constant timestamptz := coalesce(p_now, clock_timestamp());
 BEGIN
     RETURN QUERY
-    SELECT w.id, r.*
-      FROM (SELECT u.id, u.max_bytes, (SELECT sum(v.bytes) FROM awa.workflow_values v
-                                        WHERE v.workflow_id = u.id) AS bytes
-              FROM unnest(p_ids, p_max_bytes) u(id, max_bytes) OFFSET 0) w
+    SELECT workflow.id, journal.*
+      FROM (SELECT given.id, given.max_bytes,
+                   (SELECT sum(stored.bytes) FROM awa.workflow_values stored
+                     WHERE stored.workflow_id = given.id) AS bytes
+              FROM unnest(p_ids, p_max_bytes) given(id, max_bytes) OFFSET 0) workflow
      CROSS JOIN LATERAL (
-        SELECT s.type, s.id, s.key COLLATE "default", s.digest,
-               date_part('epoch', s.wake_at),
-               CASE WHEN s.type = 'signal'
-                    THEN (SELECT g.payload FROM awa.workflow_signals g
-                           WHERE g.workflow_id = w.id AND g.id = s.signal_id)
-                    ELSE s.value END::text,
-               s.child_count, s.children::text, s.function, s.classes, s.compensates, s.notes
-          FROM awa.workflow_steps s WHERE s.workflow_id = w.id
+        SELECT step.type, step.id, step.key COLLATE "default", step.digest,
+               date_part('epoch', step.wake_at),
+               CASE WHEN step.type = 'signal'
+                    THEN (SELECT signal.payload FROM awa.workflow_signals signal
+                           WHERE signal.workflow_id = workflow.id AND signal.id = step.signal_id)
+                    ELSE step.value END::text,
+               step.child_count, step.children::text, step.function, step.classes, step.compensates,
+               step.notes
+          FROM awa.workflow_steps step WHERE step.workflow_id = workflow.id
         UNION ALL
-        SELECT CASE WHEN v.error IS NULL THEN 'result' ELSE 'failure' END, v.step_id, NULL,
-               v.job_id, NULL, coalesce(v.value::text, v.error::text), NULL, NULL, NULL, v.classes,
-               NULL, v.notes
-          FROM awa.workflow_values v WHERE v.workflow_id = w.id AND w.bytes <= w.max_bytes
+        SELECT CASE WHEN stored.error IS NULL THEN 'result' ELSE 'failure' END, stored.step_id,
+               NULL, stored.job_id, NULL, coalesce(stored.value::text, stored.error::text), NULL,
+               NULL, NULL, stored.classes, NULL, stored.notes
+          FROM awa.workflow_values stored
+         WHERE stored.workflow_id = workflow.id AND workflow.bytes <= workflow.max_bytes
         UNION ALL
-        SELECT 'too_large', NULL, NULL, w.bytes, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
-         WHERE w.bytes > w.max_bytes
+        SELECT 'too_large', NULL, NULL, workflow.bytes, NULL, NULL, NULL, NULL, NULL, NULL, NULL,
+               NULL
+         WHERE workflow.bytes > workflow.max_bytes
         UNION ALL
-        SELECT CASE WHEN f.job_id IS NULL THEN 'open' ELSE 'failure' END, k.step_id, NULL, f.job_id,
-               NULL, jsonb_build_object('state', f.state, 'kind', f.error ->> 'kind',
-                                        'error', left(f.error ->> 'error', 1000))::text, NULL, NULL,
-               NULL, NULL, NULL, NULL
-          FROM (SELECT i.step_id, sum(i.delta) AS not_completed FROM awa.workflow_inbox i
-                 WHERE i.workflow_id = w.id GROUP BY i.step_id HAVING sum(i.delta) > 0) k
+        -- A step shows its failures only when all its children have ended. Until then, the left
+        -- join finds nothing, which gives one row `open`.
+        SELECT CASE WHEN failure.job_id IS NULL THEN 'open' ELSE 'failure' END, unfinished.step_id,
+               NULL, failure.job_id,
+               NULL, jsonb_build_object('state', failure.state, 'kind', failure.error ->> 'kind',
+                                        'error', left(failure.error ->> 'error', 1000))::text, NULL,
+               NULL, NULL, NULL, NULL, NULL
+          FROM (SELECT inbox.step_id, sum(inbox.delta) AS not_completed
+                  FROM awa.workflow_inbox inbox
+                 WHERE inbox.workflow_id = workflow.id GROUP BY inbox.step_id
+                HAVING sum(inbox.delta) > 0) unfinished
           LEFT JOIN LATERAL (
-               SELECT x.* FROM awa.failed_children(k.step_id, now_) x
-                WHERE k.not_completed <= (SELECT count(*) FROM awa.failed_children(k.step_id, now_))
-               OFFSET 0) f ON true
+               SELECT failure.* FROM awa.failed_children(unfinished.step_id, now_) failure
+                WHERE unfinished.not_completed <= (
+                          SELECT count(*) FROM awa.failed_children(unfinished.step_id, now_))
+               OFFSET 0) failure ON true
         UNION ALL
-        SELECT 'stopping', c.step_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
-          FROM awa.workflow_chores c
-         WHERE c.workflow_id = w.id AND c.action IN ('abandon', 'outlast')
+        SELECT 'stopping', chore.step_id, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL
+          FROM awa.workflow_chores chore
+         WHERE chore.workflow_id = workflow.id AND chore.action IN ('abandon', 'outlast')
         UNION ALL
-        SELECT 'pending', g.id, g.name, NULL, date_part('epoch', g.sent_at), g.payload::text, NULL,
-               NULL, NULL, g.classes, g.was_skipped, NULL
-          FROM awa.kept_signals(w.id) g) r;
+        SELECT 'pending', signal.id, signal.name, NULL, date_part('epoch', signal.sent_at),
+               signal.payload::text, NULL, NULL, NULL, signal.classes, signal.was_skipped, NULL
+          FROM awa.kept_signals(workflow.id) signal) journal;
 END $$;
 
 -- As awa.journal_rows, for the workers of schemas 31 and 32, which know no notes.
@@ -75,9 +88,11 @@ RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint
                compensates boolean)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN QUERY SELECT j.workflow_id, j.type, j.id, j.key, j.number, j.time_s, j.value,
-                        j.child_count, j.children, j.function, j.classes, j.compensates
-                   FROM awa.journal_rows(p_ids, p_max_bytes, p_now) j WHERE j.type <> 'stopping';
+    RETURN QUERY SELECT journal.workflow_id, journal.type, journal.id, journal.key, journal.number,
+                        journal.time_s, journal.value, journal.child_count, journal.children,
+                        journal.function, journal.classes, journal.compensates
+                   FROM awa.journal_rows(p_ids, p_max_bytes, p_now) journal
+                  WHERE journal.type <> 'stopping';
 END $$;
 
 -- As awa.journal_rows, for the workers of schema 30, which know neither rounds nor kept signals.
@@ -86,9 +101,11 @@ CREATE OR REPLACE FUNCTION awa.load_journals(p_ids bigint[], p_max_bytes bigint[
 RETURNS TABLE (workflow_id bigint, type text, id bigint, key text, number bigint, time_s float8,
                value text, child_count int, children text)
 LANGUAGE sql STABLE AS $$
-    SELECT j.workflow_id, j.type, j.id, j.key, j.number, j.time_s, j.value, j.child_count,
-           j.children
-      FROM awa.journal_rows(p_ids, p_max_bytes, p_now) j
-     WHERE CASE j.type WHEN 'handled' THEN j.key !~ E'^#\\d+!$'
-                       WHEN 'pending' THEN NOT j.compensates ELSE j.type <> 'stopping' END;
+    SELECT journal.workflow_id, journal.type, journal.id, journal.key, journal.number,
+           journal.time_s, journal.value, journal.child_count,
+           journal.children
+      FROM awa.journal_rows(p_ids, p_max_bytes, p_now) journal
+     WHERE CASE journal.type WHEN 'handled' THEN journal.key !~ E'^#\\d+!$'
+                             WHEN 'pending' THEN NOT journal.compensates
+                ELSE journal.type <> 'stopping' END;
 $$;

@@ -1,11 +1,15 @@
+-- Cleans up after cancelled workflows and decided races. awa.on_cancel records a job in the
+-- journal, which the leader enqueues after a cancellation. A second entry, whose key ends in `!`,
+-- keeps it from being enqueued twice.
+
 -- Returns the given workflows whose awa.on_cancel jobs have been enqueued.
 -- index: workflow_steps (workflow_id, key)
 -- bound: the entries of these workflows
 CREATE OR REPLACE FUNCTION awa.compensated(p_workflows bigint[]) RETURNS bigint[]
 LANGUAGE sql STABLE
-    RETURN ARRAY(SELECT DISTINCT s.workflow_id FROM awa.workflow_steps s
-                  WHERE s.workflow_id = ANY (p_workflows)
-                    AND s.type = 'handled' AND s.function = 'awa.on_cancel');
+    RETURN ARRAY(SELECT DISTINCT step.workflow_id FROM awa.workflow_steps step
+                  WHERE step.workflow_id = ANY (p_workflows)
+                    AND step.type = 'handled' AND step.function = 'awa.on_cancel');
 
 -- Enqueues the jobs of awa.on_cancel for these locked chores, unless the workflow has been revived.
 -- Returns how many workflows it has dealt with.
@@ -16,35 +20,42 @@ LANGUAGE sql STABLE
 CREATE OR REPLACE FUNCTION awa.compensate_workflows(p_chores bigint[]) RETURNS int
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    workflows constant bigint[] := ARRAY(SELECT DISTINCT c.workflow_id FROM awa.workflow_chores c
-                                          WHERE c.id = ANY (p_chores));
+    workflows constant bigint[] := ARRAY(
+        SELECT DISTINCT chore.workflow_id FROM awa.workflow_chores chore
+         WHERE chore.id = ANY (p_chores));
     ended bigint[];
     busy bigint[];
     due record;
 BEGIN
-    ended := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                    WHERE f.job_id = ANY (workflows) AND nullif(f.state, 'cancelled') IS NULL
+    ended := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                    WHERE finished.job_id = ANY (workflows)
+                      AND nullif(finished.state, 'cancelled') IS NULL
                       FOR SHARE SKIP LOCKED);
     PERFORM awa.pause_point('compensate.after_locks');
-    busy := ARRAY(SELECT f.job_id FROM awa.finished_jobs f
-                   WHERE f.job_id = ANY (workflows) AND nullif(f.state, 'cancelled') IS NULL
+    -- Reading again without a lock finds the workflows that were skipped. Their chores stay.
+    busy := ARRAY(SELECT finished.job_id FROM awa.finished_jobs finished
+                   WHERE finished.job_id = ANY (workflows)
+                     AND nullif(finished.state, 'cancelled') IS NULL
                   EXCEPT SELECT unnest(ended));
     ended := ended || awa.gone_jobs(ARRAY(SELECT unnest(workflows) EXCEPT SELECT unnest(ended)));
-    SELECT array_agg(j.workflow_id ORDER BY j.id) AS workflows,
-           array_agg(j.key ORDER BY j.id) AS keys,
-           array_agg(j.value -> 'args' ORDER BY j.id) AS args,
-           jsonb_agg(jsonb_set(o.options, '{metadata}', coalesce(o.options -> 'metadata', '{}')
-                               || jsonb_build_object('_awa_compensates', j.workflow_id))
-                     ORDER BY j.id) AS options
-      INTO due FROM awa.cancel_jobs_of(ended) j, CAST(j.value -> 'options' AS jsonb) o(options);
+    SELECT array_agg(entry.workflow_id ORDER BY entry.id) AS workflows,
+           array_agg(entry.key ORDER BY entry.id) AS keys,
+           array_agg(entry.value -> 'args' ORDER BY entry.id) AS args,
+           jsonb_agg(jsonb_set(parsed.options, '{metadata}',
+                               coalesce(parsed.options -> 'metadata', '{}')
+                               || jsonb_build_object('_awa_compensates', entry.workflow_id))
+                     ORDER BY entry.id) AS options
+      INTO due
+      FROM awa.cancel_jobs_of(ended) entry, CAST(entry.value -> 'options' AS jsonb) parsed(options);
     IF due.workflows IS NOT NULL THEN
         INSERT INTO awa.workflow_steps (workflow_id, key, type, function, value, children)
-        SELECT u.workflow_id, u.key || '!', 'handled', 'awa.on_cancel', '[]',
-               int8multirange(int8range(e.job_id, e.job_id + 1))
-          FROM unnest(due.workflows, due.keys) WITH ORDINALITY u(workflow_id, key, ord)
-          JOIN awa.enqueue_many(due.args, due.options) e ON e.ord = u.ord;
+        SELECT given.workflow_id, given.key || '!', 'handled', 'awa.on_cancel', '[]',
+               int8multirange(int8range(enqueued.job_id, enqueued.job_id + 1))
+          FROM unnest(due.workflows, due.keys) WITH ORDINALITY given(workflow_id, key, ord)
+          JOIN awa.enqueue_many(due.args, due.options) enqueued ON enqueued.ord = given.ord;
     END IF;
-    DELETE FROM awa.workflow_chores c WHERE c.id = ANY (p_chores) AND c.workflow_id <> ALL (busy);
+    DELETE FROM awa.workflow_chores chore
+     WHERE chore.id = ANY (p_chores) AND chore.workflow_id <> ALL (busy);
     RETURN cardinality(workflows) - cardinality(busy);
 END $$;
 
@@ -66,15 +77,16 @@ BEGIN
         PERFORM awa.cancel_waiting(locked.ids, locked.lanes, locked.seqs, locked.slots,
                                    'its workflow no longer waits for it');
     END IF;
-    PERFORM awa.ask_to_stop(ARRAY(SELECT a.lane_seq FROM awa.running_attempts(locked.rest) a));
-    active := ARRAY(SELECT e.job_id FROM awa.explain_not_waiting(locked.rest) e
-                     WHERE e.reason IN ('claimed', 'locked'));
+    PERFORM awa.ask_to_stop(ARRAY(
+        SELECT running.lane_seq FROM awa.running_attempts(locked.rest) running));
+    active := ARRAY(SELECT missed.job_id FROM awa.explain_not_waiting(locked.rest) missed
+                     WHERE missed.reason IN ('claimed', 'locked'));
     -- A new statement, so that it sees the chores of a workflow that has just ended.
-    RETURN active || ARRAY(SELECT w FROM unnest(awa.with_journal(p_ids)) w
-                            WHERE awa.is_winding_down(w)
+    RETURN active || ARRAY(SELECT loser_id FROM unnest(awa.with_journal(p_ids)) loser_id
+                            WHERE awa.is_winding_down(loser_id)
                            UNION
-                           SELECT c.workflow_id FROM awa.workflow_chores c
-                            WHERE c.workflow_id = ANY (p_ids) AND c.action = 'outlast');
+                           SELECT chore.workflow_id FROM awa.workflow_chores chore
+                            WHERE chore.workflow_id = ANY (p_ids) AND chore.action = 'outlast');
 END $$;
 
 -- Counts the jobs of awa.on_cancel that cancelling these workflows and their descendants enqueues.
@@ -85,10 +97,12 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
     SELECT count(*) FROM awa.cancel_jobs_of(ARRAY(
         SELECT unnest(p_workflows)
         UNION
-        SELECT s.workflow_id FROM unnest(p_workflows) w, unnest(awa.descendants(w)) r
+        SELECT step.workflow_id
+          FROM unnest(p_workflows) root_id, unnest(awa.descendants(root_id)) id_range
          CROSS JOIN LATERAL (
-               SELECT x.workflow_id FROM awa.workflow_steps x
-                WHERE x.workflow_id >= lower(r) AND x.workflow_id < upper(r)
-                  AND x.function = 'awa.on_cancel' OFFSET 0) s
-         WHERE NOT EXISTS (SELECT FROM awa.finished_jobs f WHERE f.job_id = s.workflow_id)));
+               SELECT step.workflow_id FROM awa.workflow_steps step
+                WHERE step.workflow_id >= lower(id_range) AND step.workflow_id < upper(id_range)
+                  AND step.function = 'awa.on_cancel' OFFSET 0) step
+         WHERE NOT EXISTS (SELECT FROM awa.finished_jobs finished
+                            WHERE finished.job_id = step.workflow_id)));
 $$;

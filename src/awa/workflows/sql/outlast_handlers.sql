@@ -9,11 +9,12 @@
 CREATE OR REPLACE FUNCTION awa.outlast_handlers(p_ids bigint[], p_errors jsonb[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     INSERT INTO awa.workflow_chores (workflow_id, action, runtime_id)
-    SELECT u.id, 'outlast', r.id
-      FROM unnest(p_ids, p_errors) u(id, error)
-      JOIN awa.runtimes r ON r.id = awa.error_runtime(u.error)
-     WHERE r.state = 'alive'
-       AND string_to_array(substring(r.version FROM '^[0-9]+[.][0-9]+[.][0-9]+'), '.')::numeric[]
+    SELECT given.id, 'outlast', worker.id
+      FROM unnest(p_ids, p_errors) given(id, error)
+      JOIN awa.runtimes worker ON worker.id = awa.error_runtime(given.error)
+     WHERE worker.state = 'alive'
+       AND string_to_array(substring(worker.version FROM '^[0-9]+[.][0-9]+[.][0-9]+'),
+                           '.')::numeric[]
            >= '{0,5,1}';
 $$;
 
@@ -23,16 +24,17 @@ $$;
 CREATE OR REPLACE FUNCTION awa.end_outlasting(p_chores bigint[]) RETURNS void
 LANGUAGE sql VOLATILE AS $$
     WITH ended AS (
-        DELETE FROM awa.workflow_chores c WHERE c.id = ANY (p_chores) RETURNING c.workflow_id
+        DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (p_chores)
+        RETURNING chore.workflow_id
     )
     INSERT INTO awa.workflow_inbox (workflow_id)
-    SELECT e.workflow_id FROM ended e
+    SELECT ended.workflow_id FROM ended
     UNION
-    SELECT s.workflow_id FROM ended e
-     CROSS JOIN LATERAL (SELECT x.parent_step FROM awa.finished_jobs x
-                          WHERE x.job_id = e.workflow_id OFFSET 0) f
-     CROSS JOIN LATERAL (SELECT x.workflow_id FROM awa.workflow_steps x
-                          WHERE x.id = f.parent_step OFFSET 0) s;
+    SELECT step.workflow_id FROM ended
+     CROSS JOIN LATERAL (SELECT finished.parent_step FROM awa.finished_jobs finished
+                          WHERE finished.job_id = ended.workflow_id OFFSET 0) finished
+     CROSS JOIN LATERAL (SELECT step.workflow_id FROM awa.workflow_steps step
+                          WHERE step.id = finished.parent_step OFFSET 0) step;
 $$;
 
 -- Stops waiting for a handler if its worker is gone, or after ten minutes, so that a hung handler
@@ -42,11 +44,11 @@ CREATE OR REPLACE FUNCTION awa.expire_handler_waits(p_chores bigint[], p_now tim
 RETURNS void
 LANGUAGE sql VOLATILE AS $$
     SELECT awa.end_outlasting(ARRAY(
-        SELECT c.id FROM awa.workflow_chores c
-         WHERE c.id = ANY (p_chores)
-           AND (c.added_at + interval '10 minutes' <= p_now
-                OR NOT EXISTS (SELECT FROM awa.runtimes r
-                                WHERE r.id = c.runtime_id AND r.state = 'alive'))));
-    UPDATE awa.workflow_chores c SET due_at = clock_timestamp() + interval '5 s'
-     WHERE c.id = ANY (p_chores);
+        SELECT chore.id FROM awa.workflow_chores chore
+         WHERE chore.id = ANY (p_chores)
+           AND (chore.added_at + interval '10 minutes' <= p_now
+                OR NOT EXISTS (SELECT FROM awa.runtimes worker
+                                WHERE worker.id = chore.runtime_id AND worker.state = 'alive'))));
+    UPDATE awa.workflow_chores chore SET due_at = clock_timestamp() + interval '5 s'
+     WHERE chore.id = ANY (p_chores);
 $$;

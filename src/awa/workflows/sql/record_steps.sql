@@ -1,3 +1,6 @@
+-- How a worker writes to journals. It locks its claims, checks that it still owns the attempts, and
+-- inserts the entries and their children in one transaction. So a replay finds both or neither.
+
 -- Adds entries to the journals of running workflows, together with their children. Returns the
 -- numbers of the attempts that the caller no longer owned, whose entries aren't added.
 -- moves: nothing -> available | scheduled
@@ -31,46 +34,52 @@ BEGIN
     PERFORM awa.pause_point('record.after_locks');
     -- A new statement, so that it sees closures committed before the locks were granted.
     lost := ARRAY(
-        SELECT u.no FROM unnest(p_claim_nos, p_seqs) WITH ORDINALITY u(claim_no, lane_seq, no)
-          LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) o
-            ON o.claim_no = u.claim_no AND o.own @> u.lane_seq
-         WHERE o.own IS NULL);
+        SELECT given.no
+          FROM unnest(p_claim_nos, p_seqs) WITH ORDINALITY given(claim_no, lane_seq, no)
+          LEFT JOIN awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs) owned
+            ON owned.claim_no = given.claim_no AND owned.own @> given.lane_seq
+         WHERE owned.own IS NULL);
     -- If a crash of the server loses the claim of a worker of 0.9.0, that worker can claim the job
     -- again with the same number, while its first execution is still running.
     IF p_entries @> '[{"has_writes": true}]' THEN
         lost := lost || ARRAY(
-            SELECT e.attempt FROM jsonb_to_recordset(p_entries) e(attempt int, key text)
-             WHERE (SELECT true FROM awa.workflow_steps s
-                     WHERE s.workflow_id = p_ids[e.attempt] AND s.key = e.key));
+            SELECT entry.attempt FROM jsonb_to_recordset(p_entries) entry(attempt int, key text)
+             WHERE (SELECT true FROM awa.workflow_steps step
+                     WHERE step.workflow_id = p_ids[entry.attempt] AND step.key = entry.key));
     END IF;
+    -- Draw the ids first, because children refer to their step, and the step lists its children.
     step_ids := ARRAY(
-        SELECT CASE WHEN e.attempt = ANY (lost) THEN 0
-                    ELSE coalesce(e.id, (SELECT 0 FROM awa.workflow_steps s
-                                          WHERE s.workflow_id = p_ids[e.attempt] AND s.key = e.key),
+        SELECT CASE WHEN entry.attempt = ANY (lost) THEN 0
+                    ELSE coalesce(entry.id, (SELECT 0 FROM awa.workflow_steps step
+                                              WHERE step.workflow_id = p_ids[entry.attempt]
+                                                AND step.key = entry.key),
                                   nextval('awa.workflow_step_ids')) END
-          FROM jsonb_to_recordset(p_entries) e(attempt int, id bigint, key text));
+          FROM jsonb_to_recordset(p_entries) entry(attempt int, id bigint, key text));
     IF cardinality(p_args) > 0 THEN
         added := awa.add_children(ARRAY(SELECT step_ids[no] FROM unnest(p_entry_nos) no), p_args,
                                   p_options, p_option_nos);
     END IF;
     WITH recorded AS (
-        INSERT INTO awa.workflow_steps AS s
+        INSERT INTO awa.workflow_steps AS step
                (id, workflow_id, key, type, digest, wake_at, signal_id, child_count, value,
                 children, function, classes, compensates, notes, branch, recorded_at)
-        SELECT e.id, p_ids[e.attempt], e.key, e.type, e.digest, to_timestamp(e.wake_at_s),
-               e.signal_id, e.child_count, CASE WHEN e.has_value THEN e.value END,
-               coalesce(e.children, added ->> e.id::text)::int8multirange,
-               e.function, e.classes, e.compensates, e.notes, e.branch, now_
+        SELECT entry.id, p_ids[entry.attempt], entry.key, entry.type, entry.digest,
+               to_timestamp(entry.wake_at_s), entry.signal_id, entry.child_count,
+               CASE WHEN entry.has_value THEN entry.value END,
+               coalesce(entry.children, added ->> entry.id::text)::int8multirange,
+               entry.function, entry.classes, entry.compensates, entry.notes, entry.branch, now_
           FROM ROWS FROM (unnest(step_ids), unnest(p_values), jsonb_to_recordset(p_entries) AS (
                    attempt int, key text, type text, digest bigint, wake_at_s float8,
                    signal_id bigint, child_count int, has_value boolean, children text,
                    function text, classes text, compensates boolean, notes text, branch text))
-               e(id, value)
-         WHERE e.id <> 0
-        RETURNING s.workflow_id, s.id, s.child_count
+               entry(id, value)
+         WHERE entry.id <> 0
+        RETURNING step.workflow_id, step.id, step.child_count
     )
+    -- Start the count of each step's children. Nothing has ended yet, so the row needs no check.
     INSERT INTO awa.workflow_inbox (workflow_id, step_id, delta, unread)
-    SELECT r.workflow_id, r.id, r.child_count, false FROM recorded r WHERE r.child_count > 0;
+    SELECT recorded.workflow_id, recorded.id, recorded.child_count, false FROM recorded
+     WHERE recorded.child_count > 0;
     IF p_entries @> '[{"type": "handled", "function": "awa.first"}]' THEN
         PERFORM awa.abandon_losers(step_ids);
     END IF;
@@ -83,12 +92,13 @@ CREATE OR REPLACE FUNCTION awa.abandon_losers(p_step_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
-    SELECT s.workflow_id, s.id, 'abandon', s.children
-      FROM awa.workflow_steps h CROSS JOIN LATERAL (
-           SELECT x.* FROM awa.workflow_steps x
-            WHERE x.workflow_id = h.workflow_id
-              AND x.key = regexp_replace(h.key, '![0-9]*$', '') OFFSET 0) s
-     WHERE h.id = ANY (p_step_ids) AND h.type = 'handled' AND h.function = 'awa.first';
+    SELECT step.workflow_id, step.id, 'abandon', step.children
+      FROM awa.workflow_steps decision CROSS JOIN LATERAL (
+           SELECT step.* FROM awa.workflow_steps step
+            WHERE step.workflow_id = decision.workflow_id
+              AND step.key = regexp_replace(decision.key, '![0-9]*$', '') OFFSET 0) step
+     WHERE decision.id = ANY (p_step_ids) AND decision.type = 'handled'
+       AND decision.function = 'awa.first';
 END $$;
 
 -- Returns how many earlier attempts of a job count towards max_attempts. A workflow's count resets
@@ -99,9 +109,9 @@ CREATE OR REPLACE FUNCTION awa.counted_attempts(
     p_job_id bigint, p_attempts smallint, p_claimed_at timestamptz) RETURNS smallint
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE WHEN EXISTS (SELECT FROM awa.workflow_steps s
-                              WHERE s.workflow_id = p_job_id AND s.recorded_at >= p_claimed_at
-                                AND s.type NOT IN ('handled', 'rejected'))
+    RETURN CASE WHEN EXISTS (SELECT FROM awa.workflow_steps step
+                              WHERE step.workflow_id = p_job_id AND step.recorded_at >= p_claimed_at
+                                AND step.type NOT IN ('handled', 'rejected'))
                 THEN 0 ELSE p_attempts END;
 END $$;
 
@@ -123,16 +133,16 @@ DECLARE
 BEGIN
     PERFORM awa.check_jobs(options);
     IF 0 = ANY (p_steps) THEN
-        SELECT array_agg(u.step), array_agg(u.args), array_agg(u.no)
+        SELECT array_agg(child.step), array_agg(child.args), array_agg(child.no)
           INTO p_steps, p_args, p_option_nos
-          FROM unnest(p_steps, p_args, p_option_nos) u(step, args, no) WHERE u.step <> 0;
+          FROM unnest(p_steps, p_args, p_option_nos) child(step, args, no) WHERE child.step <> 0;
         IF p_steps IS NULL THEN RETURN NULL; END IF;
     END IF;
     IF pg_column_size(p_args) > 1500 THEN PERFORM awa.prefer_lz4(); END IF;
     ids := ARRAY(SELECT nextval('awa.job_positions') FROM generate_series(1, cardinality(p_args)));
     PERFORM awa.insert_jobs(own_txid, clock_timestamp(), ids, NULL, p_args,
                             ARRAY(SELECT options[no] FROM unnest(p_option_nos) no), p_steps);
-    RETURN (SELECT jsonb_object_agg(k.step, k.children::text)
-              FROM (SELECT u.step, range_agg(int8range(u.id, u.id + 1)) AS children
-                      FROM unnest(p_steps, ids) u(step, id) GROUP BY u.step) k);
+    RETURN (SELECT jsonb_object_agg(by_step.step, by_step.children::text)
+              FROM (SELECT child.step, range_agg(int8range(child.id, child.id + 1)) AS children
+                      FROM unnest(p_steps, ids) child(step, id) GROUP BY child.step) by_step);
 END $$;

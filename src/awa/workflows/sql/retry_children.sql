@@ -1,3 +1,8 @@
+-- Keeps a family consistent when one of its ended jobs is revived by a retry or an undo.
+--
+-- A child may run again only while no workflow above it has handled its failure. A workflow may run
+-- again unless it has been compensated, and the leader then revives its children.
+
 -- Returns the given jobs that an operation has selected but not yet changed.
 -- index: the partial index of active operations; batch_operation_items primary key
 -- bound: the given jobs, times the active operations
@@ -9,13 +14,14 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bit
 SET jit = off AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT i.job_id FROM awa.batch_operations o
-         CROSS JOIN LATERAL (SELECT x.job_id, x.state FROM awa.batch_operation_items x
-                              WHERE x.operation_id = o.id AND x.job_id = ANY (p_ids)
-                              ORDER BY x.job_id OFFSET 0) i
-         WHERE o.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
-           AND (p_kinds IS NULL OR o.state = 'running' AND o.op_kind = ANY (p_kinds))
-           AND i.state = 'pending');
+        SELECT item.job_id FROM awa.batch_operations operation
+         CROSS JOIN LATERAL (SELECT item.job_id, item.state FROM awa.batch_operation_items item
+                              WHERE item.operation_id = operation.id AND item.job_id = ANY (p_ids)
+                              ORDER BY item.job_id OFFSET 0) item
+         WHERE operation.state IN ('pending', 'scanning', 'running', 'paused', 'cancelling')
+           AND (p_kinds IS NULL
+                OR operation.state = 'running' AND operation.op_kind = ANY (p_kinds))
+           AND item.state = 'pending');
 END $$;
 
 -- Locks the workflows of these steps, and returns the steps whose children must not run again now:
@@ -31,42 +37,49 @@ SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off 
 #variable_conflict use_column
 DECLARE
     workflows constant bigint[] := ARRAY(
-        SELECT DISTINCT s.workflow_id FROM awa.workflow_steps s WHERE s.id = ANY (p_steps));
+        SELECT DISTINCT step.workflow_id FROM awa.workflow_steps step
+         WHERE step.id = ANY (p_steps));
     unlocked bigint[];
     gone bigint[];
     reviving bigint[];
 BEGIN
     PERFORM awa.pause_point('revive.before_locks');
-    SELECT k.rest INTO unlocked FROM awa.lock_jobs_set(workflows, p_ended => true) k;
+    SELECT step.rest INTO unlocked FROM awa.lock_jobs_set(workflows, p_ended => true) step;
     gone := awa.gone_jobs(unlocked);
     reviving := awa.pending_in_operations(workflows, '{retry,retry_from_dlq,undo}');
     -- A new statement, so that it sees what the workflows recorded before they were locked.
     RETURN QUERY
     WITH steps AS MATERIALIZED (
-        SELECT u.id, s.workflow_id, CASE WHEN f.state = 'failed' THEN f.parent_step END AS above,
-               CASE WHEN s.id IS NULL OR s.workflow_id IN (SELECT unnest(gone)) THEN 'workflow_gone'
-                    WHEN f.state = 'completed' OR EXISTS (
-                         SELECT FROM awa.workflow_steps h
-                          WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!' OFFSET 0)
+        SELECT given.id, step.workflow_id,
+               CASE WHEN finished.state = 'failed' THEN finished.parent_step END AS above,
+               CASE WHEN step.id IS NULL OR step.workflow_id IN (SELECT unnest(gone))
+                    THEN 'workflow_gone'
+                    WHEN finished.state = 'completed' OR EXISTS (
+                         SELECT FROM awa.workflow_steps handled
+                          WHERE handled.workflow_id = step.workflow_id
+                            AND handled.key = step.key || '!' OFFSET 0)
                          THEN 'workflow_continued'
-                    WHEN s.workflow_id IN (SELECT unnest(unlocked)) THEN 'locked'
-                    WHEN f.state = 'cancelled' AND s.workflow_id IN (SELECT unnest(reviving))
+                    WHEN step.workflow_id IN (SELECT unnest(unlocked)) THEN 'locked'
+                    WHEN finished.state = 'cancelled'
+                         AND step.workflow_id IN (SELECT unnest(reviving))
                          THEN 'locked'
-                    WHEN f.state = 'cancelled' THEN 'workflow_cancelled' END AS why
-          FROM unnest(p_steps) u(id)
-          LEFT JOIN LATERAL (SELECT x.id, x.workflow_id, x.key FROM awa.workflow_steps x
-                              WHERE x.id = u.id OFFSET 0) s ON true
-          LEFT JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
-                              WHERE x.job_id = s.workflow_id OFFSET 0) f ON true
+                    WHEN finished.state = 'cancelled' THEN 'workflow_cancelled' END AS why
+          FROM unnest(p_steps) given(id)
+          LEFT JOIN LATERAL (SELECT step.id, step.workflow_id, step.key FROM awa.workflow_steps step
+                              WHERE step.id = given.id OFFSET 0) step ON true
+          LEFT JOIN LATERAL (
+               SELECT finished.state, finished.parent_step FROM awa.finished_jobs finished
+                WHERE finished.job_id = step.workflow_id OFFSET 0) finished ON true
     )
-    SELECT s.id, s.workflow_id, s.why FROM steps s WHERE s.why IS NOT NULL
+    SELECT step.id, step.workflow_id, step.why FROM steps step WHERE step.why IS NOT NULL
     UNION ALL
     -- A failed workflow is a failed child itself, which its own workflow may have handled.
-    SELECT s.id, c.workflow_id, c.why
-      FROM (SELECT array_agg(DISTINCT k.above) AS steps FROM steps k
-             WHERE k.why IS NULL AND k.above IS NOT NULL HAVING count(*) > 0) a
-     CROSS JOIN LATERAL awa.closed_steps(a.steps) c
-      JOIN steps s ON s.above = c.step_id AND s.why IS NULL;
+    -- HAVING ends the recursion if there is no such workflow.
+    SELECT step.id, closed.workflow_id, closed.why
+      FROM (SELECT array_agg(DISTINCT step.above) AS steps FROM steps step
+             WHERE step.why IS NULL AND step.above IS NOT NULL HAVING count(*) > 0) parents
+     CROSS JOIN LATERAL awa.closed_steps(parents.steps) closed
+      JOIN steps step ON step.above = closed.step_id AND step.why IS NULL;
 END $$;
 
 -- Returns the ended jobs that must not run again: workflow_compensated for a workflow, and the
@@ -79,27 +92,27 @@ RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     compensated constant bigint[] := awa.compensated(p_workflows);
-    k record;
+    judged record;
 BEGIN
     RETURN QUERY SELECT * FROM awa.left_alone(
         compensated, ARRAY(SELECT 'workflow_compensated' FROM unnest(compensated)));
     WITH children AS MATERIALIZED (
-        SELECT c.job_id, c.parent_step FROM unnest(p_changes) c
-         WHERE c.parent_step IS NOT NULL AND awa.is_revival(c.source, c.target)
-           AND c.job_id NOT IN (SELECT unnest(compensated))
+        SELECT change.job_id, change.parent_step FROM unnest(p_changes) change
+         WHERE change.parent_step IS NOT NULL AND awa.is_revival(change.source, change.target)
+           AND change.job_id NOT IN (SELECT unnest(compensated))
     )
-    SELECT array_agg(j.job_id) FILTER (WHERE s.why IS NOT NULL) AS refused,
-           array_agg(s.why) FILTER (WHERE s.why IS NOT NULL) AS whys,
-           array_agg(s.workflow_id) FILTER (WHERE s.why IS NOT NULL) AS holders,
-           array_agg(j.job_id) FILTER (WHERE s.why IS NULL) AS ids,
-           array_agg(j.parent_step) FILTER (WHERE s.why IS NULL) AS steps INTO k
+    SELECT array_agg(children.job_id) FILTER (WHERE closed.why IS NOT NULL) AS refused,
+           array_agg(closed.why) FILTER (WHERE closed.why IS NOT NULL) AS whys,
+           array_agg(closed.workflow_id) FILTER (WHERE closed.why IS NOT NULL) AS holders,
+           array_agg(children.job_id) FILTER (WHERE closed.why IS NULL) AS ids,
+           array_agg(children.parent_step) FILTER (WHERE closed.why IS NULL) AS steps INTO judged
       -- A full join prevents a nested loop. It adds no rows, because each step has a job.
-      FROM children j
-      FULL JOIN awa.closed_steps(ARRAY(SELECT DISTINCT x.parent_step FROM children x)) s
-        ON s.step_id = j.parent_step
+      FROM children
+      FULL JOIN awa.closed_steps(ARRAY(SELECT DISTINCT children.parent_step FROM children)) closed
+        ON closed.step_id = children.parent_step
      WHERE EXISTS (SELECT FROM children);
-    RETURN QUERY SELECT * FROM awa.left_alone(k.refused, k.whys, k.holders);
-    PERFORM awa.await_descendants(k.ids, k.steps);
+    RETURN QUERY SELECT * FROM awa.left_alone(judged.refused, judged.whys, judged.holders);
+    PERFORM awa.await_descendants(judged.ids, judged.steps);
 END $$;
 
 -- Keeps the workflows further up from handling the failure of a workflow whose children are about
@@ -111,22 +124,27 @@ CREATE OR REPLACE FUNCTION awa.await_descendants(p_ids bigint[], p_steps bigint[
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     WITH RECURSIVE steps(id, workflow_id, jobs, is_above) AS (
-        SELECT k.step, (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = k.step),
-               k.jobs, false
-          FROM (SELECT u.step, range_agg(int8range(u.id, u.id + 1)) AS jobs
-                  FROM unnest(p_ids, p_steps) u(id, step) WHERE u.step IS NOT NULL
-                 GROUP BY u.step) k
+        SELECT by_step.step, (SELECT entry.workflow_id FROM awa.workflow_steps entry
+                               WHERE entry.id = by_step.step),
+               by_step.jobs, false
+          FROM (SELECT given.step, range_agg(int8range(given.id, given.id + 1)) AS jobs
+                  FROM unnest(p_ids, p_steps) given(id, step) WHERE given.step IS NOT NULL
+                 GROUP BY given.step) by_step
         UNION ALL
-        SELECT f.parent_step,
-               (SELECT x.workflow_id FROM awa.workflow_steps x WHERE x.id = f.parent_step),
-               s.jobs, true
-          FROM steps s CROSS JOIN LATERAL (SELECT x.state, x.parent_step FROM awa.finished_jobs x
-                                            WHERE x.job_id = s.workflow_id OFFSET 0) f
-         WHERE f.state = 'failed'
+        SELECT finished.parent_step,
+               (SELECT entry.workflow_id FROM awa.workflow_steps entry
+                 WHERE entry.id = finished.parent_step),
+               steps.jobs, true
+          FROM steps
+         CROSS JOIN LATERAL (
+               SELECT finished.state, finished.parent_step FROM awa.finished_jobs finished
+                WHERE finished.job_id = steps.workflow_id OFFSET 0) finished
+         WHERE finished.state = 'failed'
     )
     INSERT INTO awa.workflow_chores (workflow_id, step_id, action, children)
-    SELECT s.workflow_id, s.id, 'await', range_agg(r) FROM steps s, unnest(s.jobs) r
-     WHERE s.is_above AND s.workflow_id IS NOT NULL GROUP BY s.workflow_id, s.id;
+    SELECT steps.workflow_id, steps.id, 'await', range_agg(id_range)
+      FROM steps, unnest(steps.jobs) id_range
+     WHERE steps.is_above AND steps.workflow_id IS NOT NULL GROUP BY steps.workflow_id, steps.id;
 END $$;
 
 -- Asks the leader to retry the children of retried workflows, starting at children_at (null: now).
@@ -139,18 +157,22 @@ RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     revived constant bigint[] := ARRAY(SELECT unnest(p_workflows)
-                                       INTERSECT SELECT c.job_id FROM unnest(p_changes) c);
+                                       INTERSECT SELECT change.job_id
+                                                   FROM unnest(p_changes) change);
 BEGIN
-    DELETE FROM awa.revived_children r WHERE r.workflow_id = ANY (revived);
-    DELETE FROM awa.workflow_chores c WHERE c.id = ANY (ARRAY(
-        SELECT x.id FROM awa.workflow_chores x
-         WHERE x.workflow_id = ANY (revived) AND x.action = 'compensate' FOR UPDATE SKIP LOCKED));
+    DELETE FROM awa.revived_children revival WHERE revival.workflow_id = ANY (revived);
+    DELETE FROM awa.workflow_chores chore WHERE chore.id = ANY (ARRAY(
+        SELECT locked.id FROM awa.workflow_chores locked
+         WHERE locked.workflow_id = ANY (revived) AND locked.action = 'compensate'
+           FOR UPDATE SKIP LOCKED));
     INSERT INTO awa.workflow_chores (workflow_id, step_id, children, action, run_at)
-    SELECT s.workflow_id, s.step_id, s.children,
-           CASE WHEN c.is_retry THEN 'retry' ELSE 'restore' END, c.children_at
-      FROM awa.open_steps(revived) s JOIN unnest(p_changes) c ON c.job_id = s.workflow_id
-     WHERE EXISTS (SELECT FROM awa.finished_jobs f
-                    WHERE f.parent_step = s.step_id AND f.state <> 'completed' OFFSET 0);
+    SELECT step.workflow_id, step.step_id, step.children,
+           CASE WHEN change.is_retry THEN 'retry' ELSE 'restore' END, change.children_at
+      FROM awa.open_steps(revived) step JOIN unnest(p_changes) change
+        ON change.job_id = step.workflow_id
+     WHERE EXISTS (SELECT FROM awa.finished_jobs finished
+                    WHERE finished.parent_step = step.step_id AND finished.state <> 'completed'
+                   OFFSET 0);
 END $$;
 
 -- Returns the workflow to retry instead of a failed or cancelled child: the highest above it that
@@ -160,12 +182,13 @@ END $$;
 CREATE OR REPLACE FUNCTION awa.failed_workflow_of(p_id bigint, OUT id bigint, OUT kind text)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $$
 BEGIN
-    SELECT coalesce(above.id, w.job_id), coalesce(above.kind, w.kind) INTO id, kind
-      FROM awa.finished_jobs c
-      JOIN awa.workflow_steps s ON s.id = c.parent_step
-      JOIN awa.finished_jobs w ON w.job_id = s.workflow_id
-     CROSS JOIN awa.failed_workflow_of(w.job_id) above
-     WHERE c.job_id = p_id AND nullif(w.state, 'failed') IS NULL
-       AND NOT EXISTS (SELECT FROM awa.workflow_steps h
-                        WHERE h.workflow_id = s.workflow_id AND h.key = s.key || '!');
+    SELECT coalesce(above.id, workflow.job_id), coalesce(above.kind, workflow.kind) INTO id, kind
+      FROM awa.finished_jobs child
+      JOIN awa.workflow_steps step ON step.id = child.parent_step
+      JOIN awa.finished_jobs workflow ON workflow.job_id = step.workflow_id
+     CROSS JOIN awa.failed_workflow_of(workflow.job_id) above
+     WHERE child.job_id = p_id AND nullif(workflow.state, 'failed') IS NULL
+       AND NOT EXISTS (SELECT FROM awa.workflow_steps handled
+                        WHERE handled.workflow_id = step.workflow_id
+                          AND handled.key = step.key || '!');
 END $$;

@@ -1,3 +1,6 @@
+-- Sends and reads signals. Receiving a signal doesn't change its row: an entry of the journal
+-- refers to it by `signal_id`. signal_barriers.sql handles senders that race with a workflow's end.
+
 -- Returns the signals that a workflow hasn't looked at yet. Only these wake it.
 -- index: workflow_signals primary key, workflow_steps (workflow_id, key)
 -- bound: the signals of the workflow, and its entries if it has any signal
@@ -5,10 +8,10 @@ CREATE OR REPLACE FUNCTION awa.unreceived_signals(p_workflow bigint)
 RETURNS TABLE (id bigint, name text, payload json, sent_at timestamptz)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT g.id, g.name, g.payload, g.sent_at FROM awa.workflow_signals g
-     WHERE g.workflow_id = p_workflow
-       AND g.id NOT IN (SELECT s.signal_id FROM awa.workflow_steps s
-                         WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL);
+    SELECT signal.id, signal.name, signal.payload, signal.sent_at FROM awa.workflow_signals signal
+     WHERE signal.workflow_id = p_workflow
+       AND signal.id NOT IN (SELECT step.signal_id FROM awa.workflow_steps step
+                              WHERE step.workflow_id = p_workflow AND step.signal_id IS NOT NULL);
 END;
 
 -- Returns the signals that a workflow can still receive, including those that it has skipped.
@@ -19,14 +22,14 @@ RETURNS TABLE (id bigint, name text, payload json, sent_at timestamptz, sent_by 
                was_skipped boolean)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT g.id, g.name, g.payload, g.sent_at, g.sent_by, g.classes,
-           g.id IN (SELECT s.signal_id FROM awa.workflow_steps s
-                     WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL)
-      FROM awa.workflow_signals g
-     WHERE g.workflow_id = p_workflow
-       AND g.id NOT IN (SELECT s.signal_id FROM awa.workflow_steps s
-                         WHERE s.workflow_id = p_workflow AND s.signal_id IS NOT NULL
-                           AND (s.type = 'signal' OR s.function IS NULL));
+    SELECT signal.id, signal.name, signal.payload, signal.sent_at, signal.sent_by, signal.classes,
+           signal.id IN (SELECT step.signal_id FROM awa.workflow_steps step
+                          WHERE step.workflow_id = p_workflow AND step.signal_id IS NOT NULL)
+      FROM awa.workflow_signals signal
+     WHERE signal.workflow_id = p_workflow
+       AND signal.id NOT IN (SELECT step.signal_id FROM awa.workflow_steps step
+                              WHERE step.workflow_id = p_workflow AND step.signal_id IS NOT NULL
+                                AND (step.type = 'signal' OR step.function IS NULL));
 END;
 
 DROP FUNCTION IF EXISTS awa.signal(bigint, text, json, text),
@@ -43,7 +46,7 @@ CREATE OR REPLACE FUNCTION awa.send_signal(
     p_classes text DEFAULT NULL, OUT signal_id bigint, OUT refused text)
 LANGUAGE plpgsql VOLATILE SECURITY DEFINER AS $$
 DECLARE
-    state constant text := (SELECT j.state FROM awa.find_job(p_job_id) j);
+    state constant text := (SELECT job.state FROM awa.find_job(p_job_id) job);
 BEGIN
     IF coalesce(length(p_name), 0) NOT BETWEEN 1 AND 200 THEN
         RAISE EXCEPTION 'the name of a signal must have 1 to 200 characters, this one has %',
@@ -62,25 +65,27 @@ BEGIN
     PERFORM awa.check_name('the name of a sender', p_by);
     refused := CASE WHEN state IS NULL THEN 'missing'
                     WHEN state IN ('completed', 'failed', 'cancelled') THEN state
-                    WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals g
-                           WHERE g.workflow_id = p_job_id) THEN 'full' END;
+                    WHEN (SELECT count(*) >= 10000 FROM awa.workflow_signals signal
+                           WHERE signal.workflow_id = p_job_id) THEN 'full' END;
+    -- coalesce calls the function only if nothing has refused the signal yet.
     refused := coalesce(refused, awa.pass_signal_gate(p_job_id, p_name));
     IF p_idempotency_key IS NOT NULL THEN
-        INSERT INTO awa.workflow_signal_keys AS k (workflow_id, name, key)
+        INSERT INTO awa.workflow_signal_keys AS signal_key (workflow_id, name, key)
         SELECT p_job_id, p_name, p_idempotency_key WHERE refused IS NULL
-        ON CONFLICT DO NOTHING RETURNING k.signal_id INTO signal_id;
+        ON CONFLICT DO NOTHING RETURNING signal_key.signal_id INTO signal_id;
         IF NOT FOUND THEN  -- a new statement sees the key of a sender that it has waited for
-            SELECT k.signal_id INTO signal_id FROM awa.workflow_signal_keys k
-             WHERE k.workflow_id = p_job_id AND k.name = p_name AND k.key = p_idempotency_key;
+            SELECT signal_key.signal_id INTO signal_id FROM awa.workflow_signal_keys signal_key
+             WHERE signal_key.workflow_id = p_job_id AND signal_key.name = p_name
+               AND signal_key.key = p_idempotency_key;
             IF FOUND THEN refused := NULL; RETURN; END IF;
         END IF;
     END IF;
     IF refused IS NOT NULL THEN RETURN; END IF;
-    INSERT INTO awa.workflow_signals AS g (workflow_id, id, sent_by, name, payload, classes)
+    INSERT INTO awa.workflow_signals AS signal (workflow_id, id, sent_by, name, payload, classes)
     VALUES (p_job_id, coalesce(signal_id, nextval('awa.workflow_step_ids')),
             coalesce(p_by, session_user), p_name, coalesce(p_payload, 'null'),
             left(p_classes, 1048576))
-    RETURNING g.id INTO signal_id;
+    RETURNING signal.id INTO signal_id;
     INSERT INTO awa.workflow_inbox (workflow_id) VALUES (p_job_id);
 END $$;
 
@@ -92,15 +97,16 @@ CREATE OR REPLACE FUNCTION awa.signal_waiting(
     p_ids bigint[], p_name text, p_payload json, p_by text) RETURNS TABLE (id bigint, refused text)
 LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
     WITH jobs AS MATERIALIZED (
-        SELECT u.id, (SELECT count(*) >= 10000 FROM awa.workflow_signals g
-                       WHERE g.workflow_id = u.id) AS is_full FROM unnest(p_ids) u(id)
+        SELECT given.id, (SELECT count(*) >= 10000 FROM awa.workflow_signals signal
+                           WHERE signal.workflow_id = given.id) AS is_full
+          FROM unnest(p_ids) given(id)
     ), stored AS (
         INSERT INTO awa.workflow_signals (workflow_id, sent_by, name, payload)
-        SELECT j.id, p_by, p_name, p_payload FROM jobs j WHERE NOT j.is_full
+        SELECT jobs.id, p_by, p_name, p_payload FROM jobs WHERE NOT jobs.is_full
     ), woken AS (
-        INSERT INTO awa.workflow_inbox (workflow_id) SELECT j.id FROM jobs j WHERE NOT j.is_full
+        INSERT INTO awa.workflow_inbox (workflow_id) SELECT jobs.id FROM jobs WHERE NOT jobs.is_full
     )
-    SELECT j.id, CASE WHEN j.is_full THEN 'full' END FROM jobs j;
+    SELECT jobs.id, CASE WHEN jobs.is_full THEN 'full' END FROM jobs;
 $$;
 
 -- Sends a signal to a workflow in the caller's transaction, and returns the signal's id. Fails if
