@@ -26,11 +26,12 @@ def request(
     token: str | None = None,
     host: str = "localhost:8080",
     headers: Mapping[str, str] | None = None,
+    has_session: bool = True,
 ) -> Request:
     raw = [(b"host", host.encode())]
     if token is not None:
         raw.append((b"authorization", f"Bearer {token}-token-0123456789".encode()))
-    elif headers:  # a browser
+    elif headers and has_session:  # a browser
         raw.append((b"cookie", SESSION))
     raw += [(name.encode(), value.encode()) for name, value in (headers or {}).items()]
     scope = {
@@ -136,8 +137,8 @@ async def test_bearer_tokens_work_from_any_origin() -> None:
     "right", [Right.READ, Right.PREVIEW, Right.CHANGE, Right.RESPOND, Right.ADMIN]
 )
 async def test_server_with_tokens_requires_a_known_one(right: Right) -> None:
-    basic = {"authorization": "Basic cm9vdDpyb290"}
-    for received in (request(), request(token="unknown"), request(headers=basic)):
+    basic = request(headers={"authorization": "Basic cm9vdDpyb290"}, has_session=False)
+    for received in (request(), request(token="unknown"), basic):
         with pytest.raises(Unauthorized):
             await admitted(Access(TOKENS), received, right)
 
