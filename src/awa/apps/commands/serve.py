@@ -52,7 +52,7 @@ def serve(
         typer.Option(
             metavar="MODULE:FUNCTION",
             help="For single sign-on: a function that receives each request, and returns the "
-            "user's (name, role) or None.",
+            "user's name and role, or nothing for an unknown user.",
         ),
     ] = None,
     log_format: LogFormatOption = None,
