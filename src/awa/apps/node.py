@@ -94,7 +94,8 @@ class Node:
         async with self._client.connection() as conn:
             await check_schema(conn)
             if "worker" in self.roles:
-                app, schedules = self._client.app, self._client.schedules.values()
+                app = self._client.app
+                schedules = self._client.schedules.values()
                 self._declared[:] = await declarations.declare(conn, app, schedules)
                 declared_rules = self._client.declared_rules.values()
                 self._declared += await rules.declare(conn, app, declared_rules)

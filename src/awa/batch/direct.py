@@ -135,7 +135,9 @@ class _Part:
         return replace(await self._run(request), warnings=warnings)
 
     async def _run(self, request: Submission) -> Result:
-        until_s, changed, params = monotonic() + self.max_s, 0, request.params
+        until_s = monotonic() + self.max_s
+        changed = 0
+        params = request.params
         async with self.borrow() as conn:
             earlier = await run.row(conn, "batch/same_active", params)
         if earlier is not None:
@@ -181,7 +183,9 @@ class _Part:
     ) -> Operation:
         """Return the operation when it has ended, or at the time limit."""
         runner = self._runner(operation_id)
-        pause, polls, updated_at = Backoff(POLL_FIRST_S, POLL_MAX_S), 0, None
+        pause = Backoff(POLL_FIRST_S, POLL_MAX_S)
+        polls = 0
+        updated_at = None
         while True:
             async with self.borrow() as conn:
                 row = await read.get(conn, operation_id)

@@ -319,7 +319,8 @@ async def unsealed(target: Target, token: str, subject: PlanSubject) -> tuple[Pl
 
 async def preview_missing(target: Target, operation_id: UUID | str, **limits: Any) -> Preview:
     """Preview the parts of an operation that haven't been submitted. Raises Conflict."""
-    databases, operation = _fleet(target), await get(target, operation_id)
+    databases = _fleet(target)
+    operation = await get(target, operation_id)
     missing = {name: databases[name] for name in operation["missing"]}
     if not missing:
         raise Conflict(f"all parts of operation {operation['id']} have been submitted")
@@ -351,7 +352,8 @@ async def submit_missing(
     Raises Conflict if it was paused, cancelled or undone, and DatabaseError if no database with a
     missing part responds.
     """
-    databases, operation = _fleet(target), await get(target, operation_id)
+    databases = _fleet(target)
+    operation = await get(target, operation_id)
     if not operation["missing"]:
         return operation
     _refuse_stopped(operation)

@@ -70,7 +70,8 @@ def headline(operation: Operation) -> str:
     """Return "Moving 47,000 jobs to escalations", or "46,988 of 47,000 jobs moved to
     escalations".
     """
-    total, changed = operation["total_matched"], operation["processed"]
+    total = operation["total_matched"]
+    changed = operation["processed"]
     if operation["state"] in FINAL_OPERATION_STATES:
         jobs = number_of_jobs(total or 0)
         count = jobs if changed == (total or 0) else f"{changed:,} of {jobs}"
@@ -91,7 +92,8 @@ def headline(operation: Operation) -> str:
 def report(operation: Operation) -> str:
     """Return the result of an ended operation: "Moved 2,045 jobs to slow in 1.2 s."."""
     changed = operation["processed"]
-    began, ended = operation["started_at"], operation["finalized_at"]
+    began = operation["started_at"]
+    ended = operation["finalized_at"]
     try:
         spec = kinds.parse(operation["op_kind"], operation["spec"])
     except ValidationError:
@@ -161,7 +163,8 @@ def prediction(op_kind: str, spec: Mapping[str, Any]) -> str:
 def effects(spec: Kind, jobs: int) -> list[str]:
     """Return the consequences that an operator should know before submitting."""
     sentences = []
-    queue, priority = getattr(spec, "queue", None), getattr(spec, "priority", None)
+    queue = getattr(spec, "queue", None)
+    priority = getattr(spec, "priority", None)
     if queue is not None:
         sentences.append(
             f"Only workers of {queue} will run these jobs. The jobs keep their order and wait "
@@ -224,7 +227,8 @@ def pace(operation: Operation) -> str:
 
 def continuation(operation_id: object, options: Mapping[str, Any], *, in_fleet: bool) -> str:
     """Return the sentence that names the options of a continuation."""
-    rate, trial = options.get("max_rows_per_second"), options.get("trial")
+    rate = options.get("max_rows_per_second")
+    trial = options.get("trial")
     where = " in each database" if in_fleet else ""
     settings = [
         f"at most {number_of_jobs(rate)} per second{where}" if rate else "no rate limit",

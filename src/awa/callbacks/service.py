@@ -323,7 +323,8 @@ async def respond(
     by: str | None = None,
 ) -> CallbackResult:
     """Respond to a callback. Raises ValidationError, NotFound, and Conflict if it has no effect."""
-    checked_id, checked_action = check_callback_id(callback_id), check_action(action)
+    checked_id = check_callback_id(callback_id)
+    checked_action = check_action(action)
     if timeout_seconds is not None and checked_action is not Action.HEARTBEAT:
         raise invalid_field("timeout_seconds", "is for a heartbeat only")
     detail = check_error(error)

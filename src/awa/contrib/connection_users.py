@@ -83,7 +83,8 @@ class _Session:
     expires: ClassVar[bool] = True
 
     def __init__(self, connection: Any) -> None:
-        self.thread, self.is_in_default_thread = threading.current_thread(), _is_default_thread()
+        self.thread = threading.current_thread()
+        self.is_in_default_thread = _is_default_thread()
         self._connection = connection
         self._users: set[_User] = set()
         # Set if a lifespan or a thread without a job's context has used the connection. Awa can't
@@ -145,9 +146,11 @@ class _Session:
         self._connection.close_if_unusable_or_obsolete()
 
     def _close_if_lost(self) -> None:
-        connection, self._checked_for = self._connection, _User.latest
+        connection = self._connection
+        self._checked_for = _User.latest
         if connection.is_usable():
-            connection.errors_occurred, connection.health_check_done = False, True
+            connection.errors_occurred = False
+            connection.health_check_done = True
         else:
             connection.close()
 

@@ -55,7 +55,8 @@ def current() -> Mapping[str, Any]:
     for hook in hooks:
         values: object = hook()
         if not isinstance(values, Mapping | None):
-            name, returned_type = getattr(hook, "__qualname__", "a hook"), type(values).__name__
+            name = getattr(hook, "__qualname__", "a hook")
+            returned_type = type(values).__name__
             raise invalid_field(
                 "context", f"{name} must return a dict or None, got {returned_type}"
             )

@@ -324,7 +324,8 @@ class JobFailed(AwaError):
             ": ".join([f"job {job.id} ({job.kind}) {ended}", *error_parts]),
             details={"job_id": job.id, "state": job.state.value, "error": error},
         )
-        failed.job, failed.error = job, error
+        failed.job = job
+        failed.error = error
         return failed
 
 

@@ -260,7 +260,8 @@ def _is_exact(level: Sequence[Any]) -> bool:
 def _all_finite(value: object) -> bool:
     """Quick check: a null usually comes from None, not from NaN or infinity."""
     waiting = [value]
-    pop, push = waiting.pop, waiting.append
+    pop = waiting.pop
+    push = waiting.append
     while waiting:
         container = pop()
         kind = type(container)

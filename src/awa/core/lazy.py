@@ -66,7 +66,8 @@ class _Placeholder:
     __slots__ = ("_namespace", "_source")
 
     def __init__(self, namespace: dict[str, Any], *source: str) -> None:
-        self._namespace, self._source = namespace, source
+        self._namespace = namespace
+        self._source = source
 
     def _load(self) -> Any:
         value = load(*self._source)

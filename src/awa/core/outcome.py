@@ -123,7 +123,8 @@ def decision_in(result: object) -> Decision | None:
 
     A `TaskGroup` wraps it in a group. The first decision counts, unless the group has an error.
     """
-    waiting, first = [result], None
+    waiting = [result]
+    first = None
     while waiting:
         if isinstance(part := waiting.pop(), ExceptionGroup):
             waiting += part.exceptions

@@ -66,7 +66,8 @@ def field_problems(
 
 def unknown_field(name: str, valid_names: Iterable[str]) -> FieldProblem:
     """Return the error for an unknown field, with the most similar known name."""
-    name, names = name[:200], list(valid_names)
+    name = name[:200]
+    names = list(valid_names)
     meant = _similar_name(name, names)
     hint = f"did you mean {meant}?" if meant else f"expected one of {', '.join(names)}"
     return FieldProblem(name, f"unknown field {name!r}" + (f"; {hint}" if names else ""))
@@ -98,7 +99,8 @@ def _stem(bound: str) -> str:
 
 
 def _problem_of(error: Mapping[str, Any], valid_names: list[str], show_value: bool) -> FieldProblem:
-    path, kind = _path(error["loc"]), error["type"]
+    path = _path(error["loc"])
+    kind = error["type"]
     context = error.get("ctx") or {}
     if kind == "extra_forbidden":
         return unknown_field(path, valid_names)

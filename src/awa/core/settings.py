@@ -276,7 +276,8 @@ class Settings:
         if "least" not in spec.metadata:
             return None
         value = getattr(self, spec.name)
-        least, greatest = spec.metadata["least"], spec.metadata["greatest"]
+        least = spec.metadata["least"]
+        greatest = spec.metadata["greatest"]
         if isinstance(value, bool) or not isinstance(value, int | float) or math.isnan(value):
             return FieldProblem(spec.name, f"{_names(spec)} is {value!r}, not a number")
         if isinstance(spec.default, int) and not isinstance(value, int):

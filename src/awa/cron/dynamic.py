@@ -110,10 +110,12 @@ def declared_in_code(name: str, app: str) -> Conflict:
 
 def _due_ticks(name: str, stored: Row) -> list[datetime]:
     """Return the ticks of the stored times that the leader has yet to enqueue."""
-    first, now = stored["next_fire_at"], stored["now"]
+    first = stored["next_fire_at"]
+    now = stored["now"]
     if first is None or first > now or stored["is_paused"]:
         return []
-    when, bounds = (expression_of(stored), stored["timezone"]), Bounds(first.astimezone(UTC))
+    when = (expression_of(stored), stored["timezone"])
+    bounds = Bounds(first.astimezone(UTC))
     try:
         if stored["missed"] == Missed.COALESCE:
             return [max(first, latest_tick(*when, now, bounds) or first)]

@@ -198,7 +198,9 @@ def _unwrapped(field: Field, term: str) -> str:
     parsed = _RANGE.fullmatch(term)
     if parsed is None:
         return term
-    start, end, step = field.number(parsed[1]), field.number(parsed[2]), int(parsed[3] or 1)
+    start = field.number(parsed[1])
+    end = field.number(parsed[2])
+    step = int(parsed[3] or 1)
     if start is None or end is None or start <= end or not step:
         return term
     offsets = range(start - field.first, end - field.first + field.size + 1, step)

@@ -197,7 +197,8 @@ async def _select(
 
 async def _carry_out(conn: Connection, selection: _Selection, event: Row) -> CronChange:
     """Change the schedules of one database, which checks the plan again once they are locked."""
-    result, params = selection.result, selection.params | event
+    result = selection.result
+    params = selection.params | event
     if not result["count"]:
         return result
     nexts = await _next_ticks(conn, params) if result["action"] == "resume" else {}
@@ -244,7 +245,8 @@ def _about_pauses(change: Change, pauses: list[Row]) -> list[str]:
     """Describe who paused the schedules and when. The times are exact, for `paused_since`."""
     warnings = []
     for pause in pauses:
-        first, last = instant(pause["first_at"]), instant(pause["last_at"])
+        first = instant(pause["first_at"])
+        last = instant(pause["last_at"])
         when = f"at {first}" if first == last else f"between {first} and {last}"
         warnings.append(f"Paused by {_actors([pause])} {when}: {_schedules([pause])}.")
     if len(pauses) > 1 and not change.paused_since:
@@ -331,7 +333,8 @@ async def _next_ticks(conn: Connection, params: Row) -> dict[str, datetime | Non
     cached = cache(next_tick)
 
     def following(row: Row) -> datetime | None:
-        start, now = Bounds.of(row).start, row["now"]
+        start = Bounds.of(row).start
+        now = row["now"]
         # Customers share their expressions, and a start in the past only matters to an interval.
         bounds = Bounds(start if start and (row["every_s"] or start > now) else None)
         try:

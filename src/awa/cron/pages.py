@@ -105,7 +105,8 @@ async def confirm_change(request: Request) -> Response:
     """Change the schedules of the selection that was previewed."""
     form = await read_form(request)
     fields = {field: form.get(field) for field in CHANGE_FIELDS}
-    change, token = _read_change(fields), form.get("plan_token") or None
+    change = _read_change(fields)
+    token = form.get("plan_token") or None
     try:
         result = await api.apply_change(request, change, form.get("reason") or None, token)
     except batch.PlanDrifted:
@@ -114,7 +115,8 @@ async def confirm_change(request: Request) -> Response:
     if missing := result.get("unreachable"):
         notice += f" Nothing was changed in {', '.join(missing)}, which can't be reached."
     kind = change.to_kind or change.kind
-    path, query = "/cron", {"search": change.search, "kind": kind}
+    path = "/cron"
+    query = {"search": change.search, "kind": kind}
     if "paused_since" in result:
         notice += (
             " To resume them, and any matching schedules that are paused later, keep the address"
@@ -158,7 +160,8 @@ async def preview_backfill(
     request: Request, name: str, since: str = "", until: str = ""
 ) -> Response:
     """Show the missed ticks of a range, which begins at the first missed one by default."""
-    plan, problems = None, {}
+    plan = None
+    problems = {}
     async with reading(request) as conn:
         row = await history.get(conn, name, ticks=1)
         if not since and row["first_missed_at"] is not None:

@@ -20,7 +20,8 @@ def pitfalls(expression: str) -> Iterator[str]:
         moved = " ".join([parts[-1], *parts[:-1]])
         yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
         return
-    day, weekday = parts[-3], parts[-1]
+    day = parts[-3]
+    weekday = parts[-1]
     if not {day, weekday} & {"*", "*/1"} and not weekday.startswith("+"):
         yield from _about_days(day, weekday)
         fields = [pair for pair in fields if pair[0].unit not in ("day", "weekday")]
@@ -51,7 +52,8 @@ def _about_days(day: str, weekday: str) -> Iterator[str]:
 
 
 def _about_step(field: Field, term: re.Match[str]) -> str | None:
-    step, last = int(term[3]), field.first + field.size - 1
+    step = int(term[3])
+    last = field.first + field.size - 1
     start = field.first if term[1] == "*" else field.number(term[1])
     end = field.number(term[2]) if term[2] else last
     if start is None or end is None or (step == field.size and field.unit != "day"):

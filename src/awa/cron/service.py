@@ -227,7 +227,9 @@ async def _fire_together(conn: Connection, batch: list[_Firing], until_s: float)
 def _ticks_of(row: Row) -> tuple[list[datetime], datetime | None]:
     """Return the ticks to run now, and the next one."""
     when = expression_of(row), row["timezone"]
-    first, now, bounds = row["next_fire_at"], row["now"], Bounds.of(row)
+    first = row["next_fire_at"]
+    now = row["now"]
+    bounds = Bounds.of(row)
     if row["missed"] == Missed.COALESCE:
         following = tick_after(row, first)
         if following is None or following > now:
@@ -240,7 +242,8 @@ def _ticks_of(row: Row) -> tuple[list[datetime], datetime | None]:
 
 async def _fire(conn: Connection, row: Row) -> bool:
     """Run a schedule. Returns whether it is still behind. After a permanent error, it stops."""
-    name, due_at = row["name"], row["next_fire_at"]
+    name = row["name"]
+    due_at = row["next_fire_at"]
     try:
         ticks, following = _ticks_of(row)
         async with conn.transaction():

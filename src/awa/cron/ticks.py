@@ -88,7 +88,8 @@ def last_ticks(
     Ticks can only be computed forwards, so it goes back in ranges that hold at most `limit` each.
     """
     newest: list[datetime] = []
-    end, span = before.astimezone(UTC), SECOND
+    end = before.astimezone(UTC)
+    span = SECOND
     while len(newest) < limit and end > since:
         start = max(since, end - span).astimezone(UTC)
         ticks = ticks_between(cron_expr, timezone, start, end - INSTANT, limit + 1, bounds=bounds)
@@ -96,7 +97,8 @@ def last_ticks(
             span /= 4
         else:
             newest += reversed(ticks)
-            end, span = start, span * 2
+            end = start
+            span = span * 2
     return newest[:limit]
 
 
@@ -114,11 +116,13 @@ def latest_tick(
     while (latest := first_after(until - span)) is None:
         if span.days > SEARCH_MAX_YEARS * 366:
             return None
-        end, span = until - span, span * 8
+        end = until - span
+        span = span * 8
     while (following := first_after(latest)) is not None:
         middle = following + (end - following) / 2
         if (later := first_after(middle)) is None:
-            latest, end = following, middle
+            latest = following
+            end = middle
         else:
             latest = later
     return latest

@@ -29,7 +29,8 @@ def missed_words(row: CronHistory) -> str:
     """Return "It has missed 3 ticks, the first at …", or "" if it has missed none."""
     if (first := row["first_missed_at"]) is None:
         return ""
-    count, at = row["missed_ticks"], local_time(first, row["timezone"])
+    count = row["missed_ticks"]
+    at = local_time(first, row["timezone"])
     if row["counted_ticks"] >= COUNTED_TICKS:
         return f"It has missed at least {quantity(count, 'tick')} since {at}."
     return (
@@ -55,7 +56,8 @@ def tick_note(tick: Tick) -> str:
 
 def preview_words(plan: Backfill) -> str:
     """Describe the range of a backfill as it was read, and what it contains."""
-    count, others = len(plan["ticks"]), plan["recorded"]
+    count = len(plan["ticks"])
+    others = plan["recorded"]
     since, until = (
         local_time(moment, plan["timezone"]) for moment in (plan["since"], plan["until"])
     )
@@ -70,7 +72,8 @@ def preview_words(plan: Backfill) -> str:
 
 def preview_lines(plan: Backfill) -> list[str]:
     """Return the missed ticks of a backfill, or the first and the last ones of many."""
-    ticks, half = plan["ticks"], LISTED_MAX_TICKS // 2
+    ticks = plan["ticks"]
+    half = LISTED_MAX_TICKS // 2
     if len(ticks) <= LISTED_MAX_TICKS + 1:
         return [local_time(tick, plan["timezone"]) for tick in ticks]
     lines = [local_time(tick, plan["timezone"]) for tick in ticks[:half] + ticks[-half:]]

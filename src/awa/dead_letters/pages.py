@@ -100,7 +100,8 @@ async def retry_one(request: Request) -> Response:
 async def keep(request: Request) -> Response:
     """Set whether a queue keeps dead letters."""
     form = await read_form(request)
-    queue, on = form.required("queue"), form.required("on") == "1"
+    queue = form.required("queue")
+    on = form.required("on") == "1"
     async with changing(request) as conn:
         row = await service.enable(conn, queue, on)
     become = "become" if on else "no longer become"

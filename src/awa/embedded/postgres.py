@@ -98,7 +98,8 @@ class Server:
         restarts.
         """
         postmaster = self._last_seen
-        host, port = quote(str(postmaster.socket_dir), safe=""), postmaster.port
+        host = quote(str(postmaster.socket_dir), safe="")
+        port = postmaster.port
         return f"postgresql:///{quote(dbname, safe='')}?host={host}&port={port}&user=postgres"
 
     def tcp_url(self, dbname: str = "postgres") -> str:
@@ -152,7 +153,8 @@ class Server:
         return wait_until_ready(self._folder, postmaster.pid, self._start_timeout_s)
 
     def _start(self) -> Postmaster:
-        folder, account = self._folder, self._account
+        folder = self._folder
+        account = self._account
         programs = reachable_binaries(self.binaries, account)
         socket_dir = prepare_socket_dir(folder, account)
         sync = self._settings.get("fsync", "on") != "off"

@@ -72,10 +72,8 @@ async def enqueue(
     if problems:
         raise invalid_fields("list of jobs" if several else "job", problems)
     explicit_fields = [tuple(job) if job.get("task_options", True) else None for job in new_jobs]
-    published, checked = (
-        PublishedOptions(),
-        zip(prepare_many(drafts, {}), explicit_fields, strict=True),
-    )
+    published = PublishedOptions()
+    checked = zip(prepare_many(drafts, {}), explicit_fields, strict=True)
     jobs = await published.add_to(conn, [JobByName(*job, fields) for job, fields in checked])
     warnings = published.warnings + await names.about(conn, new_jobs)
     return await insert_prepared(conn, drafts, jobs), warnings

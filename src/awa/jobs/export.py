@@ -167,7 +167,8 @@ class Export:
         )
         after = 0
         while after < self.last_ids[name]:
-            began_s, rows = monotonic(), pace.next_rows()
+            began_s = monotonic()
+            rows = pace.next_rows()
             with named_errors(name):
                 async with (
                     self.databases[name]() as conn,
@@ -219,7 +220,8 @@ class Export:
         self, conn: Connection, after: int, upto: int, most: int
     ) -> list[int] | None:
         """Return the jobs of a range that may match, or None if there are more than `most`."""
-        prefilter, places = compile_prefilter(self.job_filter), suspects.tables_of(self.job_filter)
+        prefilter = compile_prefilter(self.job_filter)
+        places = suspects.tables_of(self.job_filter)
         ids = await suspects.in_range(
             conn, prefilter, after + 1, upto + 1, places=places, limit=most + 1
         )

@@ -139,7 +139,8 @@ async def jobs_page(
             problem = {"message": str(refusal), "suggestion": None}
             refused = SearchInput(entered.text, None, (problem,))
             return _page(request, refused, _Results(), cursor, status=422)
-        query, page = replace(entered.search, filter=settled.filter), None
+        query = replace(entered.search, filter=settled.filter)
+        page = None
         if step := continuing.STEP.decode(part):
             below, listed_ids = step
             page = await continuing.next_page(
@@ -204,7 +205,9 @@ async def _find(
 ) -> _Results:
     """Search and count the jobs. A continued search has its `page` already."""
     by_state = continuing.known_counts(query.filter, page) if page and cursor is None else None
-    slow, similar, sort = None, [], sort_of(request)
+    slow = None
+    similar = []
+    sort = sort_of(request)
     paging: dict[str, Any] = {"limit": PAGE_ROWS, "cursor": cursor, "mask": mask_of(request)}
     try:
         page = page or await fleet.list_jobs(target, query.filter, sort=sort, **paging)
@@ -239,7 +242,8 @@ async def _explained(
     request: Request, target: Target, job_filter: JobFilter, results: _Results, *, is_first: bool
 ) -> _Results:
     """Add the error of a cause, and the reasons why a first page may lack jobs."""
-    rows, gaps = results.rows or [], unreachable(request)
+    rows = results.rows or []
+    gaps = unreachable(request)
     error = await example_error(target, job_filter, [job["id"] for job in rows[:1]])
     warnings = remarks.about_spelling(job_filter)
     if is_first and (not rows or job_filter.ids):
@@ -298,12 +302,14 @@ def _action(path: str) -> Callable[[Change], None]:
         @router.post("/jobs/{job_id}/" + path, name=change_job.__name__)
         @needs(Right.CHANGE)
         async def act(request: Request, job_id: str) -> Response:
-            form, number = await read_form(request), job_number(job_id)
+            form = await read_form(request)
+            number = job_number(job_id)
             try:
                 async with changing(request) as conn:
                     notice = await change_job(request, conn, number, form)
             except (Conflict, ValidationError) as refusal:
-                status, typed = 409 if isinstance(refusal, Conflict) else 422, form.get("payload")
+                status = 409 if isinstance(refusal, Conflict) else 422
+                typed = form.get("payload")
                 return await _job_page(
                     request, number, status=status, refusal=refusal, payload=typed.strip()
                 )
@@ -347,9 +353,11 @@ async def request_stack(request: Request, conn: Connection, job_id: int, form: F
 @_action("callbacks/{callback_id}")
 async def respond(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Respond to the callback that the job waits for."""
-    action, text = form.required("response"), form.get("payload").strip() or None
+    action = form.required("response")
+    text = form.get("payload").strip() or None
     fields: Row = {"error": text} if action in {"fail", "retry"} else {"payload": _payload(form)}
-    callback_id, actor = request.path_params["callback_id"], actor_of(request).name
+    callback_id = request.path_params["callback_id"]
+    actor = actor_of(request).name
     outcome = await callbacks.respond(conn, callback_id, action, by=actor, **fields)
     return f"The callback is resolved. Job {job_id} is now {outcome['state']}."
 
@@ -357,7 +365,8 @@ async def respond(request: Request, conn: Connection, job_id: int, form: Form) -
 @_action("signals")
 async def send_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Send a signal to the workflow."""
-    name, actor = form.required("name"), actor_of(request).name
+    name = form.required("name")
+    actor = actor_of(request).name
     sent = await workflows.send_as_operator(conn, job_id, name, _payload(form), actor=actor)
     return "\n".join([f"The signal {name} has been sent.", *sent["warnings"]])
 
@@ -365,7 +374,8 @@ async def send_signal(request: Request, conn: Connection, job_id: int, form: For
 @_action("remove-signal")
 async def remove_signal(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Remove a signal that the workflow hasn't received."""
-    signal_id, actor = job_number(form.required("signal")), actor_of(request).name
+    signal_id = job_number(form.required("signal"))
+    actor = actor_of(request).name
     name = await workflows.remove_signal(conn, job_id, signal_id, actor=actor)
     return f"The signal {name} has been removed."
 
@@ -377,7 +387,8 @@ async def set_priority(request: Request, conn: Connection, job_id: int, form: Fo
     if text not in map(str, PRIORITIES):
         problem = f"expected {PRIORITY_FIRST} to {PRIORITY_LAST}, got {text[:20]!r}"
         raise invalid_field("priority", problem)
-    lines, actor = [f"Job {job_id} now has priority {text}."], actor_of(request).name
+    lines = [f"Job {job_id} now has priority {text}."]
+    actor = actor_of(request).name
     await jobs.set_job_priority(conn, job_id, int(text), actor=actor, warn=lines.extend)
     return "\n".join(lines)
 
@@ -405,7 +416,8 @@ async def _job_page(
         detail = await read.detail(conn, job_id, mask=mask_of(request), logs_url=logs_url)
         job: dict[str, Any] = detail["job"]
         rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
-        wait, stack = await whereabouts.wait_of(conn, job), await whereabouts.stack_of(conn, job)
+        wait = await whereabouts.wait_of(conn, job)
+        stack = await whereabouts.stack_of(conn, job)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
         children = [step["children"] for step in workflow["steps"]] if workflow else []
         child_ids = [child["first_id"] for child in children if child]

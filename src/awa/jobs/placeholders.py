@@ -86,7 +86,8 @@ async def _numbered(conn: psycopg.AsyncConnection[Any], query: str, values: Any)
 
 def _code_of(query: str) -> str:
     """Return a statement with spaces in the place of its strings, quoted names and comments."""
-    parts, position = [], 0
+    parts = []
+    position = 0
     while token := _NOT_CODE.search(query, position):
         end = _end_of_comment(query, token.start()) if token[0] == "/*" else token.end()
         parts += [query[position : token.start()], " " * (end - token.start())]

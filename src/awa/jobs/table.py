@@ -69,7 +69,8 @@ async def sorted_page(
 
     No index has these orders, so the cursor is simply the number of jobs on earlier pages.
     """
-    source, skipped = _STATES[job_filter.state][0], BY_JOB.decode(cursor) or 0
+    source = _STATES[job_filter.state][0]
+    skipped = BY_JOB.decode(cursor) or 0
     order = COLUMNS[sort.removeprefix("-")][1] + (" DESC" if sort.startswith("-") else "")
     params = {**Split.of(job_filter).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):

@@ -167,15 +167,19 @@ def _of_lane_entry(
         event_type, text = _ENDS[entry["outcome"]]
         failed = entry["outcome"] in {"retried", "failed", "cancelled"}
         if entry["outcome"] == "snoozed" and errors.get(attempt, {}).get("counts") is False:
-            event_type, text, failed = "attempt_failed", "Attempt {attempt} lost its worker", True
+            event_type = "attempt_failed"
+            text = "Attempt {attempt} lost its worker"
+            failed = True
         elif entry["outcome"] == "snoozed" and _ended_with(entry, errors.get(attempt, {})):
-            event_type, failed = "attempt_failed", True
+            event_type = "attempt_failed"
+            failed = True
             text = "Failed under a circuit breaker, which uses no attempt"
         elif entry["outcome"] == "snoozed" and _suspicion(errors.get(attempt - 1)):
             text = "Snoozed, or put off until its turn among the suspects of a crash"
         error = _error(errors.get(attempt)) if failed else {}
         if entry["outcome"] == "snoozed" and is_of_unknown_kind(errors.get(attempt)):
-            event_type, text = "returned", _why_returned(errors[attempt])
+            event_type = "returned"
+            text = _why_returned(errors[attempt])
         took_s = (entry["closed_at"] - entry["claimed_at"]).total_seconds()
         text = text.format(attempt=attempt)
         yield _event(
@@ -189,9 +193,11 @@ def _old_errors(job: Row, errors: Mapping[Any, Any], listed_attempts: set[Any]) 
         at = _moment(error.get("at"))
         if attempt in listed_attempts or at is None or error.get("kind") == "Cancelled":
             continue
-        event_type, text = "attempt_failed", f"Attempt {attempt} failed"
+        event_type = "attempt_failed"
+        text = f"Attempt {attempt} failed"
         if is_of_unknown_kind(error):
-            event_type, text = "returned", _why_returned(error)
+            event_type = "returned"
+            text = _why_returned(error)
         yield _event(at, event_type, text, attempt=attempt, **_error(error))
 
 
@@ -213,7 +219,8 @@ def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
 
 
 def _of_change(row: Row) -> Event:
-    change, actor = row["change"], with_login(row["actor"], row["login"])
+    change = row["change"]
+    actor = with_login(row["actor"], row["login"])
     return _event(row["at"], "changed", f"{change[:1].upper()}{change[1:]} by {actor}")
 
 

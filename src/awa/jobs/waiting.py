@@ -153,7 +153,8 @@ class Waiters:
             if {ANY_BUCKET, job_id % BUCKETS} <= self._locked:
                 watch.marked_by = watch.marked_by or row["txid"]
                 if row["oldest_txid"] >= watch.marked_by:
-                    watch.announced, watch.due_s = True, 0.0
+                    watch.announced = True
+                    watch.due_s = 0.0
 
     async def _read_due(self) -> None:
         now_s = monotonic()
@@ -224,7 +225,9 @@ class Waiters:
         """Change the listener. The locks are lost with the old one."""
         self._listener, self._locked = listener, set()
         for watch in self._watches.values():
-            watch.marked_by, watch.announced, watch.due_s = None, False, 0.0
+            watch.marked_by = None
+            watch.announced = False
+            watch.due_s = 0.0
         self._changed.set()
 
 

@@ -49,7 +49,8 @@ async def wait_of(conn: Connection, job: Row) -> Wait | None:
     if ahead and queue["expected_per_s"] and queue["workers"] and not queue["paused"]:
         claims = _starts_before(ahead)
         starts_in_s = claims / queue["expected_per_s"]
-        overtakes, is_overtaken = claims < ahead["jobs"], claims > ahead["jobs"]
+        overtakes = claims < ahead["jobs"]
+        is_overtaken = claims > ahead["jobs"]
         if overtakes:
             ahead = {"jobs": round(claims), "exact": False}
     return {

@@ -83,7 +83,8 @@ async def readyz(request: Request) -> dict[str, Any]:
 
 
 async def _why_unwritable(context: ServerContext) -> str | None:
-    pool, borrow = await context.pool(), partial(context.reading, Use.URGENT)
+    pool = await context.pool()
+    borrow = partial(context.reading, Use.URGENT)
 
     async def check() -> str | None:
         async with borrow() as conn:

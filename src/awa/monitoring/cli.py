@@ -60,7 +60,8 @@ def doctor(
                     ClientBase(url), options, lambda session: session.call(examine), must_fit=False
                 )
             except AwaError as error:
-                installed, running = [_problem(error)], []
+                installed = [_problem(error)]
+                running = []
     installed += about_versions()
     if test_notices:
         installed += asyncio.run(check_receivers(Settings.from_env()))

@@ -33,7 +33,8 @@ router = APIRouter(route_class=PageRoute, include_in_schema=False)
 @needs(Right.READ)
 async def kinds_page(request: Request, search: str = "", cursor: str | None = None) -> Response:
     """Show the kinds. `search` is a part of the name."""
-    search, span = search.strip(), range_of(request)
+    search = search.strip()
+    span = range_of(request)
     async with reading(request) as conn:
         listing = await kinds.listing(
             conn, limit=page_rows(request), cursor=cursor, search=search or None, span=span

@@ -117,7 +117,8 @@ def _queries() -> dict[str, Query[Any]]:
 
 
 def _build_overview(results: Mapping[str, Any], waiting: Mapping[str, queues.Backlog]) -> Overview:
-    now, fresh = results["now"], results["statistics"]
+    now = results["now"]
+    fresh = results["statistics"]
     counts = {
         "available": total(backlog.total for backlog in waiting.values()),
         **results["counts"],

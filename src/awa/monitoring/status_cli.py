@@ -38,7 +38,8 @@ def status(context: typer.Context) -> None:
         run(context, _show_one, must_fit=False)
         return
     overview, errors = asyncio.run(_status(connections(urls), None))
-    parts, down = overview["databases"], overview["unreachable"]
+    parts = overview["databases"]
+    down = overview["unreachable"]
     rows = [
         (_EMPTY | {"health": "unavailable"} if name in down else _line(parts[name]))
         | {"database": name}

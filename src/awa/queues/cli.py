@@ -112,7 +112,8 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
     else:
         yield "No worker serves it."
     if now["rate_in_per_s"] is not None and now["started_per_s"] is not None:
-        arrive, start = jobs_per_s(now["rate_in_per_s"]), jobs_per_s(now["started_per_s"])
+        arrive = jobs_per_s(now["rate_in_per_s"])
+        start = jobs_per_s(now["started_per_s"])
         yield f"In the last minute, jobs arrived at {arrive} and started at {start}."
     shards = row["enqueue_shards"]
     yield f"It {limit_words(row)}" + (f", and has {shards} shards." if shards > 1 else ".")

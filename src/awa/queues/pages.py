@@ -55,7 +55,8 @@ async def pause(request: Request) -> Response:
     """Pause the queue."""
     form = await read_form(request)
     name = check_queue(form.required("queue"))
-    target, actor = target_of(request, Use.URGENT), actor_of(request).name
+    target = target_of(request, Use.URGENT)
+    actor = actor_of(request).name
     queue = await service.pause(target, name, actor, form.get("reason"))
     notice = f"The queue {name} is paused. Running jobs finish."
     return _return_to_page(request, name, "\n".join([notice, *queue.get("warnings", ())]))
@@ -110,7 +111,8 @@ async def queue_page(request: Request, name: str) -> Response:
     """Show a queue."""
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
-        in_force, shares = await rules.in_force(conn, queue=name), await makeup(conn, name)
+        in_force = await rules.in_force(conn, queue=name)
+        shares = await makeup(conn, name)
         breaker_fits = await rules.breaker_fits(conn, name)
     history = await history_card(request, timeline.marks, queue=name)
     due = queue["depth"]["available"]
@@ -145,7 +147,8 @@ async def _drain_page(
     refusal: str | None = None,
 ) -> Response:
     async with reading(request) as conn:
-        before, queue = await clock(conn), await read.detail(conn, name)
+        before = await clock(conn)
+        queue = await read.detail(conn, name)
     return render(
         request,
         "queues/queue_drain.html",
@@ -226,7 +229,8 @@ async def _page(
     problems: Mapping[str, str] | None = None,
 ) -> Response:
     queue = await _detail(request, name)
-    jobs, period_s = queue["rate_limit"], queue["rate_period_s"]
+    jobs = queue["rate_limit"]
+    period_s = queue["rate_period_s"]
     rate = rate_words(jobs, period_s) if jobs and period_s else ""
     return render(
         request,

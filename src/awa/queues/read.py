@@ -275,7 +275,8 @@ async def _filled(conn: Connection, rows: list[QueueSettings]) -> list[Queue]:
     rest = await count.sample_rest(conn, counted.values(), large, by="queue", at_most=at_most)
 
     def filled(row: QueueSettings, name: str) -> Queue:
-        here, serving = waiting.get(name, Backlog()), results["servers"].get(name, {})
+        here = waiting.get(name, Backlog())
+        serving = results["servers"].get(name, {})
         depth = rest.estimates(counted[name], name) | {
             "available": here.total,
             "running": results["running"](name),
@@ -319,19 +320,25 @@ def flow(
     def per_s(*names: str) -> float:
         return fresh.rate(sum(noted.get(name, 0) for name in names)) or 0.0
 
-    into, out_of = per_s("arrived"), _within_limit(per_s("started"), limits)
+    into = per_s("arrived")
+    out_of = _within_limit(per_s("started"), limits)
     net = out_of - into
     is_failing = per_s("failed", "retried") > per_s("completed")
     if is_failing and (waiting or per_s("retried")):
-        empty_in_s, trend = None, "failing"
+        empty_in_s = None
+        trend = "failing"
     elif not waiting:
-        empty_in_s, trend = 0.0, "empty"
+        empty_in_s = 0.0
+        trend = "empty"
     elif abs(net) <= STEADY_SHARE * max(into, out_of):
-        empty_in_s, trend = None, "steady"
+        empty_in_s = None
+        trend = "steady"
     elif net < 0:
-        empty_in_s, trend = None, "growing"
+        empty_in_s = None
+        trend = "growing"
     else:
-        empty_in_s, trend = round(waiting / net, 1), "shrinking"
+        empty_in_s = round(waiting / net, 1)
+        trend = "shrinking"
     return {
         "rate_in_per_s": into,
         "rate_out_per_s": per_s("completed", "failed", "cancelled"),

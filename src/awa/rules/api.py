@@ -97,7 +97,8 @@ class RuleChange(BaseModel):
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
     """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
     job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
-    databases, settings = target_of(request, Use.SEARCH), served(request).settings
+    databases = target_of(request, Use.SEARCH)
+    settings = served(request).settings
     return await service.preview(databases, body.action, body.spec, job_filter, settings=settings)
 
 

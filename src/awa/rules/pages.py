@@ -173,7 +173,8 @@ def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
         parsed = search.parse(form.q, now=datetime.now(UTC))
         # Links come from lists of one state, but a rule applies to jobs in every waiting state.
         if parsed.filter.state or parsed.filter.states:
-            form.q, form.had_states = parsed.having("state", None), True
+            form.q = parsed.having("state", None)
+            form.had_states = True
             parsed = search.parse(form.q, now=datetime.now(UTC))
         Rule.parse("hold", {}, parsed.filter)
     except ValidationError as error:
@@ -184,7 +185,8 @@ def _read(request: Request, fields: Mapping[str, str]) -> RuleForm:
     try:
         rule = Rule.parse(form.action, _spec(form.action, spec_texts), parsed.filter)
         rule.check_value(served(request).settings)
-        form.rule, form.typed = rule, parsed
+        form.rule = rule
+        form.typed = parsed
     except ValidationError as error:
         form.problems = _problems(error, f"{form.action}.")
     return form
@@ -214,7 +216,8 @@ def _problems(error: ValidationError, prefix: str) -> dict[str, str]:
 async def _form_page(
     request: Request, form: RuleForm, status: int = 200, **entered: str
 ) -> Response:
-    preview, is_slow = None, False
+    preview = None
+    is_slow = False
     if form.rule is not None:
         try:
             preview = await service.preview(
@@ -228,7 +231,8 @@ async def _form_page(
         except TooSlow:
             is_slow = True
         except ValidationError as error:  # only the database checks a JSON path
-            form.rule, form.problems["q"] = None, error.message
+            form.rule = None
+            form.problems["q"] = error.message
     return render(
         request,
         "rules/new.html",

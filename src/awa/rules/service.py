@@ -235,7 +235,8 @@ async def page(
     """Return rules, newest first, and the next cursor. Without `ended`, only those that are active
     or still spread their jobs.
     """
-    before, rows = BY_TIME.decode(cursor), check_page(limit) + 1
+    before = BY_TIME.decode(cursor)
+    rows = check_page(limit) + 1
     gathered = await _each(
         databases, lambda conn: read.rules(conn, ended=ended, before=before, limit=rows)
     )
@@ -251,7 +252,8 @@ async def jobs_page(
     cursor: str | None = None,
 ) -> tuple[list[RuleJob], str | None]:
     """Return the jobs that a rule has affected or couldn't evaluate, by id. Raises NotFound."""
-    after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
+    after = BY_JOB.decode(cursor) or 0
+    rows = check_page(limit) + 1
     params = {"id": await _resolve(databases, rule_id), "after": after, "limit": rows}
     gathered = await _each(databases, lambda conn: run.rows(conn, "rules/jobs", params))
     jobs = cast("list[RuleJob]", merge.labelled(gathered.results))

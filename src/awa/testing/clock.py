@@ -27,12 +27,15 @@ class Clock:
     """The time of a `drain`. `shift` is how far a test has moved Python's clock."""
 
     def __init__(self, fixed_now: datetime | None, shift: timedelta) -> None:
-        self.fixed_now, self._shift = fixed_now, shift
+        self.fixed_now = fixed_now
+        self._shift = shift
 
     @classmethod
     async def of(cls, conn: Connection, fixed_now: datetime | None) -> Clock:
         """Compare Python's clock with the database's."""
-        before, real, after = datetime.now(UTC), await run.value(conn, "db/now"), datetime.now(UTC)
+        before = datetime.now(UTC)
+        real = await run.value(conn, "db/now")
+        after = datetime.now(UTC)
         is_real = before - SKEW_MAX <= real <= after + SKEW_MAX
         return cls(fixed_now, timedelta() if is_real else after - real)
 

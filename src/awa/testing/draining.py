@@ -150,7 +150,8 @@ async def _runtime(
     client: AsyncClient, queues: list[str]
 ) -> AsyncIterator[tuple[HeldAttempts, Threads]]:
     """Register a runtime for the duration of the block."""
-    runtime_id, threads = uuid4(), django.threads_for(client.tasks)
+    runtime_id = uuid4()
+    threads = django.threads_for(client.tasks)
 
     async def flush(attempt: Attempt) -> None:
         row = attempt.row

@@ -102,7 +102,8 @@ class _Eager:
 
     def __init__(self, tasks: Tasks, reraise: bool) -> None:
         self.ran: list[Ran] = []
-        self._tasks, self._reraise = tasks, reraise
+        self._tasks = tasks
+        self._reraise = reraise
         self._ids = count(1)
         self._jobs: dict[int, Job[Any]] = {}
         # Blocking calls share an event loop, so that lifespans stay open for the whole block.
@@ -133,7 +134,8 @@ class _Eager:
         """As `run`, for blocking code."""
         if django.is_django(self._tasks) and running_loop() is None:
             return django.run_blocking(self.run(method, jobs, **options))
-        prepared, threads = self._prepared(method, jobs, **options), _InCaller()
+        prepared = self._prepared(method, jobs, **options)
+        threads = _InCaller()
         with ThreadPoolExecutor(1, "awa-eager") as pool:
             running = pool.submit(copy_context().run, self._run_on_loop, prepared, threads)
             running.add_done_callback(lambda _: threads.calls.put(None))
@@ -183,7 +185,8 @@ class _Eager:
 
     async def _run_all(self, jobs: list[NewJob], threads: Threads) -> list[Job[Any]]:
         """Run the jobs, then their follow-ups. Returns the jobs without the follow-ups."""
-        waiting, ended = deque(jobs), list[Job[Any]]()
+        waiting = deque(jobs)
+        ended = list[Job[Any]]()
         async with Lifespans(self._tasks):
             while waiting:
                 if len(ended) >= len(jobs) + JOBS_MAX:

@@ -110,7 +110,9 @@ async def find_enqueued(
         n: expected.get(n) for n in ("queue", "tag", "priority")
     }
     criteria = {name: value for name, value in fields.items() if value is not None}
-    state, args, count = expected.get("state"), expected.get("args"), expected.get("count")
+    state = expected.get("state")
+    args = expected.get("args")
+    count = expected.get("count")
     task = task_of(_kind(kind, tasks), tasks)
     if isinstance(kind, FunctionTask) or (task is not None and task.signature is not None):
         args = orjson.loads(to_json(args, by_alias=True, bytes_mode="base64"))

@@ -112,7 +112,8 @@ class Recording(Tasks):
 
     def _called(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         def handler(job: Job[Any]) -> Any:
-            self.job, self.exception = job, None
+            self.job = job
+            self.exception = None
             self.returned = value = self._recording_errors(task.handler)(job)
             if task.is_wrapped and isinstance(value, Coroutine):
                 return self._result_of(value)
@@ -122,7 +123,8 @@ class Recording(Tasks):
 
     def _awaited(self, task: Task[Any]) -> Callable[[Job[Any]], Any]:
         async def handler(job: Job[Any]) -> Any:
-            self.job, self.exception = job, None
+            self.job = job
+            self.exception = None
             return await self._result_of(self._recording_errors(task.handler)(job))
 
         return handler
@@ -131,7 +133,8 @@ class Recording(Tasks):
         try:
             self.returned = await call
         except BaseException as problem:
-            self.returned, self.exception = None, problem
+            self.returned = None
+            self.exception = problem
             raise
         return self.returned
 
@@ -160,7 +163,8 @@ async def attempted(
 
     ending, busy_s = await asyncio.create_task(run(), name="awa test attempt")
     if (decision := decision_in(recording.exception)) is not None:
-        recording.returned, recording.exception = decision, None
+        recording.returned = decision
+        recording.exception = None
     # Middleware may raise or catch errors. So do a timeout and the check of the result.
     has_middleware = tasks.middleware or tasks.sync_middleware
     if has_middleware or (recording.job is not None and ending.exception is not None):

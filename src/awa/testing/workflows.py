@@ -72,7 +72,8 @@ class MemoryStore:
         """Add entries, and end their children."""
         journal = self._journal
         for entry in entries:
-            step_id, ids = next(self._ids), [next(self._ids) for _ in entry.jobs]
+            step_id = next(self._ids)
+            ids = [next(self._ids) for _ in entry.jobs]
             children = f"{{[{ids[0]},{ids[-1] + 1})}}" if ids else None
             value = entry.value.decode() if isinstance(entry.value, bytes) else entry.value
             journal.add(replace(entry, id=step_id, jobs=(), children=children, value=value))
@@ -143,7 +144,9 @@ class MemoryStore:
             async def replacement(*args: Any, **kwargs: Any) -> object:
                 return await _resolved(outcome, args, kwargs)
 
-            step.function, step.is_async, step.takes_transaction = replacement, True, False
+            step.function = replacement
+            step.is_async = True
+            step.takes_transaction = False
         elif step.takes_transaction:
             raise AssertionError(
                 f"step {entry.key} needs a database: pass its function and a result in `children`, "

@@ -26,7 +26,9 @@ async def timeline(request: Request, cursor: str | None = None) -> Response:
     texts = {name: request.query_params.get(name, "").strip() for name in FIELDS}
     filled = {name: text for name, text in texts.items() if text}
     events: list[Event] = []
-    conditions, more, problems = EventFilter(), None, {}
+    conditions = EventFilter()
+    more = None
+    problems = {}
     try:
         conditions = EventFilter.parse(**filled)  # type: ignore[arg-type]
     except ValidationError as error:

@@ -85,7 +85,8 @@ class EventFilter:
         zone: tzinfo | None = UTC,
     ) -> Self:
         """Check the conditions. A time of day is in `zone`, or in local time if that is None."""
-        start, end = _time(since, "since", zone), _time(until, "until", zone)
+        start = _time(since, "since", zone)
+        end = _time(until, "until", zone)
         if start and end and start >= end:
             raise invalid_field("until", f"must be later than since, {with_zone(start)}")
         if action is not None and action not in (known := (*TYPES, *ACTIONS)):
@@ -119,7 +120,8 @@ async def page(
 
     An unreachable database of a fleet is left out, or raises DatabaseError with `complete`.
     """
-    before, max_rows = BY_TIME_AND_JOB.decode(cursor), check_page(limit) + 1
+    before = BY_TIME_AND_JOB.decode(cursor)
+    max_rows = check_page(limit) + 1
     parts = await gather(databases, lambda _, conn: _read(conn, conditions, max_rows, before))
     events: list[Event] = [
         {**event, "database": name} if name else event

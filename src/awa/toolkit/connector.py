@@ -123,8 +123,11 @@ class Connector:
     ) -> None:
         _check("database", database)  # here instead of at the first call
         _check("listen_url", listen_url)
-        self.database, self.given_settings, self.pool_max_size = database, settings, pool_max_size
-        self.listen, self.prepare = listen, prepare
+        self.database = database
+        self.given_settings = settings
+        self.pool_max_size = pool_max_size
+        self.listen = listen
+        self.prepare = prepare
         self._listen_url = listen_url
         self._loops: dict[tuple[int, AbstractEventLoop | None], _Loop] = {}
         self._portals: dict[tuple[int, bool], Portal] = {}
@@ -236,12 +239,14 @@ class Connector:
 
     def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
         """As `call`, for blocking code, even if that runs on the loop of `portal()`."""
-        loop, portal = running_loop(), self._portal()
+        loop = running_loop()
+        portal = self._portal()
         return (self._portal(second=True) if loop and loop is portal.loop else portal).run(work)
 
     def portal(self) -> Portal:
         """Return the thread of a blocking client. Raises Conflict if the caller would block it."""
-        loop, portal = running_loop(), self._portal()
+        loop = running_loop()
+        portal = self._portal()
         if loop is not None and loop in (portal.loop, self.worker_loop):
             raise Conflict(
                 "a blocking call from the client's own event loop would deadlock",
@@ -271,7 +276,8 @@ class Connector:
             if other.is_closed():
                 self._loops.pop((pid, other), None)
         is_portal = any(portal.loop is loop for portal in self._portals_of_this_process())
-        is_for_blocking, pool = is_portal and not self.is_blocking, None
+        is_for_blocking = is_portal and not self.is_blocking
+        pool = None
         with suppress(IndexError):  # atomic, because threads can race
             pool = None if is_for_blocking else self._unclaimed.pop()
         self._loops[key] = _Loop(pool or self._new_pool(), is_for_blocking=is_for_blocking)
@@ -296,7 +302,8 @@ class Connector:
         return pool
 
     def _of_this_process(self) -> list[tuple[AbstractEventLoop, _Loop]]:
-        pid, loops = os.getpid(), self._loops.copy()
+        pid = os.getpid()
+        loops = self._loops.copy()
         return [(loop, state) for (owner, loop), state in loops.items() if owner == pid and loop]
 
     def _portals_of_this_process(self) -> list[Portal]:

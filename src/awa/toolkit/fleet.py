@@ -53,7 +53,9 @@ class Service(Generic[P, T]):
         ignore: Errors,
     ) -> None:
         update_wrapper(self, work)
-        self._work, self._merge, self._ignore = work, merge, ignore
+        self._work = work
+        self._merge = merge
+        self._ignore = ignore
 
     async def __call__(self, target: Target, /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Return the merged result, or raise the error that `Gathered.check` chooses."""

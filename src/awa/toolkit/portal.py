@@ -48,7 +48,8 @@ class Portal:
 
     def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start a coroutine in the portal's thread."""
-        loop, context = self.loop or self._start(), copy_context()
+        loop = self.loop or self._start()
+        context = copy_context()
         context.run(BLOCKED_CALLER.set, find_caller())
         return context.run(asyncio.run_coroutine_threadsafe, work, loop)
 

@@ -77,7 +77,10 @@ class StepFailed(WaitFailed):
 
     def __init__(self, step: str, attempts: int, error_kind: str, error: str) -> None:
         super().__init__(f"step {step} failed in attempt {attempts}: {error_kind}: {error}")
-        self.step, self.attempts, self.error_kind, self.error = step, attempts, error_kind, error
+        self.step = step
+        self.attempts = attempts
+        self.error_kind = error_kind
+        self.error = error
 
 
 class WorkflowChanged(AwaError):

@@ -162,12 +162,16 @@ class Journal:
 
     def refresh(self, loaded: Journal) -> None:
         """Merge in external changes. The workflow's own entries must already be recorded."""
-        self.open_steps, self.failures = loaded.open_steps, loaded.failures
-        self.results, self.classes, self.signals = loaded.results, loaded.classes, loaded.signals
+        self.open_steps = loaded.open_steps
+        self.failures = loaded.failures
+        self.results = loaded.results
+        self.classes = loaded.classes
+        self.signals = loaded.signals
         self.details, self.size = loaded.details, max(self.size, loaded.size)
         for key, recorded in loaded.entries.items():
             if recorded.type == "children" and (entry := self.entries.get(key)) is not None:
-                entry.id, entry.children = recorded.id, recorded.children
+                entry.id = recorded.id
+                entry.children = recorded.children
 
 
 async def load_journals(
@@ -184,7 +188,8 @@ async def load_journals(
     rows = await run.frequent_tuples(conn, "awa.journal_rows", params)
     for row in rows:
         workflow_id, kind, row_id, key, number, time_s, value, count, children = row[:9]
-        journal, more = journals[workflow_id], row[9:]
+        journal = journals[workflow_id]
+        more = row[9:]
         if kind == "result":
             journal.add_result(number, value, more[1], more[3])
         elif kind == "open":

@@ -177,7 +177,8 @@ async def of_job(
     values = mask.without_copies([step["value"] for step in steps], sources)
     errors = mask.without_copies([step["error"] for step in steps], sources)
     for step, value, error in zip(steps, values, errors, strict=True):
-        step["value"], step["error"] = value, error
+        step["value"] = value
+        step["error"] = error
     return {
         "id": job["id"],
         "kind": job["kind"],

@@ -394,7 +394,8 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         if (connection := self._connection) is None:
             sent: A = context.call_from_here(self._send_sync, method, jobs)
             return sent
-        fleet, key = self._client._fleet(), self._place.get("key")
+        fleet = self._client._fleet()
+        key = self._place.get("key")
         if isinstance(getattr(connection, "aio", None), Transaction):  # from a blocking client
             if fleet is not None:
                 insert: Any = bridge.insert_job if method == "insert" else bridge.insert_many_jobs

@@ -58,7 +58,8 @@ async def _bench(session: Session[AsyncClient], jobs: int, args_bytes: int, widt
 
 async def _enqueue(session: Session[AsyncClient], jobs: int, args_bytes: int) -> dict[str, Any]:
     job = NewJob(_args(args_bytes), {"kind": KIND, "queue": QUEUE})
-    began, enqueued = time.perf_counter(), 0
+    began = time.perf_counter()
+    enqueued = 0
     with progress(session.out, "Enqueueing", jobs, "jobs") as bar:
         while enqueued < jobs:
             chunk = [job] * min(CHUNK_JOBS, jobs - enqueued)

@@ -52,6 +52,9 @@ def hide(command: Any, path: str) -> None:
 def _alias(option: Any, names: list[str], current: str) -> Any:
     """Return a hidden option whose values the parser adds to the values of `option`."""
     alias = copy.copy(option)
-    alias.opts, alias.help = names, f"An older spelling of {current}."
-    alias.hidden, alias.required, alias.expose_value = True, False, False
+    alias.opts = names
+    alias.help = f"An older spelling of {current}."
+    alias.hidden = True
+    alias.required = False
+    alias.expose_value = False
     return alias

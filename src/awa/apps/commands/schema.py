@@ -223,7 +223,8 @@ def status(context: typer.Context) -> None:
 
 async def _status(session: Session) -> None:
     for out, row in await session.parts(monitoring.storage):
-        engine, about = row["storage"], row["rows_about"]
+        engine = row["storage"]
+        about = row["rows_about"]
         size = "size not estimated yet"
         if about is not None:
             size = f"about {quantity(about, 'row')} in lanes"

@@ -42,7 +42,8 @@ class Script:
         """Return the running script, or None for `python -c`. A command calls this first."""
         if cls._is_preparing:
             raise _Prepared
-        main, (path, *words) = sys.modules["__main__"], sys.argv
+        main = sys.modules["__main__"]
+        (path, *words) = sys.argv
         if main.__spec__ is not None and main.__spec__.name != "__main__":
             return cls(main.__spec__.name, (path, *words))
         if not Path(path).exists():  # it may have changed the directory
@@ -58,7 +59,9 @@ class Script:
         """Run the script up to its command, in a process that a worker has started for handlers."""
         if Script.current is not None:
             return
-        Script.current, Script._is_preparing, sys.argv[:] = self, True, self.argv
+        Script.current = self
+        Script._is_preparing = True
+        sys.argv[:] = self.argv
         try:
             with suppress(_Prepared):
                 if self.module is None:

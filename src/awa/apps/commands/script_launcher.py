@@ -20,7 +20,9 @@ FAILURE_MAX_CHARACTERS: Final = 1000
 
 def launch(module: str | None, fallback: list[str], place_variable: str) -> None:
     """Run the script of `sys.argv`. Its command removes `place_variable` from the environment."""
-    script, environment, directory = sys.argv[0], dict(os.environ), Path.cwd()
+    script = sys.argv[0]
+    environment = dict(os.environ)
+    directory = Path.cwd()
     ending: BaseException = SystemExit(0)
     if not os.environ.get("PYTHONSAFEPATH"):
         sys.path.insert(0, str(directory if module else Path(script).resolve().parent))

@@ -95,7 +95,8 @@ def _load_hook(spec: str) -> "Authenticate":
     """Return the function of MODULE:FUNCTION. Raises ValidationError or ImportFailed."""
     from awa.apps.commands.importing import load_module
 
-    option, example = "--authenticate", "write it like myapp.login:authenticate"
+    option = "--authenticate"
+    example = "write it like myapp.login:authenticate"
     module_name, _, name = spec.partition(":")
     if not (module_name and name):
         raise wrong(option, f"{spec!r} doesn't name a module and its function", example)

@@ -247,7 +247,8 @@ async def work(
     `link` is the connection to the supervisor, and `limits` are the job and memory limits of the
     worker's `Lifetime`.
     """
-    out, client = session.out, session.client
+    out = session.out
+    client = session.client
 
     async def start() -> None:
         await wait_for_schema(client)

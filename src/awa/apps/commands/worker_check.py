@@ -43,7 +43,8 @@ def check(
             hint=f"leave out --database, or run: awa --database {name} doctor",
         )
     page = "/readyz" if ready else "/healthz"
-    healthy, problems = [], []
+    healthy = []
+    problems = []
     for path in sorted(run_dir().glob(f"worker-{'*' if pid is None else pid}.sock")):
         try:
             problem = _problem(path, page)

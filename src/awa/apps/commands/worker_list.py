@@ -76,7 +76,8 @@ def _problems(row: Row) -> Iterator[str]:
     if row["stale"]:
         yield f"{process} has sent no heartbeat for {format_span(row['heartbeat_age_s'])}."
     if row["lost_slots"]:
-        slots, kinds = quantity(row["lost_slots"], "slot"), ", ".join(row["lost_kinds"])
+        slots = quantity(row["lost_slots"], "slot")
+        kinds = ", ".join(row["lost_kinds"])
         yield f"{process} has lost {slots} to handlers that don't return ({kinds})."
     if row["blocked_s"]:
         cause = f" by {row['blocked_by']}" if row["blocked_by"] else ""

@@ -43,7 +43,8 @@ log = Log("awa.supervisor")
 
 def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     """Return a function for each request. They run in threads, while the event loop is blocked."""
-    running, loop = _running(client), asyncio.get_running_loop()
+    running = _running(client)
+    loop = asyncio.get_running_loop()
 
     def workers() -> Mapping[str, Worker]:
         return running.workers if isinstance(running, FleetNode) else {"": running}

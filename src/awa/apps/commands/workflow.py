@@ -76,9 +76,12 @@ async def _check(session: Session[Any], strict: bool) -> None:
     from awa.workflows.checking import check as checking
     from awa.workflows.checking import fleet
 
-    out, tasks, databases = session.out, session.client.tasks, session.client._databases
+    out = session.out
+    tasks = session.client.tasks
+    databases = session.client._databases
     ids = await fleet.open_ids(databases, tasks, out.database)
-    report, replayed = checking.Report(), 0
+    report = checking.Report()
+    replayed = 0
     if total := sum(map(len, ids.values())):
         with progress(out, "Replaying", total, "workflows") as bar:
             bar.at(0)

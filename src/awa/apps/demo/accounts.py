@@ -87,12 +87,18 @@ def figures(final: DemoTotals) -> list[tuple[str, int, str]]:
 
 def checks(final: DemoTotals) -> list[tuple[str, bool]]:
     """Return the final checks, which hold for every run."""
-    totals, endings, ledger = final.totals, final.endings, final.ledger
-    completed, failed = totals["completed"], totals["failed"]
+    totals = final.totals
+    endings = final.endings
+    ledger = final.ledger
+    completed = totals["completed"]
+    failed = totals["failed"]
     ended = endings.get("completed", 0) + endings.get("recorded", 0)
-    moved, restored = final.move["processed"], final.undo["processed"]
-    attempts, twice = totals["attempts"], ledger.handled_again
-    stayed, held = totals["in_slow_queue"], final.held_when_killed
+    moved = final.move["processed"]
+    restored = final.undo["processed"]
+    attempts = totals["attempts"]
+    twice = ledger.handled_again
+    stayed = totals["in_slow_queue"]
+    held = final.held_when_killed
     return [
         (
             (

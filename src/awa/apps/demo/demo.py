@@ -47,7 +47,9 @@ class Demo:
     """
 
     def __init__(self, url: str, folder: Path, stage: Stage, plan: Plan) -> None:
-        self._folder, self._stage, self._plan = folder, stage, plan
+        self._folder = folder
+        self._stage = stage
+        self._plan = plan
         self._client = AsyncClient(url)
         self._secret = secrets.token_hex(32)
         timing = {"AWA_HEARTBEAT_INTERVAL_S": str(HEARTBEAT_S), "AWA_RUNTIME_STALE_S": str(STALE_S)}
@@ -75,7 +77,8 @@ class Demo:
             f"wait {plan.urgent:,} security advisories.",
         )
         maintenance = self._children.start("maintenance", "maintenance", "run")
-        source, done = jobs(self._secret.encode(), QUEUE, plan.numbers()), 0
+        source = jobs(self._secret.encode(), QUEUE, plan.numbers())
+        done = 0
         with progress(self._stage.out, "Enqueueing", plan.total, "jobs") as meter:
             while chunk := list(islice(source, CHUNK_JOBS)):
                 async with self._client.connection() as conn:

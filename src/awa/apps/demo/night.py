@@ -47,7 +47,9 @@ class Night:
         self.notices: list[Row] = []
         self.enqueued: Counter[str] = Counter()
         self.deliveries_in_outage: Counter[str] = Counter()
-        self._client, self._children, self._report = client, children, report
+        self._client = client
+        self._children = children
+        self._report = report
         self._is_down = False
         self._flooder: str | None = None
         self._environment: dict[str, str] = {}
@@ -102,7 +104,8 @@ class Night:
     async def _scenes(self, morning: asyncio.Event) -> None:
         first, second = NOISY_TENANTS
         self._say(f"The host {BROKEN_HOST} goes down, and the tenant {first} floods a queue.")
-        self._is_down, self._flooder = True, first
+        self._is_down = True
+        self._flooder = first
         await self._notice("began", "breaker_open", BROKEN_HOST)
         await self._notice("began", "flood", first)
         await self._kill_leader()
@@ -114,7 +117,8 @@ class Night:
         await self._notice("began", "flood", second)
         await self._kill_leader()
         self._say(f"The host {BROKEN_HOST} is back, and {second} calms down.")
-        self._is_down, self._flooder = False, None
+        self._is_down = False
+        self._flooder = None
         await self._notice("ended", "breaker_open", BROKEN_HOST)
         for tenant in NOISY_TENANTS:
             await self._notice("ended", "flood", tenant)
@@ -185,7 +189,8 @@ class Night:
             head = (await reader.readuntil(b"\r\n\r\n")).decode(errors="replace")
             if not (request := re.match(r"POST /(\w+) .*Content-Length: (\d+)", head, re.S)):
                 return
-            name, body = request[1], await reader.readexactly(int(request[2]))
+            name = request[1]
+            body = await reader.readexactly(int(request[2]))
             if name == "notices":
                 self.notices.append(orjson.loads(body))
                 self._report(self.notices[-1])

@@ -32,7 +32,8 @@ async def checked(
         route = await coordinator.routed(conn, key, members.clients, members.citus_table)
         if route is not None:
             return route
-    fingerprint, lease = database["fingerprint"], members.lease
+    fingerprint = database["fingerprint"]
+    lease = members.lease
     if (name := members.fingerprints.get(fingerprint)) is None:
         joined_as = entry.name if (entry := (await roster.read(conn)).own) else None
         try:

@@ -132,7 +132,8 @@ class Fleet(AsyncClient):
         if databases is not None:
             self._urls = config.check_databases(databases.items(), "databases")
         self._listen_urls = listen_urls or {}
-        self._rule, self._citus_table = placement, citus_table
+        self._rule = placement
+        self._citus_table = citus_table
         self._schedule_databases: dict[str, str | None] = {}
 
     @classmethod
@@ -155,7 +156,9 @@ class Fleet(AsyncClient):
             prepare=client._connector.prepare,
             app=client.app,
         )
-        fleet.tasks, fleet.hooks, fleet.schedules = client.tasks, client.hooks, client.schedules
+        fleet.tasks = client.tasks
+        fleet.hooks = client.hooks
+        fleet.schedules = client.schedules
         fleet.declared_rules = client.declared_rules
         if client._connector.database is None and client.settings.database_url is None:
             client._connector.producer = fleet  # its function tasks have no other database
@@ -287,7 +290,8 @@ class Fleet(AsyncClient):
         """
         if (member := await self._members.chosen(key, database)) is not None:
             return await member.insert_many(jobs, **options)
-        jobs, checked = list(jobs), check_options(options)
+        jobs = list(jobs)
+        checked = check_options(options)
         uniform = prepare_alike(jobs, checked, self.tasks)
         prepared = [] if uniform else prepare_many(jobs, checked, self.tasks)
         used = uniform[0] if uniform else {name for job in prepared for name in job.options}
@@ -499,8 +503,11 @@ class Fleet(AsyncClient):
 
     def _member(self, name: str, url: Url, listen_url: Url | None, *, alone: bool) -> Member:
         member = Member(url, settings=self.settings, listen_url=listen_url, **self._options)
-        member.name, member.tasks, member.hooks = name, self.tasks, self.hooks
-        member._connector.closed, member._connector.fail_fast = self._connector.closed, True
+        member.name = name
+        member.tasks = self.tasks
+        member.hooks = self.hooks
+        member._connector.closed = self._connector.closed
+        member._connector.fail_fast = True
         if not alone:
             member.probe_after_s = self.settings.fleet_timeout_s
         return member

@@ -60,7 +60,8 @@ class FleetMembers:
             (name, TimedBorrow(client.connection, timeout_s)) for name, client in clients.items()
         )
         self.placement = Placement(self.databases, citus_table, rule)
-        self.rule, self.citus_table = rule, citus_table
+        self.rule = rule
+        self.citus_table = citus_table
         self.lease = roster.Lease(self.databases)
         self.fingerprints: dict[str, str] = {}  # the names that connections have led to
         self.stand_in: str | None = None  # the database that tests get for every name
@@ -174,7 +175,9 @@ class FleetMembers:
         """Insert jobs that have these options and no key into a database that accepts them."""
         if not _RELATED.isdisjoint(options):
             return await insert(await self.home())
-        takers, avoided, now_s = await self._takers(), self._avoided_until_s, monotonic()
+        takers = await self._takers()
+        avoided = self._avoided_until_s
+        now_s = monotonic()
         *names, last = sorted(takers, key=lambda name: (avoided[name] > now_s, random.random()))
         for name in names:
             client = None

@@ -44,7 +44,8 @@ class FleetNode:
         max_workers: int | None,
     ) -> None:
         """Raises ValidationError for invalid queues or roles."""
-        self._fleet, self._members = fleet, members
+        self._fleet = fleet
+        self._members = members
         self._shared = Shared(fleet.tasks, fleet.settings, len(members.served), max_workers)
         self._new_node = partial(
             Node,
@@ -176,7 +177,8 @@ class FleetNode:
 
     async def _stop(self, name: str, timeout_s: float) -> int:
         """Stop in one database. Don't wait for it if it is down and none of its jobs are held."""
-        node, limit_s = self._nodes[name], self._fleet.settings.fleet_timeout_s
+        node = self._nodes[name]
+        limit_s = self._fleet.settings.fleet_timeout_s
         if len(self._nodes) > 1 and timeout_s > limit_s and not node.worker.ledger.open:
             until_s = monotonic() + timeout_s
             try:
@@ -188,7 +190,8 @@ class FleetNode:
         return await node.shutdown(timeout_s)
 
     async def _retry(self, name: str, first: asyncio.Task[None]) -> None:
-        pause, attempt = Backoff(RETRY_FIRST_S, RETRY_LONGEST_S), [first]
+        pause = Backoff(RETRY_FIRST_S, RETRY_LONGEST_S)
+        attempt = [first]
         while name not in self.workers:
             try:
                 await (attempt.pop() if attempt else self._start(name))

@@ -70,7 +70,8 @@ class MemberWorker(Worker):
 
     def _make_queues(self, queues: Sequence[QueueOptions]) -> dict[str, QueueLoop]:
         shared = self._shared
-        self.threads, self.processes = shared.threads, shared.processes
+        self.threads = shared.threads
+        self.processes = shared.processes
         self.suspects.probation = shared.probation
         if shared.databases == 1:
             return super()._make_queues(queues)
@@ -163,7 +164,8 @@ class MemberSlots(Slots):
 
     async def wait_for_room(self, *, backlog: bool) -> None:
         """Wait for this database's turn, and then for room."""
-        queue, self._has_backlog = self._queue, backlog
+        queue = self._queue
+        self._has_backlog = backlog
         queue.wanting.add(self)
         async with queue.turn:
             while (rate := queue.rate) and rate.room() <= queue.reserved:
@@ -183,7 +185,8 @@ class MemberSlots(Slots):
     def ask(self, attempts: int) -> None:
         """Reserve slots for a claim; 0 when it has ended."""
         if attempts and self._responds:
-            self.asked, self._responds = attempts, False
+            self.asked = attempts
+            self._responds = False
             self._queue.reserve(attempts)
             patience_s = min(max(3 * self.round_trip_s, RESERVE_MIN_S), RESERVE_MAX_S)
             self._expiry = asyncio.get_running_loop().call_later(patience_s, self.ask, 0)
@@ -197,7 +200,8 @@ class MemberSlots(Slots):
 
     def claim_took(self, seconds: float) -> None:
         """Record a successful claim."""
-        self.round_trip_s, self._responds = seconds, True
+        self.round_trip_s = seconds
+        self._responds = True
         self._queue.slots.claim_took(seconds)
 
     def claim_had(self, jobs: int, args_bytes: int) -> None:
@@ -268,7 +272,8 @@ class MemberLoop(QueueLoop):
 
     def __init__(self, worker: Worker, options: QueueOptions, queue: SharedQueue) -> None:
         super().__init__(worker, options)
-        self._queue, self._rate = queue, queue.rate
+        self._queue = queue
+        self._rate = queue.rate
         self.slots = MemberSlots(queue, self._stopping)
         self.runners = MemberRunners(worker, queue, self._ended)
         self._may_claim_ahead = self._may_claim_ahead and queue.total is None

@@ -90,7 +90,8 @@ class Timing:
     @classmethod
     def of(cls, settings: Settings) -> Self:
         """Renew at least three times per lease, and check for a free one a little more often."""
-        ttl_s, stale_s = settings.lease_ttl_s, settings.runtime_stale_s
+        ttl_s = settings.lease_ttl_s
+        stale_s = settings.runtime_stale_s
         span_s = min(ttl_s, stale_s / 2)
         return cls(ttl_s, span_s / 3, span_s / 15, min(2.0, span_s / 4), stale_s)
 
@@ -131,7 +132,8 @@ class Leader:
         """Try to take the lease. None if another process holds it, if an old maintenance task is
         still running, or after this runtime was declared dead.
         """
-        asked_at, holder = time.monotonic(), self._identity()
+        asked_at = time.monotonic()
+        holder = self._identity()
         async with self._contact() as conn:
             previous = await run.row(conn, "maintenance/lease_left", {"name": LEASE_NAME})
             if previous and previous["left_s"] > 0 and previous["holder"] != holder:
@@ -218,7 +220,9 @@ class Leader:
             raise
 
     async def _note_contact(self, conn: Connection) -> None:
-        now_s, has_failed, self._has_failed = time.monotonic(), self._has_failed, False
+        now_s = time.monotonic()
+        has_failed = self._has_failed
+        self._has_failed = False
         if (gap_s := now_s - self._contact_s) > self._timing.outage_s:
             await self._extend_heartbeats(conn)
             if has_failed:  # otherwise this process may only have been suspended

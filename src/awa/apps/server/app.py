@@ -191,7 +191,8 @@ def _served(
         }
         return ServerContext(access, settings, members=members)
     connector = Connector(database, settings=settings)
-    connector.private, connector.fail_fast = True, name is not None
+    connector.private = True
+    connector.fail_fast = name is not None
     return ServerContext(access, settings, connector, name=name)
 
 

@@ -70,7 +70,8 @@ def _limited(app: ASGIApp) -> Iterator[uvicorn.Config]:
             problem,
         )
     else:
-        peers, uvicorn_log = connections.Connections(), logging.getLogger("uvicorn.error")
+        peers = connections.Connections()
+        uvicorn_log = logging.getLogger("uvicorn.error")
         uvicorn_log.addFilter(peers.is_new)
         try:
             yield _config(app, partial(connections.LimitedProtocol, peers))

@@ -31,7 +31,8 @@ class Fork:
     """A forked process, with the methods of asyncio's processes."""
 
     def __init__(self, pid: int, channel: socket.socket) -> None:
-        self.pid, self.channel = pid, channel
+        self.pid = pid
+        self.channel = channel
         self._has_ended = False
 
     async def wait(self) -> int:

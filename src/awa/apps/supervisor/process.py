@@ -42,7 +42,8 @@ class WorkerProcess:
         writer: asyncio.StreamWriter,
         starts_file: IO[bytes],
     ) -> None:
-        self.number, self.announces = config.number, config.announce
+        self.number = config.number
+        self.announces = config.announce
         self.pid = process.pid
         self.began_s = self.responded_s = monotonic()
         self.killed = False

@@ -29,7 +29,9 @@ class Silence:
     def __init__(
         self, processes: Collection[WorkerProcess], command: Sequence[str], max_s: float
     ) -> None:
-        self._processes, self._command, self._max_s = processes, command, max_s
+        self._processes = processes
+        self._command = command
+        self._max_s = max_s
         self._stand_in: WorkerProcess | None = None
         self._needed_s = 0.0
 

@@ -110,7 +110,8 @@ class Supervisor:
 
     async def start(self) -> None:
         """Start the first process, and the others once it works. Raises StartFailed."""
-        self._is_apart, self._is_stopping = self._wants_apart, False
+        self._is_apart = self._wants_apart
+        self._is_stopping = False
         self.current.pop(MAINTENANCE, None)  # left over from before a reload
         first = await self._launch(1, announce=True)
         # A job can silence or kill the process before it has reported its start.

@@ -71,7 +71,8 @@ class PendingFollowUps:
     async def _poll(self) -> None:
         """Register this worker's kinds, and process their returned jobs and pending hooks."""
         await self._promote()
-        ledger, kinds = self._worker.ledger, kinds_with_on_failed(self._worker.tasks)
+        ledger = self._worker.ledger
+        kinds = kinds_with_on_failed(self._worker.tasks)
         if kinds != ledger.on_failed:  # tasks may be registered while the worker runs
             async with connection(self._worker.pool) as conn:
                 await maintenance_tasks.record_on_failed_kinds(conn, ledger.runtime_id, kinds)
@@ -100,7 +101,8 @@ class PendingFollowUps:
 
     async def _import_returned_kinds(self) -> set[str]:
         """Return the kinds of returned jobs whose tasks this worker finds by path (Django)."""
-        tasks, imported = self._worker.tasks, set[str]()
+        tasks = self._worker.tasks
+        imported = set[str]()
         if tasks.knows_all:
             return imported
         async with connection(self._worker.pool) as conn:

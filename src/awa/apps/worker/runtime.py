@@ -194,7 +194,8 @@ class Worker:
 
     def announce_shutdown(self, timeout_s: float) -> None:
         """Tell handlers and workflows that they have this much time. Any thread may call it."""
-        ledger, until_s = self.ledger, monotonic() + timeout_s * NEW_STEPS_SHARE
+        ledger = self.ledger
+        until_s = monotonic() + timeout_s * NEW_STEPS_SHARE
         ledger.stopping, ledger.steps_until_s = True, min(ledger.steps_until_s, until_s)
 
     async def shutdown(
@@ -330,8 +331,11 @@ class Worker:
             await self._connections.record(conn, runtime_id)
             await declare_tasks(conn, runtime_id, self.tasks.published())
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
-        ledger.on_failed, ledger.kinds, ledger.journals = on_failed, kinds, self.journals
-        ledger.stopping, ledger.processes = self.stopping, self.processes
+        ledger.on_failed = on_failed
+        ledger.kinds = kinds
+        ledger.journals = self.journals
+        ledger.stopping = self.stopping
+        ledger.processes = self.processes
         ledger.mask = Mask.of(self.settings.masked_keys)
         allow_starts(ledger, sent_s, self.settings)
         ledger.join_page(StartPage.of_process)
@@ -339,7 +343,8 @@ class Worker:
 
     async def _join(self, timeout_s: float) -> None:
         """Wait for the handlers of all queues, unless `hurry` is called."""
-        timeout_s, lost = max(timeout_s, 0.0), self._lost()
+        timeout_s = max(timeout_s, 0.0)
+        lost = self._lost()
         joined = asyncio.gather(*(q.runners.join(timeout_s, lost) for q in self.queues.values()))
         hurry = asyncio.create_task(self._hurry.wait())
         await asyncio.wait((joined, hurry), return_when=asyncio.FIRST_COMPLETED)

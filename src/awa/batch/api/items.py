@@ -190,7 +190,8 @@ async def report(
     with_jobs: WithJobs = False,
 ) -> Response:
     """Download all items."""
-    form, names = format_of(request), _COLUMNS + _JOB_COLUMNS if with_jobs else _COLUMNS
+    form = format_of(request)
+    names = _COLUMNS + _JOB_COLUMNS if with_jobs else _COLUMNS
 
     # Each page has its own transaction, because a snapshot that lasts for a whole download would
     # prevent the truncation of old ring slots. The items of an ended operation don't change.

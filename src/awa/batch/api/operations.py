@@ -229,7 +229,8 @@ async def purge_operations(
     while True:
         async with changing(request) as conn:
             purged = await retention.purge_chunk(conn, before)
-        operations, items = operations + purged.operations, items + purged.items
+        operations = operations + purged.operations
+        items = items + purged.items
         if not purged.more or time.monotonic() >= until:
             break
     log.info(

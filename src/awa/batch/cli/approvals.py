@@ -30,7 +30,8 @@ async def approve(
     follow: Follow = False,
 ) -> None:
     """Approve an operation that somebody else has submitted. At a terminal, it asks first."""
-    row, out = await session.call(service.counted, operation_id), session.out
+    row = await session.call(service.counted, operation_id)
+    out = session.out
     request = row["approval"]
     if request and approval.is_requested(request) and not out.as_json:
         facts = {

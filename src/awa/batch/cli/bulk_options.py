@@ -152,7 +152,8 @@ def read_spec(
     kind: type[Kind], option_values: Mapping[str, Any], reason: str | None
 ) -> dict[str, Any]:
     """Return the spec for the values of a command's parameters. Raises ValidationError."""
-    spec, now = {}, datetime.now(UTC)
+    spec = {}
+    now = datetime.now(UTC)
     for option in options_of_kind(kind):
         if (value := option_values.get(option.key)) is not None and value is not False:
             spec[option.field] = option.read(value, now)

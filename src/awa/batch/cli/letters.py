@@ -96,7 +96,8 @@ def submit_both(
     offers = others.spec.offers_dead_letters and not (flags.yes or flags.plan or only_preview)
 
     async def work(session: Session) -> None:
-        out, chosen = session.out, [others]
+        out = session.out
+        chosen = [others]
         session.if_interrupted = "Interrupted. Nothing was changed."
         count = await _count(session, letters) if letters and (included or not out.as_json) else 0
         if letters and count != 0 and (included or offers):
@@ -140,7 +141,8 @@ async def _submit(
     first, *more = chosen
     if more:
         session.out.warn(["The search also matches dead letters. Their preview comes second."])
-    rows, after = [], None
+    rows = []
+    after = None
     with approval.counted_with(other_jobs[0]), suppress(NothingToChange):
         rows.append(after := await cli.submit_one(context, session, first, flags))
     for operation, jobs in zip(more, other_jobs[1:], strict=True):

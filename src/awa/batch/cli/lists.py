@@ -32,7 +32,8 @@ async def unmatched(
 
 def save_unmatched(context: typer.Context, out: Output, preview: Preview) -> None:
     """Write the unmatched values of a preview to the file of `--unmatched`, if it is given."""
-    path, report = context.params.get("unmatched"), preview.get("unmatched")
+    path = context.params.get("unmatched")
+    report = preview.get("unmatched")
     if path is None:
         return
     if report is None:

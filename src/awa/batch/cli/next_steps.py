@@ -105,7 +105,8 @@ def undo(
     filter_: FilterJson = None,
 ) -> None:
     """Undo an operation, or only its jobs that match a search: preview, ask, and submit."""
-    options, search = flags.options(), read_filter(context, words, filter_)
+    options = flags.options()
+    search = read_filter(context, words, filter_)
     is_move_back = context.info_name == "move-back"
     again = ["bulk", context.info_name or "undo", operation_id, *search_words(search.to_json())]
     again += _spelled(context)

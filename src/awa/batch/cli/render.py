@@ -207,7 +207,8 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
 
 async def show_remaining(session: Session, row: Operation) -> None:
     """Show the other steps of an operation's chain, what is left, and the commands for it."""
-    out, chain = session.out, await session.call(chains.of, row)
+    out = session.out
+    chain = await session.call(chains.of, row)
     if not row["undo_of"] and (summary := chain.summary()):
         out.say(summary)
     out.warn(chain.left(row))

@@ -263,7 +263,9 @@ async def _submit_confirmed(
     planned: Count | None = None,
     after: Operation | None = None,
 ) -> Operation:
-    out, plan, max_jobs = session.out, flags.plan, flags.max_jobs
+    out = session.out
+    plan = flags.plan
+    max_jobs = flags.max_jobs
     so_far = f"Only operation {short(after['id'])}" if after else "Nothing"
     session.if_interrupted = before = f"Interrupted. {so_far} was submitted."
     declined: list[Consequence] = []
@@ -288,7 +290,8 @@ async def _submit_confirmed(
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
-            session.if_interrupted, drift = before, refused.drift
+            session.if_interrupted = before
+            drift = refused.drift
             if not 0 < drift.now.changing < drift.planned.changing:
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")

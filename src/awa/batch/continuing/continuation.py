@@ -44,7 +44,8 @@ class Continuation:
     async def of(cls, target: Target, id_or_prefix: UUID | str) -> "Continuation":
         """Read the operation. Raises `NotFound`, and `Conflict` if it can't be continued."""
         operation = await parts.get(as_databases(target), await resolve(target, id_or_prefix))
-        kind, undone = KINDS.get(operation["op_kind"]), operation["undo_of"]
+        kind = KINDS.get(operation["op_kind"])
+        undone = operation["undo_of"]
         if kind is None or kind.erases_records:
             again = undone and f"undo it again: {UndoScope.of(operation).command(undone)}"
             raise Conflict(

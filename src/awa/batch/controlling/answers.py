@@ -55,7 +55,8 @@ async def _refuse_outgrown(conn: Connection, operation: BatchOperation) -> None:
         selected = await selected.narrowed(conn)
         count, _ = count_of(await selected.read(conn, selected.counts))
     jobs = min(count.jobs, operation.max_jobs or count.jobs)
-    requested, limit = operation.approval["jobs"] or 0, operation.approval["limit"]
+    requested = operation.approval["jobs"] or 0
+    limit = operation.approval["limit"]
     if limit is not None and jobs > limit:
         raise Conflict(
             f"the request is for {quantity(requested)}, but {jobs:,} match now",

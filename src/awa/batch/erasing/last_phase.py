@@ -90,7 +90,8 @@ async def _page(
 ) -> dict[str, Any]:
     """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
     _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
-    ids, occurrences = {"from": least, "below": progress["below_id"]}, progress["found"]
+    ids = {"from": least, "below": progress["below_id"]}
+    occurrences = progress["found"]
     params = ids | {"operation": operation.id}
     if has_tasks and not await run.value(conn, "awa.erase_derived", params):
         if (tries := progress.get("tries", 0)) < LOCKED_MAX_TRIES:

@@ -181,7 +181,8 @@ def is_requested(approval: Approval | None) -> bool:
 def title(operation: Operation) -> str:
     """Return the headline of an operation. Before its scan, it has the number of its preview."""
     if operation["started_at"] is None and (request := operation["approval"]):
-        jobs, descendants = request["jobs"], request.get("descendants")
+        jobs = request["jobs"]
+        descendants = request.get("descendants")
         selected = jobs and jobs - (descendants or 0)
         headline = wording.headline({**operation, "state": "pending", "total_matched": selected})
         return (

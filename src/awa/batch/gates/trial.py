@@ -107,7 +107,9 @@ def verdict_of(parts: Sequence[Trial]) -> Verdict | None:
 
 def _on_sample(trial: Trial) -> Verdict | None:
     """Decide as soon as the remaining jobs can't change the verdict."""
-    succeeded, failed, waiting = trial["succeeded"], trial["failed"], trial["waiting"]
+    succeeded = trial["succeeded"]
+    failed = trial["failed"]
+    waiting = trial["waiting"]
     jobs = succeeded + failed + waiting
     needed = math.ceil(round(jobs * trial["min_success"], 6))
     if not jobs:
@@ -121,7 +123,9 @@ def _on_sample(trial: Trial) -> Verdict | None:
 
 
 def _on_recent(trial: Trial) -> Verdict | None:
-    jobs, failed, share = trial["recent"], trial["recent_failed"], trial["min_success"]
+    jobs = trial["recent"]
+    failed = trial["recent_failed"]
+    share = trial["min_success"]
     allowed = jobs * (1 - share) + MARGIN_DEVIATIONS * math.sqrt(jobs * share * (1 - share))
     if jobs < RECENT_MIN_JOBS or failed <= round(allowed, 6):
         return None

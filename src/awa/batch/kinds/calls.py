@@ -100,7 +100,8 @@ class Comparison:
         for path in map(_path, values):
             by_types = defaultdict(list)
             for call in self._calls:
-                old, new = _type_at(call.args, path), _type_at(call.new_args, path)
+                old = _type_at(call.args, path)
+                new = _type_at(call.new_args, path)
                 if old not in (None, "null", new) and new is not None:
                     by_types[old, new].append(call)
             for (old, new), calls in by_types.items():
@@ -131,7 +132,8 @@ class Comparison:
         """Describe arguments that don't fit the task, except old misfits that aren't edited."""
         by_misfit: dict[tuple[str, Misfit], list[_Call]] = defaultdict(list)
         for call in self._calls:
-            kind, before = to or call.kind, self._tasks.get(call.kind)
+            kind = to or call.kind
+            before = self._tasks.get(call.kind)
             if kind not in self._tasks or call.new_args is _ABSENT:
                 continue
             misfits = misfits_of_call(self._tasks[kind], call.new_args, call.form)
@@ -149,7 +151,8 @@ class Comparison:
         failures_first = sorted(by_misfit.items(), key=lambda pair: pair[0][1].how == "ignored")
         for (kind, (problem, path, expected)), calls in failures_first[: WARNINGS_MAX_COUNT + 1]:
             words = {"kind": kind, "name": _shown(path), "jobs": self._count(calls)}
-            text, task = _MISFITS[problem].format(expected=expected, **words), self._tasks[kind]
+            text = _MISFITS[problem].format(expected=expected, **words)
+            task = self._tasks[kind]
             if problem in ("ignored", "refused"):
                 text += self._hint(path, [task], []) or _keywords_hint(task, path)
             yield text + self._without(calls, [path, *sources])

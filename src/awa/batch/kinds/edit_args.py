@@ -81,7 +81,8 @@ def _split_pairs(value: object, info: ValidationInfo) -> object:
     if value.lstrip().startswith("{"):
         return loads_strictly(value)
     pairs: dict[str, Any] = {}
-    at, text = 0, value.strip()
+    at = 0
+    text = value.strip()
     while at < len(text):
         if not (name := _NAME.match(text, at)) or name[1] in pairs:
             raise PydanticCustomError("awa", "expected NAME=VALUE, and each name only once")
@@ -98,7 +99,8 @@ def is_plain_number(text: str) -> bool:
 
 def _value_at(text: str, start: int, *, is_json: bool) -> tuple[Any, int]:
     """Return a value, and where the next pair begins. A value that isn't JSON is a text."""
-    value, past = None, start
+    value = None
+    past = start
     with suppress(ValueError, RecursionError):
         value, past = STRICT.raw_decode(text, start)
     if is_json and past > start and (end := _NEXT_PAIR.match(text, past)):
@@ -203,7 +205,8 @@ class EditArgs(EditingKind):
         """Raise Forbidden, because a rename would show a hidden value, and the number of jobs that
         have a value already would confirm a guess.
         """
-        mask, renames = hidden_from_filters.get(), self.rename or {}
+        mask = hidden_from_filters.get()
+        renames = self.rename or {}
         named = {
             "set": mask.value(self.set)[1],
             "remove": any(map(mask.hides, self.remove or ())),
@@ -225,5 +228,6 @@ def _problem(field: str, message: str) -> PydanticCustomError:
 
 
 def _listed(paths: Mapping[str, Any] | list[str]) -> str:
-    named, more = ", ".join(sorted(paths)[:NAMED_MAX_PATHS]), len(paths) - NAMED_MAX_PATHS
+    named = ", ".join(sorted(paths)[:NAMED_MAX_PATHS])
+    more = len(paths) - NAMED_MAX_PATHS
     return f"{named} and {more} more" if more > 0 else named

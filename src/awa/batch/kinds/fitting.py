@@ -63,7 +63,8 @@ def misfits_of_call(accepted: Accepted, args: Any, form: CallForm) -> list[Misfi
 def _take_positional(named: dict[str, Any], form: CallForm) -> list[str]:
     """Remove the arguments that Celery's worker passes by position, and return their names."""
     passed: list[str] = []
-    names, rest = form.positional, form.rest
+    names = form.positional
+    rest = form.rest
     for name in map(str, names) if isinstance(names, list) else ():
         if name not in named:
             return passed

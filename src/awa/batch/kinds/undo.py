@@ -96,7 +96,8 @@ class Undo(Kind):
 
 def undo_spec(operation: Mapping[str, Any], *, also_ran: bool = False) -> dict[str, Any]:
     """Return the spec of the undo of an operation, given as its row."""
-    kind, spec = operation["op_kind"], operation["spec"]
+    kind = operation["op_kind"]
+    spec = operation["spec"]
     changed = spec.get("op_kind") if kind == UNDO and isinstance(spec, dict) else kind
     if kind == UNDO and isinstance(changed, str) and changed in KINDS:
         changed = KINDS[changed].undo_acts_as or changed

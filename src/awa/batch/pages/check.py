@@ -87,7 +87,8 @@ class Check:
     @property
     def count(self) -> Count:
         """The counts to compare with the plan token."""
-        summary, by = self.preview, self.preview["breakdown"]
+        summary = self.preview
+        by = self.preview["breakdown"]
         return Count(
             summary["total_matched"], summary["noop"], by["queue"], by["state"], summary["skipped"]
         )
@@ -255,7 +256,8 @@ def undo_commands(
     like: Mapping[str, Any] = _PLAIN,
 ) -> list[Command]:
     """Return the commands that undo an operation, with the options of the undo `like`."""
-    id_text, options = str(operation_id), _changed_options(like)
+    id_text = str(operation_id)
+    options = _changed_options(like)
     options.pop("hold_jobs", None)  # which an undo doesn't take
     body = {name: value for name, value in (("filter", filter), ("also_ran", also_ran)) if value}
     python = python_code.undo(_client(request, like), id_text, filter, also_ran, options)
@@ -268,7 +270,8 @@ def continuation_commands(
     request: Request, operation_id: UUID | str, like: Mapping[str, Any] = _PLAIN
 ) -> list[Command]:
     """Return the commands that continue an operation, with the options of the operation `like`."""
-    id_text, options = str(operation_id), _changed_options(like)
+    id_text = str(operation_id)
+    options = _changed_options(like)
     python = python_code.continuation(_client(request, like), id_text, options)
     line = _cli(["bulk", "continue", id_text], options)
     return _commands(request, like, line, f"/{id_text}/continue", body=options, python=python)
@@ -328,7 +331,8 @@ def _client(request: Request, operation: Mapping[str, Any]) -> str:
 
 def _changed_options(operation: Mapping[str, Any]) -> Row:
     """Return the options that aren't the defaults. A past start time is left out."""
-    trial, start = operation.get("trial"), operation.get("not_before")
+    trial = operation.get("trial")
+    start = operation.get("not_before")
     options = {
         "not_before": start and start > datetime.now(UTC) and start.astimezone(UTC).isoformat(),
         "reason": operation.get("reason"),

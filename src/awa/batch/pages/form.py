@@ -34,7 +34,8 @@ _SEPARATORS: Final = str.maketrans("", "", ",\N{NO-BREAK SPACE}\N{NARROW NO-BREA
 
 def read_pace(form: Form) -> dict[str, Any]:
     """Return the rate and the priority of the form, or None if empty. Raises ValidationError."""
-    rate, priority = _whole(form, RATE_FIELD), _whole(form, PRIORITY_FIELD)
+    rate = _whole(form, RATE_FIELD)
+    priority = _whole(form, PRIORITY_FIELD)
     return {
         RATE_FIELD: None if rate is None else check_rows_per_second(rate, field=RATE_FIELD),
         PRIORITY_FIELD: None if priority is None else check_priority(priority),

@@ -72,7 +72,8 @@ def _other_terms(operation: OperationForm) -> list[str]:
 
 
 def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
-    pasted, uploaded = form.get("values"), form.files.get("file")
+    pasted = form.get("values")
+    uploaded = form.files.get("file")
     if bool(pasted.strip()) == bool(uploaded):
         raise ValidationError("choose a file or paste a list" + (", not both" if uploaded else ""))
     name, data = uploaded or ("the list", pasted.encode())

@@ -144,7 +144,9 @@ async def _page(
     list_problem: str = "",
 ) -> Response:
     """Show as many steps as possible. The third step appears only with `wants_preview`."""
-    check, full_check, slow = None, None, refusal.slow
+    check = None
+    full_check = None
+    slow = refusal.slow
     has_consent = form is not None or _CONSENT_FIELD in request.query_params
     async with target_of(request, Use.SEARCH) as target:
         first_step = await _which(target, operation)
@@ -229,7 +231,8 @@ def _field_problem(spec: Kind, job_filter: JobFilter, error: ValidationError) ->
 
 
 async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFilter) -> Check:
-    max_ms, limits = pages.CHECK_MAX_MS, served(request).settings.plan_limits
+    max_ms = pages.CHECK_MAX_MS
+    limits = served(request).settings.plan_limits
 
     async def count() -> Preview:
         async with (
@@ -306,7 +309,8 @@ class MatchCounts:
 
 async def _which(target: Target, operation: OperationForm) -> dict[str, Any]:
     """Return what the first step shows."""
-    counts, slow = None, None
+    counts = None
+    slow = None
     if operation.filter is not None:
         try:
             job_filter = (await near_matches.settle(target, operation.filter)).filter

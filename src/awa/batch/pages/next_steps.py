@@ -73,7 +73,8 @@ def after_operation(
     request: Request, chain: OperationChain, operation: Operation
 ) -> list[NextStep]:
     """Return what an operation has left. After an undo, only the next part gets a button."""
-    left, undone = chain.advice(operation), operation["undo_of"]
+    left = chain.advice(operation)
+    undone = operation["undo_of"]
     if undone is None:
         return [next_step(request, advice) for advice in left]
     scope = UndoScope.of(operation)
@@ -118,7 +119,8 @@ def _order_of_parts(
 
     A part with nothing to restore leads to the next one, which then doesn't lead back.
     """
-    scope, current = UndoScope.of(preview), chain.position(undone)
+    scope = UndoScope.of(preview)
+    current = chain.position(undone)
     candidates = chain.steps[current:] if "skip_older" in request.query_params else chain.steps
     part = _next_part(OperationChain(candidates), undone, scope)
     covered = f"This undoes only part {current} of {len(chain.steps)}."

@@ -55,7 +55,8 @@ async def check_undo(
 async def submit_undo(request: Request, operation_id: str) -> Response:
     """Submit what was checked, or show what has changed since and ask again."""
     form = await read_form(request)
-    job_filter, also_ran = _search(form.get("q")).filter, "also_ran" in form
+    job_filter = _search(form.get("q")).filter
+    also_ran = "also_ran" in form
     async with target_of(request) as target:
         await check_may_continue(request, target, operation_id)
         spec = undo_spec(await service.get(target, operation_id), also_ran=also_ran)
@@ -81,7 +82,8 @@ async def _undo_page(
         typed = _search(q)
     except ValidationError as error:
         return await _page(request, operation_id, "undo", None, context | {"problem": error})
-    job_filter, context["typed"] = typed.filter, typed
+    job_filter = typed.filter
+    context["typed"] = typed
     if job_filter.given():  # with absolute times, which mean the same at the submission
         hidden["q"] = search_text.write(job_filter)
     preview = partial(preview_undo, filter=job_filter, also_ran=also_ran)
@@ -152,7 +154,8 @@ async def _page(
     form: Form | None = None,
     refusal: Refusal = _NOT_SUBMITTED,
 ) -> Response:
-    check, refused = None, None
+    check = None
+    refused = None
     limits = {"plan_limits": served(request).settings.plan_limits, "max_ms": pages.CHECK_MAX_MS}
     async with target_of(request, Use.SEARCH) as target:
         operation = await service.get(target, operation_id)

@@ -68,7 +68,8 @@ async def _count_group(
     if jobs.before_comparison and group.is_skipping:
         jobs = jobs.before_comparison
     elif jobs.before_comparison:  # the tie may belong to the job that is kept
-        hint, hinted = "true", total
+        hint = "true"
+        hinted = total
     is_sampled = group.is_costly and not any(a.case.counts_others for a in group.cases)
     step = max(1, math.ceil(hinted / SAMPLE_MAX_JOBS)) if is_sampled else 1
     counted = await _read(conn, change, jobs, group.cases, hint=hint, step=step)

@@ -39,7 +39,8 @@ def _added_up(counted: Iterable[Counted]) -> list[Counted]:
 
 
 def _consequence(change: Change, counted: Counted) -> Consequence:
-    tie, case = counted.applied.tie, counted.applied.case
+    tie = counted.applied.tie
+    case = counted.applied.case
     # An undo has no search, and a search can't both require a tie and exclude it.
     has_search = case.has_search and change.filter is not None
     is_required = change.filter is not None and tie in (change.filter.ties or ())
@@ -58,7 +59,8 @@ def _consequence(change: Change, counted: Counted) -> Consequence:
 
 def _without(change: Change, applied: Applied) -> str:
     """Return the term that leaves out the jobs of a case, and as few others as possible."""
-    due, now = getattr(change.spec, "run_at", None), datetime.now(UTC)
+    due = getattr(change.spec, "run_at", None)
+    now = datetime.now(UTC)
     if (applied.tie, applied.effect) == ("later", Effect.TIMES) and due and due > now:
         # Negated, so that it can stand beside another term about the time.
         return f"-run:>={due.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -167,7 +167,8 @@ def _ordered(moves: Iterable[Move]) -> list[Move]:
     """Put the moves that matter first, because people see only a few."""
 
     def rank(move: Move) -> tuple[bool, bool, int, str, str]:
-        is_safe, is_same = not any(_lifted(move)), not move["differences"]
+        is_safe = not any(_lifted(move))
+        is_same = not move["differences"]
         return is_safe, is_same, -move["jobs"], move["from_queue"], move["to_queue"]
 
     return sorted(moves, key=rank)

@@ -64,7 +64,8 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     left_out = [Note(c["text"], c["only"]) for c in consequences if c["skip_reason"]]
     left_out += map(Note, [*not_evaluated, *_unchanged(preview), *not_counted])
     if preview.get("op_kind") == UNDO:
-        warnings, left_out = _without_terms(warnings), _without_terms(left_out)
+        warnings = _without_terms(warnings)
+        left_out = _without_terms(left_out)
     labelled = _with_dead_letters_named(preview)
     databases = {name: row["total_matched"] for name, row in preview.get("databases", {}).items()}
     return Outline(

@@ -188,7 +188,8 @@ async def whole_preview(
 
     `search` is the search of this request. A continuation has none.
     """
-    databases, parts = as_databases(target), gathered.check().results
+    databases = as_databases(target)
+    parts = gathered.check().results
     name_check = await remarks.check(databases, search, without=databases.keys() - parts.keys())
     if name_check.matches_nothing:  # so there was nothing to count
         for name, part in parts.items():
@@ -217,7 +218,8 @@ async def _limited(
     exceeded = {name: share for name, share in shares.items() if share and share < totals[name]}
 
     async def recount(name: str, conn: Connection) -> Part:
-        part, share = parts[name], exceeded[name]
+        part = parts[name]
+        share = exceeded[name]
         async with part.jobs.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
             counted = await limit.recounted(conn, part.change, part.jobs, part.counted, share)
         return replace(part, counted=counted)
@@ -239,7 +241,8 @@ async def preview_part(
     predicate = compile_filter(operation.filter)
     warnings: list[str] = []
     cause_warnings = await causes.merged_errors(conn, operation.filter)
-    job_filter, unmatched = operation.filter, None
+    job_filter = operation.filter
+    unmatched = None
     jobs = matching(operation.spec, job_filter).only(among)
     if jobs.search:
         async with jobs.reading(conn, max_ms, "nothing was changed"):
@@ -509,7 +512,8 @@ async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[s
 
 def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
     """Return whether the option `running` would catch jobs that run now or are between attempts."""
-    job_filter, spec = change.filter, change.spec
+    job_filter = change.filter
+    spec = change.spec
     if job_filter is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
         return False
     if job_filter.state or (job_filter.states and JobState.RUNNING not in job_filter.states):
@@ -551,7 +555,8 @@ async def _several_ticks(conn: Connection, change: Change, jobs: Candidates) -> 
     effects = change.spec.effects
     if not effects & (Effect.RERUNS | Effect.RESTORES):
         return []
-    fragments, reruns = {"after": values_after(change)}, Effect.RERUNS in effects
+    fragments = {"after": values_after(change)}
+    reruns = Effect.RERUNS in effects
     (ticks,) = await jobs.read(conn, "previewing/several_ticks", fragments, reruns=reruns)
     if not ticks["schedules"]:
         return []

@@ -69,7 +69,8 @@ def in_words(periods: Iterable[Period]) -> str:
 def _when(period: Period) -> str:
     if period["when"] == "waiting" and period["jobs"] == 1:
         return "job when its wait ends"
-    first, last = period["first_at"], period["last_at"]
+    first = period["first_at"]
+    last = period["last_at"]
     if first is None or last is None:
         return _WORDS[period["when"]]
     if first - timedelta(seconds=1) <= datetime.now(UTC) < last and period["when"] != ENDED:

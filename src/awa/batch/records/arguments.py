@@ -34,7 +34,8 @@ async def shown_sample(
         restored = None if spec and spec.get("set") else job.get("new_args")
         hide = partial(secrets.hide_in, job[id_field], other_args=restored, guesses=guesses)
         if "new_args" in job:
-            old, new = {"before": job["args"]}, {"after": job["new_args"]}
+            old = {"before": job["args"]}
+            new = {"after": job["new_args"]}
             changes = () if job["new_args"] is None else _changes(mask, (), old | new, {})
             job["changes"] = [
                 hide(change) | {"path": mask.text(change["path"])}
@@ -72,7 +73,8 @@ def _repeating(fields: object) -> Row:
 
 def _changes(mask: Mask, path: tuple[str, ...], sides: Row, holders: Row) -> Iterator[Row]:
     """Yield the paths whose values differ. `before` or `after` is missing if the field is."""
-    old, new = sides.get("before"), sides.get("after")
+    old = sides.get("before")
+    new = sides.get("after")
     is_open = len(path) < DEPTH_MAX and not any(map(mask.hides, path))
     if is_open and isinstance(old, dict) and isinstance(new, dict):
         for name in old | new:

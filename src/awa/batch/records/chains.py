@@ -101,7 +101,8 @@ class OperationChain:
 
     def _left_by(self, undo: Operation) -> list[Advice]:
         """Describe what an ended undo hasn't restored: jobs of its step, and other steps."""
-        undone, scope = undo["undo_of"], UndoScope.of(undo)
+        undone = undo["undo_of"]
+        scope = UndoScope.of(undo)
         if undone is None or undo["finalized_at"] is None:
             return []
         is_whole = undo["state"] == "completed" and all(

@@ -151,7 +151,8 @@ async def items_page(
     cursor: str | None = None,
 ) -> tuple[list[Item], str | None]:
     """Return items by job id, and the cursor of the next page."""
-    after, rows = BY_JOB.decode(cursor) or 0, check_page(limit) + 1
+    after = BY_JOB.decode(cursor) or 0
+    rows = check_page(limit) + 1
     page = await items(conn, operation_id, after, rows, outcome=outcome, reason=reason)
     return BY_JOB.page(page, limit, lambda row: row["job_id"])
 

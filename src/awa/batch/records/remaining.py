@@ -45,7 +45,8 @@ def is_counted(operation: BatchOperation) -> bool:
 
 async def store(conn: Connection, operation: BatchOperation) -> None:
     """Count the remaining jobs of a locked operation. It can end even if that fails."""
-    by_state, detail = None, None
+    by_state = None
+    detail = None
     if is_counted(operation):
         try:
             detail = await _count(conn, operation.id)
@@ -116,7 +117,8 @@ def _has_changed_all(operation: BatchOperation, parsed: ParsedOperation) -> bool
 
 def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     """Return the jobs of the search, with those that have only left it for an attempt."""
-    spec, job_filter = parsed.spec, parsed.filter
+    spec = parsed.spec
+    job_filter = parsed.filter
     if jobs.before_comparison:
         return jobs
     if parsed.follows_attempts:
@@ -147,7 +149,8 @@ def merged(details: Sequence[Row]) -> Row | None:
 
 def sentences(operation: Operation) -> list[str]:
     """Describe the remaining jobs of an operation, or report that they couldn't be counted."""
-    by_state, facts = operation.get("remaining"), []
+    by_state = operation.get("remaining")
+    facts = []
     if by_state:
         jobs = sum(by_state.values())
         states = ", ".join(f"{n:,} {state_in_words(name)}" for name, n in sorted(by_state.items()))

@@ -94,7 +94,8 @@ class DispatchGuard:
         elif self.rest > REST_MIN:
             self.rest *= REST_DECAY
         else:
-            self._excess, self.rest = None, 0.0
+            self._excess = None
+            self.rest = 0.0
         if self._excess is None and not active["throttled"]:
             return
         params = {
@@ -111,7 +112,8 @@ class DispatchGuard:
 
     async def _measure(self, conn: Connection, active: Row) -> Excess | None:
         """Return the first exceeded limit. A signal that can't be read doesn't stop operations."""
-        settings, excesses = self._settings, []
+        settings = self._settings
+        excesses = []
         for signal, limit, measure in (
             ("replication_lag", settings.guard_replication_lag_s, self._replication_lag),
             ("claim_latency", settings.guard_claim_latency_ms, self._claim_latency),
@@ -177,7 +179,8 @@ class DispatchGuard:
         return queue in self._own_queues
 
     async def _lock_wait(self, _conn: Connection, limit: float, _: Row) -> str | None:
-        waited_ms, self._lock_wait_s = 1000 * self._lock_wait_s, 0.0
+        waited_ms = 1000 * self._lock_wait_s
+        self._lock_wait_s = 0.0
         if waited_ms <= limit:
             return None
         return (

@@ -62,7 +62,8 @@ class Footprint:
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
         """Return the footprint of an operation other than an undo."""
-        filter_fields, spec = parsed.filter.given(), parsed.spec
+        filter_fields = parsed.filter.given()
+        spec = parsed.spec
         wants = {
             column: frozenset.intersection(*listed)
             for column, names in LISTING_FIELDS.items()
@@ -144,7 +145,8 @@ class Footprint:
         """
         if "id" in self.writes and "id" in later.wants:
             return False  # nobody knows the ids of the new jobs yet
-        own, other = self._labels(), later._labels()
+        own = self._labels()
+        other = later._labels()
         is_unrelated = any(
             name.partition(":")[0] not in self.writes and not own[name] & other[name]
             for name in own.keys() & other.keys()

@@ -90,7 +90,8 @@ class Order:
         is_held = any(own.can_outrun(other, with_holds=True) for _, other in others) and bool(
             await run.value(conn, "running/has_holds", {"id": operation.id})
         )
-        after, compared = operation.cursor.get("after", 0), 0
+        after = operation.cursor.get("after", 0)
+        compared = 0
         params = {"id": operation.id, "after": after, "rows": rows, "due_at": own.due_at}
         for position, (other, footprint) in enumerate(others):
             chunk: sql.Composable = run.statement("running/next_jobs")

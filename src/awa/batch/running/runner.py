@@ -104,7 +104,8 @@ class Runner:
         self, stop: asyncio.Event, due: asyncio.Event | None, slow_steps: SlowSteps
     ) -> None:
         idle_max_s = IDLE_POLL_S if due is None else math.inf
-        trouble, published = Backoff(BUSY_WAIT_S, TROUBLE_WAIT_MAX_S), False
+        trouble = Backoff(BUSY_WAIT_S, TROUBLE_WAIT_MAX_S)
+        published = False
         while not stop.is_set():
             if due is not None:
                 due.clear()
@@ -167,7 +168,8 @@ class Runner:
             turn = await steps.enter(conn, context, self._shares, self._only, self._stepping)
             if turn is None:
                 return False
-            operation, travel_s = turn.operation, STEP_ROUND_TRIPS * (time.monotonic() - began_s)
+            operation = turn.operation
+            travel_s = STEP_ROUND_TRIPS * (time.monotonic() - began_s)
             self._forget_ended()
             self._stepping.add(operation.id)
             try:
@@ -200,7 +202,9 @@ class Runner:
         self, conn: Connection, turn: Turn, context: StepContext, travel_s: float
     ) -> None:
         """Run and commit a step of the locked operation, whose round trips take `travel_s`."""
-        operation, pages, chunk = turn.operation, self._pages[turn.operation.id], None
+        operation = turn.operation
+        pages = self._pages[turn.operation.id]
+        chunk = None
         waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.earlier)
         match operation.state:
             case OperationState.PENDING:
@@ -261,7 +265,8 @@ class Runner:
             turn = await steps.enter(conn, context, self._shares, operation_id)
             if turn is None:
                 return
-            operation, pace = turn.operation, self._chunks[operation_id]
+            operation = turn.operation
+            pace = self._chunks[operation_id]
             if failure is Failure.PERMANENT or operation.state is not OperationState.RUNNING:
                 await self._fail(conn, operation, context, error)
             elif pace.tried > 1:

@@ -85,7 +85,8 @@ def _search(
     With `hold_jobs`, a job that was scheduled or retryable at the submission is found although it
     has become available.
     """
-    job_filter, phases = parsed.filter, parsed.spec.jobs.phases
+    job_filter = parsed.filter
+    phases = parsed.spec.jobs.phases
     states = {job_filter.state} if job_filter.state else set(job_filter.states or ())
     follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
     if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
@@ -215,7 +216,8 @@ class Scan:
         return int((await self._list("running/scan_ids", {"ids": ids}))["listed"])
 
     async def _stored(self, cursor: Cursor, rows: int) -> Walked:
-        job_filter, after = self._filter, cursor.get("id", 0)
+        job_filter = self._filter
+        after = cursor.get("id", 0)
         if is_by_id(job_filter):
             return await self._ids(cursor, self._list_stored)
         params = {
@@ -246,7 +248,8 @@ class Scan:
 
     async def _compared(self) -> Walked:
         """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
-        ids, jobs = self._filter.ids, matching(self._spec, self._filter)
+        ids = self._filter.ids
+        jobs = matching(self._spec, self._filter)
         where = run.statement("running/in_scan").format(filter=self._predicate.sql)
         selected = self._spec.jobs.compared(
             jobs.jobs, unless_skipped(Change(self._spec, self._filter), where)
@@ -262,7 +265,8 @@ class Scan:
 
     async def _moved(self, cursor: Cursor) -> Walked:
         """Look up jobs that may have evaded the earlier phases, wherever they are now."""
-        after, is_ruled = cursor.get("id", 0), cursor["phase"] == "ruled"
+        after = cursor.get("id", 0)
+        is_ruled = cursor["phase"] == "ruled"
         page = await (self._held_ids(after) if is_ruled else self._unsteady_ids(after, cursor))
         if not page:
             return Walked(0, 0, None)

@@ -151,11 +151,10 @@ async def _needs_approval_now(
     """Apply the approval policy to an operation that SQL has submitted, or whose jobs have changed
     while it waited: they have more children, or are nearer to their expiry.
     """
-    jobs, subject = candidates(parsed.spec, parsed.filter), parsed.subject
-    counted_jobs, counted_descendants = (
-        operation.approval["jobs"],
-        operation.approval.get("descendants", 0),
-    )
+    jobs = candidates(parsed.spec, parsed.filter)
+    subject = parsed.subject
+    counted_jobs = operation.approval["jobs"]
+    counted_descendants = operation.approval.get("descendants", 0)
     await run.row(conn, "running/by_any_plan")
     await run.row(conn, "batch/bounds", {"statement_ms": COUNT_MAX_MS})
     jobs = await jobs.narrowed(conn)
@@ -181,13 +180,16 @@ async def scan(
         return
     scanner = Scan(conn, operation, parsed)
     cursor: dict[str, Any] | None = operation.cursor
-    listed, began = 0, time.perf_counter()
+    listed = 0
+    began = time.perf_counter()
     while cursor is not None:
-        page_began, rows = time.perf_counter(), pace.next_rows()
+        page_began = time.perf_counter()
+        rows = pace.next_rows()
         page = await scanner.page(cursor, rows)
         if page.rows >= rows:  # other pages may have spent their time on empty lanes
             pace.took(page.rows, travel_s + time.perf_counter() - page_began)
-        listed, cursor = listed + page.listed, page.cursor
+        listed = listed + page.listed
+        cursor = page.cursor
         if time.perf_counter() - began >= pace.target_s / 2:
             break
     if operation.confirmed is not None:
@@ -269,7 +271,8 @@ async def _parse_or_fail(
 
 def _too_many_errors(operation: BatchOperation, more: int = 0) -> bool:
     """Return whether the operation must fail, or would have to after `more` errors."""
-    errored, others = operation.errored + more, operation.processed + operation.skipped
+    errored = operation.errored + more
+    others = operation.processed + operation.skipped
     return errored + others >= ERROR_BUDGET_ITEMS and errored > others
 
 

@@ -82,12 +82,12 @@ async def _sample(
     only its own part of them. The cursor also has the job that was `drawn`, in case an older
     sequential job takes its place.
     """
-    state, chunk, drawn = operation.trial, None, operation.cursor.get("drawn")
-    sample, draws, items_left = (
-        list(state.get("sample", ())),
-        state.get("draws", 0),
-        state.get("left", 0),
-    )
+    state = operation.trial
+    chunk = None
+    drawn = operation.cursor.get("drawn")
+    sample = list(state.get("sample", ()))
+    draws = state.get("draws", 0)
+    items_left = state.get("left", 0)
     if draws:
         parsed = ParsedOperation.of(operation)
         chunk = await run_chunk(conn, operation, parsed, rows=1, guard=context.guard)
@@ -123,7 +123,8 @@ async def _count_sample(
     changes: TrialProgress = {"why": why, "errors": _errors(jobs)}
     for result in trial.RESULTS:
         changes[result] = counts[result]
-    age, event = _age(operation, "since"), None
+    age = _age(operation, "since")
+    event = None
     if age >= STALLED_AFTER and not operation.trial.get("stalled"):
         changes["stalled"] = True
         event = ("trial_stalled", context.actor, trial.in_words({**operation.trial, **changes}))

@@ -190,7 +190,8 @@ def count_of(rows: Sequence[Row]) -> tuple[Count, dict[str, Counts]]:
     jobs = noop = 0
     for row in rows:
         if row["dimension"] == "all":
-            jobs, noop = row["jobs"], row["noop"]
+            jobs = row["jobs"]
+            noop = row["noop"]
         else:
             by[row["dimension"]][row["value"]] = row["jobs"]
     return Count(jobs, noop, by["queue"], by["state"]), dict(by)

@@ -176,7 +176,8 @@ class Plan:
         trimmed_count = replace(count, queues=dict(greatest))
         until = now + timedelta(minutes=minutes)
         nonce = secrets.token_urlsafe(9)
-        filter_digest, spec_digest = digest_of_filter(subject.filter), digest(subject.spec)
+        filter_digest = digest_of_filter(subject.filter)
+        spec_digest = digest(subject.spec)
         return cls(subject.op_kind, filter_digest, spec_digest, trimmed_count, now, until, nonce)
 
     def check_fits(self, subject: PlanSubject) -> None:

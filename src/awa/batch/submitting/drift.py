@@ -52,7 +52,8 @@ class Drift:
     def sentence(self) -> str:
         """Describe the difference, without a full stop."""
         if not self.is_of_population:
-            before, now = self.planned.changing, self.now.changing
+            before = self.planned.changing
+            now = self.now.changing
             are_skips = self.now.skipped < self.planned.skipped
             return (
                 f"{quantity(before)} needed a change in the preview, {now:,} now: "

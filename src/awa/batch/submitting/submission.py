@@ -86,7 +86,8 @@ class Submission:
 
         These are the jobs that match now, unless `recorded` has confirmed ones.
         """
-        stored, jobs = recorded and recorded.counts, self.candidates
+        stored = recorded and recorded.counts
+        jobs = self.candidates
         confirmed_by = (
             recorded.id if recorded and stored and self.params["undo_of"] is None else None
         )
@@ -128,7 +129,8 @@ class Submission:
         else:
             async with self._reading(conn):
                 if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
-                    jobs, stored = await self.candidates.narrowed(conn), recorded.counts
+                    jobs = await self.candidates.narrowed(conn)
+                    stored = recorded.counts
                     why = why or await self._reason_with_others(conn, recorded)
                     await apply_policy(
                         conn, recorded.id, self.subject, jobs, stored=stored, why=why
@@ -177,7 +179,8 @@ class Submission:
         self, conn: Connection, operation_id: UUID, planned: Plan
     ) -> tuple[list[Row], Count]:
         """Store which jobs of its plan an operation may change, and return their counts."""
-        subject, jobs = self.subject, await self.candidates.narrowed(conn)
+        subject = self.subject
+        jobs = await self.candidates.narrowed(conn)
         preview = {"id": operation_id, "jobs": planned.count.jobs, "at": planned.made_at}
         await run.count(conn, "submitting/note_previewed", preview)
         counts = await _confirm_jobs(conn, operation_id, subject, jobs, planned.bound)
@@ -270,11 +273,14 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
     if unknown := sorted(options.keys() - Options.__annotations__.keys()):
         option_names = SubmitOptions.__annotations__
         raise invalid_fields("options", [unknown_field(name, option_names) for name in unknown])
-    rate, max_jobs = options.get("max_rows_per_second"), options.get("max_jobs")
-    key, not_before = options.get("idempotency_key"), options.get("not_before")
+    rate = options.get("max_rows_per_second")
+    max_jobs = options.get("max_jobs")
+    key = options.get("idempotency_key")
+    not_before = options.get("not_before")
     if not isinstance(hold := options.get("hold_jobs"), bool | None):
         raise invalid_field("hold_jobs", f"expected true or false, got {hold!r}")
-    trial, actor = new_trial(subject.op_kind, options.get("trial")), options.get("actor")
+    trial = new_trial(subject.op_kind, options.get("trial"))
+    actor = options.get("actor")
     return {
         "hold_jobs": bool(hold),
         "trial": trial and Jsonb(trial),

@@ -117,7 +117,8 @@ async def jobs_for_policy(target: Target, operation: ParsedOperation) -> int:
         return 0
 
     async def count(conn: Connection) -> int:
-        kind, spec = operation.spec.name, operation.spec.to_json()
+        kind = operation.spec.name
+        spec = operation.spec.to_json()
         submission = await submission_of(conn, kind, operation.filter, spec, {"allow_all": True})
         return sum(await submission.count(conn))
 
@@ -223,7 +224,8 @@ class Rounds:
                 f"the share of max_jobs in {', '.join(sorted(unknown))} is unknown",
                 hint="try again when all databases with a part are reachable",
             )
-        shares, left_out = limit.shares(unused_limit, ready), sorted(missing - ready.keys())
+        shares = limit.shares(unused_limit, ready)
+        left_out = sorted(missing - ready.keys())
         note = {
             "databases": [*operation["databases"], *unknown, *shares, *left_out],
             "left_out": left_out,

@@ -322,7 +322,8 @@ async def _preview_part(
     if operation is None:
         raise no_such_operation(operation_id)
     target = await _target(conn, operation, filter=filter, also_ran=also_ran)
-    spec, jobs = Undo.parse(target.subject.spec), await target.candidates(conn, max_ms)
+    spec = Undo.parse(target.subject.spec)
+    jobs = await target.candidates(conn, max_ms)
     part = await preview_candidates(
         conn,
         target.subject,

@@ -56,7 +56,8 @@ class Progress:
         """Return the operation with its rate (items per second) and remaining seconds."""
         if self.operation is None:
             return None
-        rate, pending = self.rate_per_s, self.operation["pending"]
+        rate = self.rate_per_s
+        pending = self.operation["pending"]
         left_s = round(pending / rate, 1) if rate and pending is not None else None
         return {**self.operation, "rate_per_s": rate, "seconds_left": left_s}
 
@@ -143,11 +144,15 @@ def operation_status(
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
         wait_reason = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
     elif waits_for := operation.get("waits_for"):
-        rate, seconds_left, wait_reason = None, None, wait_in_words(waits_for)
+        rate = None
+        seconds_left = None
+        wait_reason = wait_in_words(waits_for)
     elif state is OperationState.PENDING:
         wait_reason = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
-        rate, seconds_left, wait_reason = None, None, "Waiting for the result of the trial."
+        rate = None
+        seconds_left = None
+        wait_reason = "Waiting for the result of the trial."
     else:
         wait_reason = _held(operation, state, now, _turn(ahead, side_by_side))
     return OperationStatus(True, rate, seconds_left, wait_reason)
@@ -201,7 +206,8 @@ def _held(
     wait_until = operation.get("wait_until")
     if wait_until is not None and wait_until > now:
         return _waits(operation)
-    limit, paced_until = operation.get("max_rows_per_second"), operation.get("paced_until")
+    limit = operation.get("max_rows_per_second")
+    paced_until = operation.get("paced_until")
     if limit and paced_until is not None and paced_until > now:
         return f"Limited to {number_of_jobs(limit)} per second, as requested."
     silent_s = (now - operation["updated_at"]).total_seconds()
@@ -222,7 +228,8 @@ def _waits(operation: Operation) -> str:
 
 def _present_rate(operation: Operation, now: datetime) -> float | None:
     """Return items per second over the last ten seconds of work, or None before the first chunk."""
-    points, started_at = operation.get("chunk_times"), operation.get("started_at")
+    points = operation.get("chunk_times")
+    started_at = operation.get("started_at")
     if not points or started_at is None:
         return None
     newest = points[-1]["at_s"]
@@ -239,7 +246,8 @@ def _present_rate(operation: Operation, now: datetime) -> float | None:
 
 def _whole_rate(operation: Operation) -> float | None:
     """Return items per second for the whole operation, including the scan."""
-    began, ended = operation.get("started_at"), operation.get("finalized_at")
+    began = operation.get("started_at")
+    ended = operation.get("finalized_at")
     if began is None or ended is None:
         return None
     seconds = (ended - began).total_seconds()

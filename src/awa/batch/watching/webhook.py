@@ -107,7 +107,8 @@ def _notice(row: Row) -> bytes:
     notice: Row = {"event": event, "text": text, "operation": operation}
     if row["database"] or row["databases"]:
         # No database knows the totals of a fleet, so each reports its own part.
-        name, names = row["database"], sorted(row["databases"] or [row["database"]])
+        name = row["database"]
+        names = sorted(row["databases"] or [row["database"]])
         notice |= {"database": name, "databases": names, "missing": row["left_out"] or []}
         if name:
             notice["text"] = f"{name}: {text}"
@@ -117,5 +118,6 @@ def _notice(row: Row) -> bytes:
 
 
 def _post(settings: Settings, body: bytes) -> str | None:
-    url, secret = str(settings.operation_webhook_url), settings.operation_webhook_secret
+    url = str(settings.operation_webhook_url)
+    secret = settings.operation_webhook_secret
     return webhooks.post(url, secret, body, agent=f"awa/{VERSION}")

@@ -49,7 +49,8 @@ class _Serve(ConsumerStep):
         return consumer
 
     def start(self, worker: Any) -> None:
-        client, ended = self._client, Future[None]()
+        client = self._client
+        ended = Future[None]()
         threads = client.threads_for(worker.pool.limit, is_served=worker.pool.kind == "solo")
         ended.add_done_callback(lambda _: release_test(worker))
 
@@ -91,7 +92,8 @@ async def _serve(client: CeleryClient, worker: Any) -> None:
 
 
 async def _start(client: CeleryClient, worker: Any) -> None:
-    queues, slots = worker.app.amqp.queues.consume_from.values(), worker.pool.limit
+    queues = worker.app.amqp.queues.consume_from.values()
+    slots = worker.pool.limit
     names = [queue.name for queue in queues if not queue.alias]
     await wait_for_schema(client)
     shared = slots if len(names) > 1 else None

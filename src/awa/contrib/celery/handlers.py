@@ -63,7 +63,8 @@ class Handlers:
     def __init__(self, client: AsyncClient, celery: Application) -> None:
         self.threads: ThreadPool | None = None  # of the pools threads and solo
         self.totals: Counter[str] = Counter()  # started tasks, by name
-        self._client, self._celery = client, celery
+        self._client = client
+        self._celery = celery
         self._in_process = Tasks().add(dict, process.run, kind=KEY, executor="process")
         self._marks = Marks(client.connection)
         self._starts = Starts(client.connection)
@@ -107,7 +108,8 @@ class Handlers:
 
     async def _handle(self, job: Job[Any]) -> object:
         attempt = _attempt_of(job)
-        row, celery = attempt.row, self._celery
+        row = attempt.row
+        celery = self._celery
         meta = meta_of(row)
         claim = Claim(str(attempt.ledger.runtime_id), row.claim_no, row.lane_seq)
         call = Call(
@@ -143,7 +145,8 @@ class Handlers:
         return Cancel(f"beat_schedule has no entry {call.meta[TICK]!r}")
 
     async def _run(self, job: Job[Any], call: Call, limits: Limits) -> AttemptResult:
-        attempt, celery = _attempt_of(job), self._celery
+        attempt = _attempt_of(job)
+        celery = self._celery
         if attempt.ledger.processes is None:  # in awa.testing
             return await _ending_of(attempt, celery.run, call)
         limit_s = (call.meta.get("timelimit") or [None])[0] or limits.time_limit_s

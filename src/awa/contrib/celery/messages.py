@@ -141,14 +141,16 @@ def _readable_args(message: Message, parameters: Parameters, form: dict[str, Any
         rest = parameters.rest
         while rest in named:
             rest += "_"
-        named[rest], form["rest"] = args[len(names) :], rest
+        named[rest] = args[len(names) :]
+        form["rest"] = rest
     if CANVAS in named or BODY in named:
         return None
     form["positional"] = names
     if '"__type__"' in str(message.body):
         plain, types = without_types(named)
         if types and len(_encode(types)) < METADATA_MAX_BYTES // 4:
-            named, form["types"] = plain, types
+            named = plain
+            form["types"] = types
     if canvas := {name: part for name, part in (canvas or {}).items() if part}:
         # As text, because jsonb would reorder the keys of the arguments in it.
         text = json.dumps(canvas, separators=(",", ":"))

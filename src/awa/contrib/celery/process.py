@@ -38,7 +38,8 @@ class _Process:
 
 def forked(application: Application, index: int) -> None:
     """Keep what `prepare` needs."""
-    _Process.application, _Process.index = application, index
+    _Process.application = application
+    _Process.index = index
 
 
 def prepare() -> None:

@@ -66,11 +66,13 @@ class Marks:
         }
         probes: Sequence[tuple[int]] = ()
         if None in revoked:
-            lanes, seqs = [row.lane_id for row in claimed], [row.lane_seq for row in claimed]
+            lanes = [row.lane_id for row in claimed]
+            seqs = [row.lane_seq for row in claimed]
             probes = await _query_with_retries(
                 self._connection, "celery/probes", lanes=lanes, seqs=seqs
             )
-        self._read_s, self._revoked = began_s, revoked - {None}
+        self._read_s = began_s
+        self._revoked = revoked - {None}
         self._probes = {seq for (seq,) in probes}
 
 

@@ -20,7 +20,8 @@ class ThreadPool:
     def __init__(self, size: int, *, is_served: bool = False) -> None:
         self._free = asyncio.Semaphore(size)
         self._calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self._busy, self._threads = 0, int(is_served)
+        self._busy = 0
+        self._threads = int(is_served)
 
     async def run(self, function: Callable[[], T], on_begin: Callable[[], Awaitable[object]]) -> T:
         """Wait for a thread, await `on_begin`, and call the function, which can't be cancelled."""

@@ -67,7 +67,8 @@ class CeleryClient(AsyncClient):
         if uses_django():
             self._clean_up_for_django()
         if native is not None:
-            self.tasks, self.hooks = native.tasks, native.hooks
+            self.tasks = native.tasks
+            self.hooks = native.hooks
             self.schedules.update(native.schedules)
             self.declared_rules.update(native.declared_rules)
         self._handlers = Handlers(self, celery)
@@ -247,7 +248,8 @@ class CeleryClient(AsyncClient):
             # The heartbeat reports database errors, and the next iteration tries again.
             with suppress(DatabaseError):
                 if runtime_id != self._worker.runtime_id:
-                    runtime_id, saved = await self._register(about), "{}"
+                    runtime_id = await self._register(about)
+                    saved = "{}"
                 if (totals := json.dumps(self._handlers.totals)) != saved:
                     async with connection(self._worker.pool) as conn:
                         params = {"runtime_id": runtime_id, "totals": totals}

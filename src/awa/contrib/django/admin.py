@@ -111,7 +111,8 @@ class JobAdmin(_Pages):
             messages.error(request, str(error))
             return self._render(request, "jobs", "Jobs")
         if request.method == "POST":
-            action, ids = request.POST.get("action"), request.POST.getlist("selected")
+            action = request.POST.get("action")
+            ids = request.POST.getlist("selected")
             every = "all" in request.POST
             if not action or not (ids or every):
                 return self._nothing_selected(request)
@@ -147,7 +148,8 @@ class JobAdmin(_Pages):
 
     def _operation(self, request: Any) -> Any:
         """Show the fields of an operation, then its preview, and submit it on confirmation."""
-        kind, query = kinds.get(request.GET.get("action")), _search(request)
+        kind = kinds.get(request.GET.get("action"))
+        query = _search(request)
         if not _may_submit(request, kind):
             raise PermissionDenied
         form = _SpecForm(kind, request.GET)

@@ -193,7 +193,8 @@ class AwaBackend(BaseTaskBackend):
         if not (result_id.isascii() and result_id.isdigit() and 0 < int(result_id) <= JOB_ID_MAX):
             return None
         conn = bridged(connections[self.database], blocking=True)
-        eager, job_id = self._eager(), int(result_id)
+        eager = self._eager()
+        job_id = int(result_id)
         try:
             read = get_job(conn, job_id) if eager is None else eager.get_job(job_id)
             return cast("Job[Any]", at_once(read))

@@ -70,7 +70,8 @@ def stored_arguments(task: Any, args: Sequence[Any], kwargs: Mapping[str, Any]) 
 
 def task_as_enqueued(job: Job[Any], task: Any) -> Any:
     """Return the task with the options that `using` had when the job was enqueued."""
-    alias, run_after = job.args.get("backend", task.backend), job.args.get("run_after")
+    alias = job.args.get("backend", task.backend)
+    run_after = job.args.get("run_after")
     queues = task_backends[alias].queues
     return task.using(
         backend=alias,

@@ -167,7 +167,8 @@ def confusions(original: Any, read: Any) -> Iterator[tuple[str, str]]:
 def changes(original: Any, read: Any, place: str = "") -> Iterator[Change]:
     """Yield the differences in type or value between an argument and what is read back."""
     if type(original) is not type(read):
-        original, read = _as_base(original), plain_value(read)
+        original = _as_base(original)
+        read = plain_value(read)
     kind: Any = type(original)
     if kind is not type(read):
         is_listed = isinstance(original, Iterator) and type(read) is list
@@ -204,7 +205,8 @@ def _as_base(value: Any) -> Any:
 
 def _in_fields(original: Any, read: Any, names: Iterable[str], place: str) -> Iterator[Change]:
     for name in names:
-        before, after = getattr(original, name, None), getattr(read, name, None)
+        before = getattr(original, name, None)
+        after = getattr(read, name, None)
         if not (type(before) is type(after) and type(before) in _SCALARS and before == after):
             for change in changes(before, after, f"{place}.{name}"):
                 yield change._replace(remedy=_AVOID_TABLE) if is_table(type(original)) else change
@@ -254,7 +256,8 @@ def _in_collection(original: Any, read: Any, place: str) -> Iterator[Change]:
             yield Change(place, "with its keys as text", remedy)
         elif any(isinstance(key, datetime) for key in original):
             yield from changes(list(original), list(read), place)
-        original, read = original.values(), read.values()
+        original = original.values()
+        read = read.values()
     elif isinstance(original, set | frozenset):
         same = {item: item for item in read}
         read = [same.get(item, next(iter(same))) for item in original]
@@ -384,7 +387,8 @@ def _masked_secret(original: Any, read: Any, place: str) -> Change | None:
 
 
 def _other_type(original: object, read: object, place: str) -> Change:
-    name, other = type(original).__name__, type(read).__name__
+    name = type(original).__name__
+    other = type(read).__name__
     is_general = type(read) in PLAIN or isinstance(original, type(read))
     remedy = _ANNOTATE if is_general else f"pass it as {other}, or annotate it as {name} only"
     return Change(place, f"as {other} instead of {name}", with_dump_hint(remedy, original))

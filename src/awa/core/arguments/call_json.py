@@ -70,7 +70,8 @@ class Codec:
     ) -> Trip:
         """Read the JSON back, because pydantic doesn't check the fields of existing objects."""
         arguments = {**defaults, **passed} if defaults else {**passed}
-        text, decode = b"", None
+        text = b""
+        decode = None
         try:
             values = reader.validator.validate_python(arguments)
             text = adapter.serializer.to_json(

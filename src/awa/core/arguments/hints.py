@@ -31,7 +31,8 @@ def is_basic(hint: Any) -> bool:
 
 def is_json(hint: Any) -> bool:
     """Return whether a type describes JSON values as they are parsed, without a conversion."""
-    origin, args = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    args = get_args(hint)
     if origin is dict:
         return args[:1] == (str,) and all(map(is_json, args[1:]))
     if origin in (Union, UnionType):  # pydantic may choose another member for a parsed value

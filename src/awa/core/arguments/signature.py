@@ -327,7 +327,8 @@ class Signature:
             case {"positional": int(count), "keywords": list(keywords)}:
                 pass
             case _:
-                count, keywords = self._usual_shape["positional"], []
+                count = self._usual_shape["positional"]
+                keywords = []
         # Leave out the defaults that the caller didn't pass, unless a wrapper reads them.
         passed = {
             name: value

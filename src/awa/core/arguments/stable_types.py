@@ -39,7 +39,8 @@ def check_of_class(args_type: type[Any]) -> Check:
 
 def check_of(hint: Any, outer: tuple[Any, ...] = ()) -> Check:
     """Return a function that is true if values with this annotation arrive unchanged."""
-    origin, inner = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    inner = get_args(hint)
     if origin is list and inner:
         return _collections(list, check_of(inner[0], outer))
     if origin is dict and inner[:1] == (str,):
@@ -96,7 +97,8 @@ def _of_types(kind: type[Any]) -> Check:
 
 
 def _collections(kind: type[Any], items: Check) -> Check:
-    is_exact, are_texts = _of_types(kind), _of_types(str)
+    is_exact = _of_types(kind)
+    are_texts = _of_types(str)
 
     def check(values: Sequence[Any]) -> bool:
         if not is_exact(values):

@@ -130,7 +130,8 @@ def _unset_defaults(value: Any, document: Any, path: _Path) -> Iterator[tuple[_P
         for key in _forbidden_keys(type(value)):
             if key in document:
                 yield (*path, key), False
-        fields, set_fields = _written_fields(type(value)), value.model_fields_set
+        fields = _written_fields(type(value))
+        set_fields = value.model_fields_set
         keys = {field.key for field in fields.values()}
         if not (keys <= document.keys() or keys >= document.keys()):
             yield from _reshaped_defaults(value, document, path)
@@ -270,7 +271,8 @@ def _without(document: Any, keys: object) -> Any:
 
 def _unchanged(keys: object, stored: Any, again: Any, forbidden: Container[str]) -> Keys:
     same: Keys = {}
-    old, new = _parts(stored), _parts(again)
+    old = _parts(stored)
+    new = _parts(again)
     for key, inner in _parts(keys).items():
         if key in old and key in new:
             unchanged = (

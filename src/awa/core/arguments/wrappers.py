@@ -112,7 +112,8 @@ def _add_wrapper(wrappers: Wrapping, layer: Any) -> None:
     if wrapper is None:  # written in C, like the wrapper of `functools.cache`
         wrappers.sees_shape = True
         return
-    outer, inner = signature_of(wrapper, follow_wrapped=False), wrappers.signature
+    outer = signature_of(wrapper, follow_wrapped=False)
+    inner = wrappers.signature
     kinds = [parameter.kind for parameter in outer.parameters.values()]
     if set(kinds).isdisjoint(VARIADIC):
         if all(parameter.kind not in VARIADIC for parameter in inner.parameters.values()):
@@ -270,7 +271,9 @@ def _use_of_arguments(code: CodeType) -> _Use:
     args, kwargs = (
         argument.arg if argument else None for argument in (tree.args.vararg, tree.args.kwarg)
     )
-    use, mentions, callees = _Use(), 0, []
+    use = _Use()
+    mentions = 0
+    callees = []
     unexplained: Counter[str | None] = Counter()  # mentions that neither pass on nor look up
     spreads = False
     for node in ast.walk(tree):

@@ -17,7 +17,9 @@ from psycopg.adapt import AdaptersMap, Dumper, PyFormat
 _BEYOND_ASCII = re.compile(r"[^\x00-\x7f]")
 # PostgreSQL passes on UTF-8 unchanged if both sides have one of these encodings.
 _UNCONVERTED = {b"UTF8", b"SQL_ASCII"}
-_INT4_OID, _INT8_OID, _JSON_OID = 23, 20, 114
+_INT4_OID = 23
+_INT8_OID = 20
+_JSON_OID = 114
 
 
 class BinaryArray:

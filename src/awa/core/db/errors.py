@@ -235,7 +235,8 @@ def unknown_outcome(message: str, cause: BaseException | None = None) -> Databas
 
 def _busy(error: psycopg.Error) -> DatabaseError:
     """Return the error for a transient conflict."""
-    message, hint = _first_line(error), _server_hint(error) or "retry the whole transaction"
+    message = _first_line(error)
+    hint = _server_hint(error) or "retry the whole transaction"
     if isinstance(error, pg.DeadlockDetected):
         message = "the database rolled this transaction back because of a deadlock"
         # The server's own hint refers to a log that the user may not have.

@@ -310,10 +310,8 @@ def render_sql(storage: Storage = LANES) -> str:
     transactional = {
         name: source for name, source in catalog.migrations(storage) if not is_concurrent(source)
     }
-    script, last = (
-        _script(transactional, storage, is_empty=True),
-        schema_name.refusal_of_shadowing() + ";",
-    )
+    script = _script(transactional, storage, is_empty=True)
+    last = schema_name.refusal_of_shadowing() + ";"
     return "\n".join(["BEGIN;", *first, script, last, "COMMIT;\n"])
 
 

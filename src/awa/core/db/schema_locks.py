@@ -48,7 +48,8 @@ async def patiently(conn: Connection, attempt: Callable[[int], Awaitable[T]]) ->
     """
     until_s = monotonic() + GIVE_UP_S
     brief_until_s = monotonic() + BRIEF_WAITS_S
-    wait_ms, reported = LOCK_WAIT_FIRST_MS, ""
+    wait_ms = LOCK_WAIT_FIRST_MS
+    reported = ""
     while True:
         try:
             return await attempt(wait_ms)
@@ -68,7 +69,8 @@ async def patiently(conn: Connection, attempt: Callable[[int], Awaitable[T]]) ->
             log.warning("the migration waits for the open transactions of %s", names)
             reported = names
         if holders:
-            wait_ms, brief_until_s = LOCK_WAIT_FIRST_MS, monotonic() + BRIEF_WAITS_S
+            wait_ms = LOCK_WAIT_FIRST_MS
+            brief_until_s = monotonic() + BRIEF_WAITS_S
         elif monotonic() < brief_until_s:
             wait_ms = LOCK_WAIT_BRIEF_MS
         else:

@@ -74,7 +74,9 @@ class ServerWatch:
     def __init__(self, conn: Connection, conninfo: Any, interval_s: float) -> None:
         """`conninfo` comes from the pool: a string, or an async function that returns one."""
         self.has_given_up = False
-        self._conn, self._conninfo, self._interval_s = conn, conninfo, interval_s
+        self._conn = conn
+        self._conninfo = conninfo
+        self._interval_s = interval_s
         # Most connections are returned before this, and a timer costs less than a task.
         self._pending: asyncio.TimerHandle | asyncio.Task[None]
         self._pending = asyncio.get_running_loop().call_later(interval_s, self._start)

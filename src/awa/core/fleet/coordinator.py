@@ -78,7 +78,8 @@ async def refuse(conn: Connection, *, has_rule: bool) -> None:
 class _Delegation(Route):
     def __init__(self, conn: Connection, key: str, key_type: str, checks: Row) -> None:
         super().__init__(conn)
-        self._key, self._checks = key, checks
+        self._key = key
+        self._checks = checks
         self._statement = run.statement("fleet/citus_enqueue").format(key_type=sql.SQL(key_type))
 
     async def enqueue(self, jobs: Sequence[NewJob]) -> Sequence[tuple[Any, ...]]:

@@ -184,7 +184,8 @@ async def for_each(
     if SOLE in names:
         return Gathered({SOLE: await work(SOLE)}, {})
     calls = {name: asyncio.ensure_future(work(name)) for name in names}
-    running, wait_s = set(calls.values()), None
+    running = set(calls.values())
+    wait_s = None
     try:
         while running and wait_s is None:
             done, running = await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)

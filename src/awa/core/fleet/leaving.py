@@ -95,7 +95,8 @@ async def jobs_after_removal(conn: Connection) -> int | None:
 
 def left_behind(removal: Removal) -> list[str]:
     """Return warnings about the dead letters and schedules that stay in a removed database."""
-    name, warnings = removal["removed"], []
+    name = removal["removed"]
+    warnings = []
     if letters := removal["dead_letters"]:
         warnings.append(
             f"The database keeps {quantity(sum(letters.values()), 'dead letter')} "

@@ -133,7 +133,8 @@ class Lease:
     def _keep(self, roster: Roster, asked_s: float) -> None:
         """Use a roster that was requested at this monotonic time."""
         if asked_s + LEASE_S >= self._until_s:  # a slow response must not replace a newer one
-            self.roster, self._until_s = roster, asked_s + LEASE_S
+            self.roster = roster
+            self._until_s = asked_s + LEASE_S
             self.takers = roster.takers(self._databases)
 
     async def renew_on(self, conn: Connection) -> Roster:
@@ -152,7 +153,8 @@ class Lease:
             if await asyncio.shield(running):  # a burst of enqueues shares one read
                 return
         if self.has_expired:
-            self._renewals[loop], is_done = loop.create_future(), False
+            self._renewals[loop] = loop.create_future()
+            is_done = False
             try:
                 await self._read()
                 is_done = True
@@ -178,7 +180,8 @@ class Lease:
 
     async def _first_responses(self) -> dict[str, Roster]:
         """Ask the database that responded last time, and the others if it fails or is slow."""
-        source, has_failed = self._source, asyncio.Event()
+        source = self._source
+        has_failed = asyncio.Event()
 
         async def ask(name: str) -> Roster:
             if name != source:

@@ -51,14 +51,17 @@ class File:
     def __init__(
         self, path: str | Path, field: str, *, name: str | None = None, data: bytes | None = None
     ) -> None:
-        self.path, self.field, self._data = str(path), field, data
+        self.path = str(path)
+        self.field = field
+        self._data = data
         self.name = name or ("standard input" if self.path == STDIN else self.path)
         self.is_windows_1252 = False
         self._errors = "strict"
 
     def text(self, max_chars: int) -> str:
         """Return the whole text. Raises ValidationError, and reads no further than the limit."""
-        parts, size = [], 0
+        parts = []
+        size = 0
         with closing(self.blocks()) as blocks:
             for block in blocks:
                 parts.append(block)
@@ -77,7 +80,8 @@ class File:
         try:
             return text.encode(errors=self._errors).decode("cp1252")
         except UnicodeDecodeError:
-            line, hint = text.count("\n", 0, undecoded.start()) + 1, "save the file as UTF-8"
+            line = text.count("\n", 0, undecoded.start()) + 1
+            hint = "save the file as UTF-8"
             raise self.error("it is not UTF-8 text", line=line, hint=hint) from None
 
     def encoding_remarks(self, values: Iterable[str]) -> list[str]:
@@ -152,7 +156,8 @@ class File:
         errors = self._errors if encoding == "utf-8" else "strict"
         decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(errors), True)
         rest = iter(partial(data.read, BLOCK_BYTES), b"")
-        line, hint = 1, "save the file as UTF-8"
+        line = 1
+        hint = "save the file as UTF-8"
         for block in chain([head.removeprefix(MARK.encode(encoding))], rest, [None]):
             try:
                 text = decoder.decode(block or b"", final=block is None)
@@ -247,8 +252,10 @@ class _Rewound:
     """A stream with its first bytes put back, because a pipe can't seek."""
 
     def __init__(self, head: bytes, rest: IO[bytes]) -> None:
-        self._head, self._rest = head, rest
+        self._head = head
+        self._rest = rest
 
     def read(self, size: int) -> bytes:
-        head, self._head = self._head[:size], self._head[size:]
+        head = self._head[:size]
+        self._head = self._head[size:]
         return head + self._rest.read(size - len(head))

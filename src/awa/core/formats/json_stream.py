@@ -52,8 +52,13 @@ class _Reader:
     """A position in a file, with the part of the text that follows it."""
 
     def __init__(self, file: File, blocks: Iterator[str], max_chars: int, hint: str) -> None:
-        self._file, self._blocks, self._max_chars, self._hint = file, blocks, max_chars, hint
-        self._text, self._at, self._has_more = "", 0, True
+        self._file = file
+        self._blocks = blocks
+        self._max_chars = max_chars
+        self._hint = hint
+        self._text = ""
+        self._at = 0
+        self._has_more = True
         self.line = 1
 
     def error(self, problem: str) -> ValidationError:
@@ -162,8 +167,10 @@ class _Reader:
             raise
 
     def _read(self, wanted_chars: int) -> None:
-        parts, size = [self._text[self._at :]], self._unread_chars()
-        self._text, self._at = "", 0
+        parts = [self._text[self._at :]]
+        size = self._unread_chars()
+        self._text = ""
+        self._at = 0
         while size < wanted_chars and self._has_more:
             block = next(self._blocks, None)
             self._has_more = block is not None

@@ -73,7 +73,8 @@ def _unreachable_frames(frames: list[FrameType]) -> list[FrameType]:
     _add_nearby(objects)
     # One call reads both, so that other threads can't move references in between.
     facts: list[Any] = list(chain(map(sys.getrefcount, objects), map(gc.get_referents, objects)))
-    counts, referents = facts[: len(objects)], facts[len(objects) :]
+    counts = facts[: len(objects)]
+    referents = facts[len(objects) :]
     internal = Counter(map(id, chain.from_iterable(referents)))
     unreached = dict(zip(map(id, objects), referents, strict=True))
     in_use = [

@@ -106,7 +106,8 @@ def take_over(future: Any) -> None:
 def can_read_frames() -> bool:
     """Test this module on waits with known results. Call it in an asyncio task."""
     blocks = [asyncio.timeout(None) for _ in range(3)]
-    bare, watched = asyncio.Future[None](), asyncio.Future[None]()
+    bare = asyncio.Future[None]()
+    watched = asyncio.Future[None]()
     watched.add_done_callback(id)
 
     @asynccontextmanager
@@ -121,7 +122,8 @@ def can_read_frames() -> bool:
             await watched
             await asyncio.Event().wait()
 
-    coroutine, is_primitive = wait(), []
+    coroutine = wait()
+    is_primitive = []
     try:
         for _ in range(3):
             future = coroutine.send(None)

@@ -62,7 +62,8 @@ def reachable_from(function: Any) -> dict[int, object] | None:
 
 def names_behind(function: Any, arguments: object) -> Names:
     """Return the names in a function, and in all that it reaches with these arguments."""
-    home, definitions = package_of(function), set[str]()
+    home = package_of(function)
+    definitions = set[str]()
 
     def parts(value: Any) -> Iterable[object]:
         kind = type(value)
@@ -94,7 +95,8 @@ def names_behind(function: Any, arguments: object) -> Names:
 
 
 def _search(root: object, parts: Callable[[Any], Iterable[object]]) -> dict[int, object]:
-    reached, pending = {id(root): root}, deque([root])
+    reached = {id(root): root}
+    pending = deque([root])
     for _ in range(SEARCHED_MAX_OBJECTS):
         if not pending:
             break
@@ -147,7 +149,8 @@ def _parts(value: Any, home: str) -> Iterable[object]:
 def _named_by(function: FunctionType) -> Iterator[object]:
     """Yield the globals that a function names, also the globals of the modules that it names."""
     names = _names_in(function.__code__)
-    scopes, seen = [function.__globals__, sys.modules], set()
+    scopes = [function.__globals__, sys.modules]
+    seen = set()
     for scope in scopes:
         for value in (scope.get(name) for name in names):
             if not issubclass(type(value), ModuleType):

@@ -143,7 +143,8 @@ class ListReader:
         return [(row, at) for row, at in named if width(row[1]) == widest]
 
     def _named(self, row: list[str]) -> list[int]:
-        names, number = list(map(name_of, row)), number_of(self.column or "")
+        names = list(map(name_of, row))
+        number = number_of(self.column or "")
         if self.column and not number and self.column != "line":
             titles = [self.column]
         elif self.path is None:
@@ -157,7 +158,8 @@ class ListReader:
 
     def _locate(self, reading: Reading) -> int:
         """Return the position of the column, and note the header if there is one."""
-        headers, (_, first) = self._headers(reading.head), reading.head[0]
+        headers = self._headers(reading.head)
+        (_, first) = reading.head[0]
         # The name can also be the text of another column, beside a value.
         names = [at for (_, row), at in headers if not _VALUE.search(text_at(row, headers[0][1]))]
         if len(places := sorted({at + 1 for at in names} | {at + 1 for _, at in headers[:1]})) > 1:
@@ -181,7 +183,8 @@ class ListReader:
 
     def _check_title(self, reading: Reading, header: Row, at: int) -> None:
         """Refuse rows above the header that may be values, unless the column was chosen."""
-        line, rows = header[0], dict(reading.head)
+        line = header[0]
+        rows = dict(reading.head)
         numbers = [n for n, row in reading.head if n < line and number_of(text_at(row, at))]
         is_preamble = at > 0 and reading.head[0][0] in numbers  # such as "Year,2026"
         if len(numbers) > 1 and not is_preamble and not number_of(self.column or ""):
@@ -225,7 +228,8 @@ class ListReader:
         is_alone = self.column is None and not (start and (at or reading.width > 1))
         usual = next((max(len(row), len(header)) for line, row in reading.head if line > start), 0)
         for line, row in (numbered for numbered in rows if numbered[0] != start):
-            is_long, is_uneven = width(row[len(header) :]), len(row) not in (len(header), usual)
+            is_long = width(row[len(header) :])
+            is_uneven = len(row) not in (len(header), usual)
             if line < start:
                 reading.skip("the title", line)
             elif is_alone and width(row) > width(row[at : at + 1]):

@@ -96,10 +96,8 @@ class Reading:
         return f" from column {self.index + 1}{sheet}, {title}"
 
     def _lines(self, category: str) -> str:
-        lines, more = (
-            dict.fromkeys(self._first_skipped[category]),
-            self._skipped[category] - SHOWN_MAX_LINES,
-        )
+        lines = dict.fromkeys(self._first_skipped[category])
+        more = self._skipped[category] - SHOWN_MAX_LINES
         rest = f" and {more:,} more" if more > 0 else ""
         return f"{plural('line', len(lines))} {', '.join(map(str, lines))}{rest}"
 

@@ -53,7 +53,8 @@ def read(file: File, text: str) -> list[tuple[int, Any]] | None:
     """
     if len(text) > TEXT_MAX_CHARS:
         return None
-    line, text = 1 + text[: len(text) - len(text.lstrip())].count("\n"), trimmed(text)
+    line = 1 + text[: len(text) - len(text.lstrip())].count("\n")
+    text = trimmed(text)
     if _ONLY_QUOTED.fullmatch(text):
         text = f"[{text}]"
     if not (start := _START.match(text)):

@@ -55,7 +55,8 @@ def split(file: File, text: str, separator: str, *, strict: bool = True) -> Iter
     """Yield the rows of a text. Unless `strict`, a row that can't be read ends them."""
     lines = (line[0] for line in re.finditer(".+\n?|\n", text))
     if separator == SPACES:
-        lines, separator = (re.sub(" {2,}", "\t", line.strip()) for line in lines), "\t"
+        lines = (re.sub(" {2,}", "\t", line.strip()) for line in lines)
+        separator = "\t"
     csv.field_size_limit(max(csv.field_size_limit(), CELL_MAX_CHARS))
     quote = None if separator in "|│" and '|"' not in text[:4096] else '"'  # psql has none
     rows = csv.reader(
@@ -120,12 +121,14 @@ def _records(text: str) -> Iterator[Row]:
 
 
 def _fields(text: str) -> Iterator[tuple[int, dict[str, str]]]:
-    start, fields = 0, dict[str, str]()
+    start = 0
+    fields = dict[str, str]()
     for line, content in _lines(text):
         if _RECORD.fullmatch(content.strip()):
             if fields:
                 yield start, fields
-            start, fields = line, {}
+            start = line
+            fields = {}
         elif start and not FRAME.fullmatch(content.strip()) and (field := _FIELD.match(content)):
             fields.setdefault(field[1].strip(), field[2])
     if fields:

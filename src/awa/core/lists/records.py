@@ -18,9 +18,12 @@ Items = list[tuple[int, Any]]
 
 def documents(file: File, text: str, line: int = 1) -> Items:
     """Return the JSON documents of a text. Numbers become strings. Raises ValidationError."""
-    parsed, start, end = Items(), 0, 0
+    parsed = Items()
+    start = 0
+    end = 0
     while word := _WORD.search(text, end):
-        line, start = line + text.count("\n", start, word.start()), word.start()
+        line = line + text.count("\n", start, word.start())
+        start = word.start()
         try:
             value, end = _JSON.raw_decode(text, start)
         except (json.JSONDecodeError, RecursionError):

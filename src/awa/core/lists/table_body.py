@@ -58,15 +58,19 @@ class Body:
     def cells(self, rows: Iterator[Row]) -> Iterator[tuple[int, str]]:
         """Yield the column's cell of each row that is a value. Raises ValidationError."""
         above_line, above = self.reading.header or (0, [])
-        heading, is_spaced, above_step = 0, True, 0
-        title, names = name_of(self.reading.title), set(map(name_of, above))
+        heading = 0
+        is_spaced = True
+        above_step = 0
+        title = name_of(self.reading.title)
+        names = set(map(name_of, above))
         is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
         is_jobs = self.reading.is_jobs  # whose kinds and queues can have any name
         for line, row in rows:
             has_gap = (step := line - "".join(row).count("\n") - above_line) > 1
             is_spaced &= has_gap or not self._all.count  # an empty line follows each row
             text = text_at(row, self.at)
-            number, name = number_of(text), name_of(text)
+            number = number_of(text)
+            name = name_of(text)
             if name and (name == title or (name in names and names == set(map(name_of, row)))):
                 if heading or has_gap or not self._continues(above, row):
                     raise self._second_table(line)
@@ -75,7 +79,8 @@ class Body:
                 self.reading.skip("a total", line)
                 self._group = _Numbers()
             elif not (heading or number or is_jobs) and self._is_heading(row, has_gap):
-                heading, is_spaced = line, is_spaced and (bool(text) or step == above_step)
+                heading = line
+                is_spaced = is_spaced and (bool(text) or step == above_step)
                 yield line, row[self.at] if text else ""
             elif text:
                 if heading and not is_spaced:
@@ -87,7 +92,9 @@ class Body:
                 yield line, row[self.at]
             else:
                 yield line, ""
-            above_line, above, above_step = line, row, step
+            above_line = line
+            above = row
+            above_step = step
 
     def _continues(self, above: list[str], row: list[str]) -> bool:
         """Return whether a repeated header is all that divides two tables, as `cat` joins them."""
@@ -121,7 +128,8 @@ class Body:
             if width(above) == 1 and not self._any_has_digits:
                 # The words stay values, so none is lost, but say nothing about the rows below.
                 self._all, self._group, self._has_title = _Numbers(), _Numbers(), True
-                self._all_have_digits, self._any_has_spaces = True, False
+                self._all_have_digits = True
+                self._any_has_spaces = False
                 return
             hint = "for a header, pass its name with --column; for a value, pass --column line"
             raise self.file.error("it can be a header or a value", line=line, hint=hint)
@@ -148,7 +156,8 @@ class Body:
 
     def _looks_like_total(self, number: int, row: list[str], labels: list[str]) -> bool:
         """A name such as `Count Basie` isn't enough: the number has to be a total too."""
-        table, group = self._all, self._group
+        table = self._all
+        group = self._group
         adds_up = number in (table.count, table.sum, group.count, group.sum)
         if _TOTAL_WORD.search("\0".join(labels)):
             first, *others = filter(str.strip, labels)

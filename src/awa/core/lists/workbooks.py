@@ -41,7 +41,8 @@ class _Archive(ZipFile):
 
     def __init__(self, file: File, data: bytes) -> None:
         super().__init__(io.BytesIO(data))
-        self._file, self._measured = file, set[str]()
+        self._file = file
+        self._measured = set[str]()
         if sum(part.file_size for part in self.infolist()) > UNPACKED_MAX_BYTES:
             limit = f"{UNPACKED_MAX_BYTES // 2**20} MiB"
             raise file.error(f"it is larger than {limit} when unpacked", hint="save it as CSV")

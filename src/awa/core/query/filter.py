@@ -307,7 +307,8 @@ class JobFilter(BaseModel):
     @model_validator(mode="after")
     def _bounds_in_order(self) -> Self:
         for name in ("attempt", *TIMES.values()):
-            low, high = getattr(self, f"{name}_gte"), getattr(self, f"{name}_lt")
+            low = getattr(self, f"{name}_gte")
+            high = getattr(self, f"{name}_lt")
             if low is not None and high is not None and low >= high:
                 raise PydanticCustomError(
                     "awa_bounds",

@@ -33,7 +33,8 @@ _COSTLY: Final = {
 
 def keys_named(predicate: str) -> frozenset[str]:
     """Return all keys that a predicate reads. Raises ValidationError if it could read others."""
-    keys, at = set(), 0
+    keys = set()
+    at = 0
     while at < len(predicate):
         token = _TOKEN.match(predicate, at)
         if token is None:

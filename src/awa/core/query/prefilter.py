@@ -81,7 +81,8 @@ class _Builder:
 
     def field(self, name: str) -> str:
         """Return the condition of a field that doesn't compare the arguments."""
-        value, field = getattr(self._filter, name), FIELDS[name]
+        value = getattr(self._filter, name)
+        field = FIELDS[name]
         exact = field.sql.replace("$value", f"%(f_{name})s")
         match name:
             case "anywhere":

@@ -139,7 +139,8 @@ def compile_filter(
         for name, value in values.items():
             negations[name] += 1
             numbered = f"not{negations[name]}_{name}"
-            text, params[numbered] = text.replace(f"%({name})s", f"%({numbered})s"), value
+            text = text.replace(f"%({name})s", f"%({numbered})s")
+            params[numbered] = value
         texts[f"not{at}"] = text
     # The texts are constants; values are parameters.
     joined = sql.SQL(" AND ").join(map(sql.SQL, ["true", *texts.values()]))
@@ -165,7 +166,8 @@ def _conditions(
     for name, value in fields.items():
         if name == "exclude":
             continue
-        field, text = FIELDS[name], sql_of(name)
+        field = FIELDS[name]
+        text = sql_of(name)
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]

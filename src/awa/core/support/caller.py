@@ -31,7 +31,8 @@ def find_caller() -> Caller | None:
     while frame is not None:
         if str(frame.f_globals.get("__name__")).partition(".")[0] not in _INTERNAL:
             return Caller(frame.f_code.co_filename, frame.f_lineno, frame.f_globals, level)
-        frame, level = frame.f_back, level + 1
+        frame = frame.f_back
+        level = level + 1
     return None
 
 

@@ -32,7 +32,8 @@ def without_collections(function: Callable[[A], T], argument: A) -> T:
 @contextmanager
 def replaced(owner: object, name: str, value: object) -> Iterator[None]:
     """Give an object another attribute during the block."""
-    is_own, before = name in vars(owner), vars(owner).get(name)
+    is_own = name in vars(owner)
+    before = vars(owner).get(name)
     setattr(owner, name, value)
     try:
         yield

@@ -62,7 +62,8 @@ class Pace:
 
     def next_rows(self, limit: int | None = None) -> int:
         """Return how many rows to take now."""
-        rows, self._probes_next = 1 if self._probes_next else self.rows, False
+        rows = 1 if self._probes_next else self.rows
+        self._probes_next = False
         self.tried = rows if limit is None else min(rows, limit)
         return self.tried
 

@@ -38,7 +38,8 @@ def args_form(task: Task[Any], *, is_utf8: bool) -> dict[str, Any] | None:
 
     Defaults that the database can't store are left out. `is_utf8` describes its encoding.
     """
-    defaults, floats = {}, []
+    defaults = {}
+    floats = []
     for name, annotation, default in _fields(task):
         if _FLOAT.fullmatch(str(annotation)):
             floats.append(name)

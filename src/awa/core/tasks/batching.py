@@ -141,13 +141,16 @@ class _Batcher:
 
     def __init__(self, function: Callable[..., Any], size: int, wait_s: float) -> None:
         self.name: str = getattr(function, "__name__", type(function).__name__)
-        self._function, self._size, self._wait_s = function, size, wait_s
+        self._function = function
+        self._size = size
+        self._wait_s = wait_s
         self._open: dict[asyncio.AbstractEventLoop, _Batch] = {}
         self._warned: set[str] = set()
 
     async def result_of(self, value: object) -> Any:
         """Add a value to the open batch, and wait for its result."""
-        loop, job = asyncio.get_running_loop(), CURRENT_JOB.get(None)
+        loop = asyncio.get_running_loop()
+        job = CURRENT_JOB.get(None)
         if (batch := self._open.get(loop)) is None:
             batch = self._open[loop] = _Batch()
             wait_s = 0 if RUNS_ALONE.get() else self._wait_s

@@ -61,7 +61,8 @@ class Origin:
 
     def __init__(self, function: Callable[..., Any], kind: str) -> None:
         """Raises ValidationError if no other process could find the function."""
-        self._function, self._kind = function, kind
+        self._function = function
+        self._kind = kind
         self._label: str = getattr(function, "__qualname__", f"the function of {kind}")
         has_name = hasattr(function, "__qualname__") and not isinstance(function, MethodType)
         has_name = has_name and "<" not in self._label

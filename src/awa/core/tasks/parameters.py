@@ -71,7 +71,8 @@ def parameters_of(task: Task[Any]) -> Accepted:
         return _of_plain_call(task.calls)
     if task.signature is None:
         return _of_hint(task.args_type, ())
-    wrappers, fields = wrapping(task.function), {}
+    wrappers = wrapping(task.function)
+    fields = {}
     namespaces = getattr(layers(task.function)[-1], "__globals__", {}), task.signature.names
     accepted: Accepted = {"type": "object", "required": [], "extra": "ignore"}
     for name, parameter in wrappers.signature.parameters.items():
@@ -80,7 +81,8 @@ def parameters_of(task: Task[Any]) -> Accepted:
             continue
         fields[name] = _of_hint(hint, ())
         if parameter.kind is Parameter.VAR_KEYWORD:
-            fields[name], accepted["keywords"] = {"type": "dict", "items": fields[name]}, name
+            fields[name] = {"type": "dict", "items": fields[name]}
+            accepted["keywords"] = name
         elif parameter.kind is Parameter.VAR_POSITIONAL:
             fields[name] = {"type": "list", "items": fields[name]}
         elif parameter.default is parameter.empty and name not in wrappers.supplied:
@@ -143,7 +145,8 @@ def _hints(holder: Any, module: Any = None, local: Any = None) -> dict[str, Any]
 
 def _of_hint(hint: Any, outer: tuple[type, ...]) -> Accepted:
     """Describe a type. `outer` are the classes that contain it."""
-    origin, inner = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    inner = get_args(hint)
     if origin in (Annotated, Required, NotRequired):
         return ANY if _converts(inner[1:]) else _of_hint(inner[0], outer)
     if origin in (Union, UnionType):
@@ -206,12 +209,15 @@ def _of_class(cls: Any, outer: tuple[type, ...]) -> Accepted:
 
 
 def _of_model(model: Any, outer: tuple[type, ...]) -> Accepted:
-    config, decorators = model.model_config, decorators_of(model)
+    config = model.model_config
+    decorators = decorators_of(model)
     if decorators.reshapes or model.__pydantic_root_model__ or decorators.has_root_validators:
         return ANY
     converted = decorators.validated_fields
     by_name = config.get("populate_by_name") or config.get("validate_by_name")
-    fields, required, extra = {}, [], config.get("extra") or "ignore"
+    fields = {}
+    required = []
+    extra = config.get("extra") or "ignore"
     for name, info in model.model_fields.items():
         stored = info.validation_alias or name
         if not isinstance(stored, str) or (by_name and stored != name):  # it has several names

@@ -227,7 +227,8 @@ def prepare_alike(
     types = set(map(type, jobs))
     if not types or (len(types) > 1 and ("kind" not in options or types & {Draft, Call})):
         return None
-    args_type, first = type(jobs[0]) if len(types) == 1 else object, jobs[0]
+    args_type = type(jobs[0]) if len(types) == 1 else object
+    first = jobs[0]
     try:
         if args_type is Call:
             if any(
@@ -237,7 +238,8 @@ def prepare_alike(
                 for job in jobs
             ):
                 return None
-            kind, task = first.task.kind, first.task
+            kind = first.task.kind
+            task = first.task
             options = _with_shape(options | check_options(first.options), first.shape)
         else:
             kind = options.get("kind") or _kind_for(args_type, tasks)

@@ -89,7 +89,8 @@ class JobFormatter(logging.Formatter):
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802
         """Return the line without its traceback."""
-        line, job_id = super().formatMessage(record), getattr(record, "job_id", None)
+        line = super().formatMessage(record)
+        job_id = getattr(record, "job_id", None)
         # Awa's own messages name their job.
         is_own = record.name.partition(".")[0] == NAME
         return line if job_id is None or is_own else f"{line} [job {job_id}]"

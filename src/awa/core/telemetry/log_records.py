@@ -39,7 +39,8 @@ def _hide_in_fields(record: logging.LogRecord, hide: Hide) -> None:
             record.msg, record.args = _hidden(record.msg, hide), _hidden(record.args, hide)
         else:
             if (shown := hide(message)) != message:
-                record.msg, record.args = shown, ()
+                record.msg = shown
+                record.args = ()
     fields = vars(record)
     fields.update({name: _hidden(fields[name], hide) for name in fields.keys() - _STANDARD_FIELDS})
 

@@ -156,7 +156,8 @@ class Gauge:
     def __init__(
         self, name: str, about: str, labels: Sequence[str] = (), *, across: Across = "sum"
     ) -> None:
-        self.name, self._labels = name, tuple(labels)
+        self.name = name
+        self._labels = tuple(labels)
         self._about = about
         self._former: Gauge | None = None
         if former := FORMER_METRICS.get(name):

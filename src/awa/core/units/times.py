@@ -41,7 +41,8 @@ class InvalidTime(ValueError):
     """A value isn't a time. Each of `forms` is a valid text that the author may have meant."""
 
     def __init__(self, problem: str, *forms: str) -> None:
-        self.problem, self.forms = problem, forms
+        self.problem = problem
+        self.forms = forms
         self.hint = (
             f"write {' or '.join(forms)}" if forms else f"write a datetime such as {EXAMPLE}"
         )
@@ -60,7 +61,8 @@ def read_time(value: object, *, dates: bool = False) -> datetime:
     if not isinstance(value, str):
         received = f"{type(value).__name__} {repr(value)[:TEXT_MAX_CHARS]}"
         raise InvalidTime(f"expected a date and time, got {received}")
-    text, shown = _plain(value), repr(value[:TEXT_MAX_CHARS])
+    text = _plain(value)
+    shown = repr(value[:TEXT_MAX_CHARS])
     match = _TIME.fullmatch(text)
     if match is None:
         raise InvalidTime(f"{shown} is not a date and time", *_corrected(text))
@@ -203,9 +205,11 @@ def duration(text: str) -> timedelta | None:
     """Read a duration: `90s`, `1h30m`, `1.5h`, `2 days`. None if it is invalid or longer than 100
     years.
     """
-    seconds, at = 0.0, 0
+    seconds = 0.0
+    at = 0
     while match := _PART.match(text, at):
-        seconds, at = seconds + float(match[1]) * UNIT_S[str(match.lastgroup)], match.end()
+        seconds = seconds + float(match[1]) * UNIT_S[str(match.lastgroup)]
+        at = match.end()
     if not 0 < at == len(text) or seconds > DURATION_MAX.total_seconds():
         return None
     return timedelta(seconds=seconds)

@@ -31,7 +31,8 @@ async def export(
     The header `Awa-Warnings` has a JSON list of remarks if values of a list select no job.
     """
     del q, filter_json  # `from_query` reads them
-    mask, form = mask_unless(request, reveal, "export"), format_of(request)
+    mask = mask_unless(request, reveal, "export")
+    form = format_of(request)
     databases = target_of(request, Use.SEARCH)
     jobs = await Export.begin(databases, await from_query(request, databases), form, mask)
     response = download("jobs", form, jobs.blocks())

@@ -296,7 +296,8 @@ vars(filter_fields)["__signature__"] = Signature(
 
 async def from_query(request: Request, target: Target) -> JobFilter:
     """Return the filter of a request, by the clock of its databases. Raises ValidationError."""
-    query, now = request.query_params, await fleet.clock(target)
+    query = request.query_params
+    now = await fleet.clock(target)
     searched = parse(query["q"], now=now).filter.given() if "q" in query else {}
     fields: dict[str, Any] = {}
     doubled: list[str] = []

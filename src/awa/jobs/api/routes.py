@@ -230,7 +230,9 @@ async def change_job(
     """
     if body.args is not None:
         served(request).access.check_right(actor_of(request), Right.ADMIN)
-    job_id, actor, job = job_number(id), actor_of(request).name, None
+    job_id = job_number(id)
+    actor = actor_of(request).name
+    job = None
     warnings: list[str] = []
     async with _editing(request, id, if_match) as conn:
         if body.args is not None:

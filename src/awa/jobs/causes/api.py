@@ -96,7 +96,8 @@ async def count_jobs_by(
     the values of positional ones.
     """
     async with target_of(request, Use.SEARCH) as target:
-        job_filter, mask = await from_query(request, target), counting_mask(request)
+        job_filter = await from_query(request, target)
+        mask = counting_mask(request)
         counted = await groups.count_by(target, job_filter, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
         warnings = await hints.about_groups(target, job_filter, counted, mask=mask, without=gaps)

@@ -181,7 +181,8 @@ def attempts_of(
         yield attempt(row, [trait for trait in traits if trait in visible], has_failed=True)
     alike_ids, other_ids = ({row["id"] for row in rows} for rows in (comparable, others))
     for job_id, row in {row["id"]: row for row in (*others, *comparable)}.items():
-        is_alike, is_any = job_id in alike_ids, job_id in other_ids
+        is_alike = job_id in alike_ids
+        is_any = job_id in other_ids
         yield attempt(row, _traits(row, mask), has_failed=False, is_alike=is_alike, is_any=is_any)
 
 

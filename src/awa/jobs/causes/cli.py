@@ -103,7 +103,8 @@ def why(
     Looks at tags, arguments, releases, kinds and queues, but never at hidden values. Changes
     nothing: the commands that it suggests show a preview and ask.
     """
-    job_filter, start = read_search(context, words), read_since(since, None)
+    job_filter = read_search(context, words)
+    start = read_since(since, None)
 
     async def work(session: Session) -> None:
         async with activity(session.out, "Comparing jobs"):

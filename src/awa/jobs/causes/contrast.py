@@ -165,7 +165,8 @@ class _Sample:
 
     def refined(self, first: tuple[Trait, float], among: int) -> tuple[list[Trait], float]:
         """Add the traits that stand out among the attempts that have the earlier ones."""
-        traits, p_value = [first[0]], first[1]
+        traits = [first[0]]
+        p_value = first[1]
         failures = (self.with_all(traits) & self.failed & among).bit_count()
         failures_min = max(self.failures_min, KEPT_MIN_SHARE * failures)
         while len(traits) < TRAITS_MAX_COUNT:
@@ -210,9 +211,12 @@ class _Sample:
     def _tables(self, traits: list[Trait], among: int, *, by_time: bool = False) -> list[_Table]:
         """Return the tables of the strata that have both failures and successes."""
         design = self._any if any(trait.sort in PLACES for trait in traits) else self._alike
-        having, among, tables = self.with_all(traits), among & self._known(traits), []
+        having = self.with_all(traits)
+        among = among & self._known(traits)
+        tables = []
         for stratum in design.periods if by_time else design.strata:
-            failed, succeeded = stratum & among & self.failed, stratum & among & ~self.failed
+            failed = stratum & among & self.failed
+            succeeded = stratum & among & ~self.failed
             if failed and succeeded:
                 parts = (failed & having, failed & ~having, succeeded & having, succeeded & ~having)
                 tables.append(_Table(*(part.bit_count() for part in parts)))
@@ -241,7 +245,9 @@ def _periods(attempts: Sequence[Attempt], positions: list[int]) -> Iterator[int]
         successes += not attempts[i].has_failed
         if successes == PERIOD_SUCCESSES and remaining >= 2 * PERIOD_SUCCESSES:
             yield period
-            period, successes, remaining = 0, 0, remaining - PERIOD_SUCCESSES
+            period = 0
+            successes = 0
+            remaining = remaining - PERIOD_SUCCESSES
     yield period
 
 

@@ -174,7 +174,8 @@ def _merged(
         value, is_cut = starts.get(key, (key, False))
         item = Group(value=value, jobs=jobs[key], exact=is_exact)
         if is_cut:
-            item["value"], item["is_partial"] = f"{without_open_password(value)}…", True
+            item["value"] = f"{without_open_password(value)}…"
+            item["is_partial"] = True
         if by == "cause":
             item["error"] = examples[key]
         return item
@@ -219,7 +220,8 @@ async def _hide_secrets(
             hide = partial(secrets[database].hide, job_id) if secrets else mask.text
             masked = hide_with_prefix(by, value, hide)
         if masked != value:
-            item["value"], item["is_partial"] = masked, True
+            item["value"] = masked
+            item["is_partial"] = True
         if error := item.get("error"):
             item["error"] = mask.text(error)
 

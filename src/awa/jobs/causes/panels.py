@@ -46,7 +46,8 @@ async def panels_of(request: Request, search: Search, jobs: Sequence[Row]) -> Pa
 
     The first page of a cause explains its failures without being asked.
     """
-    query, mask = request.query_params, mask_of(request)
+    query = request.query_params
+    mask = mask_of(request)
     choices = [*(by for by in groups.NAMED if by != "state"), *hints.names_in(jobs, mask)]
     panels = Panels(choices, query.get("by", "").strip(), since=query.get("since", ""))
     is_cause = jobs and search.filter.error_fingerprint and "cursor" not in query

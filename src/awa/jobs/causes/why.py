@@ -194,10 +194,12 @@ def _explanation(
 ) -> Explanation:
     assert period.since is not None
     failures = [attempt for attempt in sample if attempt.has_failed]
-    successes, jobs = len(sample) - len(failures), total(part.jobs for part in drawn.values())
+    successes = len(sample) - len(failures)
+    jobs = total(part.jobs for part in drawn.values())
     kinds = {attempt.kind for attempt in failures}
     only_kind = [Trait("kind", *kinds)] if len(kinds) == 1 else []
-    remedy, verdict = _NO_REMEDY, None
+    remedy = _NO_REMEDY
+    verdict = None
     if failures and not findings:
         remedy = _remedy(job_filter, period.since, only_kind, mask)
         verdict = _verdict(sample, len(failures))

@@ -61,7 +61,8 @@ def _is_list(name: str) -> bool:
 
 def _parameter(name: str, hint: Any, option: Option) -> inspect.Parameter:
     """Return the parameter of a job option."""
-    kind, is_list = get_args(hint)[0], _is_list(name)
+    kind = get_args(hint)[0]
+    is_list = _is_list(name)
     metavar = "TAG" if is_list else _METAVARS.get(get_origin(kind) or kind)
     default = "" if option.default is None else f" Default: the task's, or {option.default}."
     declared = typer.Option(_flag(name), help=option.help + default, metavar=metavar)
@@ -181,7 +182,8 @@ def _read(
     task_options: bool,
 ) -> tuple[list[str], StoredJobs]:
     """Read and check all files. Returns warnings about empty ones, and the counts of copies."""
-    warnings, stored = [], StoredJobs()
+    warnings = []
+    stored = StoredJobs()
     try:
         with progress(out, "Reading", None, "jobs") as bar:
             for file in (File(path, "file") for path in paths):
@@ -273,7 +275,9 @@ async def _enqueue_all(
     session.if_interrupted = _INTERRUPTED
     began = time.monotonic() - read_s
     states: Counter[str] = Counter()
-    typos, published, warnings = remarks.NewNames(), PublishedOptions(on_conflict), list(empty)
+    typos = remarks.NewNames()
+    published = PublishedOptions(on_conflict)
+    warnings = list(empty)
     with progress(session.out, "Enqueueing", count * times, "jobs") as bar:
         async with session.connection() as conn, conn.transaction():
             for input_jobs in chunks(chain.from_iterable(repeat(jobs, times))):

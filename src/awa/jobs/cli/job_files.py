@@ -39,7 +39,9 @@ def jobs_of(
 
     `on_conflict` is the policy for unique jobs that have none. `task_options` is a default too.
     """
-    previous, number, stored = 0, 1, stored or StoredJobs()
+    previous = 0
+    number = 1
+    stored = stored or StoredJobs()
     documents = objects_of(file, wrapper="jobs", max_chars=JOB_MAX_CHARS, hint=_FORM)
     for line, document in documents:
         try:
@@ -52,7 +54,8 @@ def jobs_of(
                 if on_conflict and "unique_opts" in job.options:
                     job.options["unique_opts"].setdefault("on_conflict", on_conflict)
                 yield job
-                previous, number = line, number + 1
+                previous = line
+                number = number + 1
         except ValidationError as error:
             if line == previous:  # an array on one line
                 error.message = f"job number {number}: {error.message}"
@@ -95,7 +98,8 @@ def chunks(jobs: Iterable[JobByName]) -> Iterator[list[JobByName]]:
     for job in jobs:
         if len(chunk) == CHUNK_JOBS or (chunk and size + len(job.args_json) > CHUNK_BYTES):
             yield chunk
-            chunk, size = [], 0
+            chunk = []
+            size = 0
         chunk.append(job)
         size += len(job.args_json)
     if chunk:

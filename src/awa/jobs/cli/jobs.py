@@ -83,7 +83,8 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     document = {**more, **job_document(job)}
     if unique is not None:
         document["unique"] = f"by {', '.join(unique['by'])}; {unique['description']}"
-    args, errors = document.pop("args"), document.pop("errors")
+    args = document.pop("args")
+    errors = document.pop("errors")
     document["id"] = str(document["id"])
     del document["attempt"], document["max_attempts"]
     document["attempt"] = attempts(job)
@@ -210,7 +211,9 @@ def _lines(listing: fleet.Listing) -> list[dict[str, Any]]:
 def _list(
     context: typer.Context, out: Output, listing: fleet.Listing, columns: list[Column], limit: int
 ) -> None:
-    jobs, warnings, reach = listing.jobs, listing.warnings, listing.reach
+    jobs = listing.jobs
+    warnings = listing.warnings
+    reach = listing.reach
     hints = [*listing.advice, *remarks.by_database({out.database or "": reach[:1]}), *reach[1:]]
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:

@@ -64,7 +64,8 @@ def unique_opts(
 def of_the_input(conflict: UniqueConflict, before: int | None = None) -> UniqueConflict:
     """Reword a conflict for the command line. `before` is the number of jobs in earlier batches."""
     conflicts = (conflict.details or {})["conflicts"]
-    message, hint = conflict.message, conflict.hint
+    message = conflict.message
+    hint = conflict.hint
     if before is not None:
         conflicts = [{**conflict, "place": before + conflict["place"]} for conflict in conflicts]
         holder = "an earlier job" if conflict.job_id is None else f"job {conflict.job_id}"

@@ -26,7 +26,8 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> Row:
         raise engine.no_job(job_id)
     is_started = job["state"] in {"running", "completed"}
     worker = await run.row(conn, "jobs/last_runtime", {"id": job_id}) if is_started else None
-    stack, until_s = None, monotonic() + STACK_WAIT_S
+    stack = None
+    until_s = monotonic() + STACK_WAIT_S
     while with_stack and monotonic() < until_s:
         stack = await whereabouts.stack_of(conn, job)
         if stack is None or stack["taken_at"]:
@@ -42,7 +43,9 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> Row:
 
 def show(out: Output, job_id: int, state: str, where: Row) -> None:
     """Write the result of `read`."""
-    worker, wait, stack = where["worker"], where["wait"], where["stack"]
+    worker = where["worker"]
+    wait = where["wait"]
+    stack = where["stack"]
     if worker:
         runs = "runs" if state == "running" else "ran"
         out.say(f"It {runs} on {worker['host']}, process {worker['pid']}.")

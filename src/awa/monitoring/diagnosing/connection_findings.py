@@ -20,7 +20,8 @@ async def about_connections(conn: Connection, stale_after_s: float) -> list[Find
     tightest = await run.row(conn, "diagnosing/tightest_connection_limit", params)
     if tightest is None:
         return []
-    allowed, bound = tightest["allowed"], tightest["bound"]
+    allowed = tightest["allowed"]
+    bound = tightest["bound"]
     in_deploy = RELEASES_IN_DEPLOY * bound
     owner = "the server" if tightest["name"] is None else "the {scope} {name}".format(**tightest)
     title = (

@@ -72,7 +72,8 @@ def _running_kinds(crashes: list[Row]) -> str:
 def _kinds(kinds: list[Row]) -> Iterator[Finding]:
     """Report each kind that has crashed by itself, more often than one job can."""
     for row in kinds:
-        kind, release = row["kind"], row["release"]
+        kind = row["kind"]
+        release = row["release"]
         exit_reason = row["exit_reason"] or "was lost"
         yield Finding(
             "kind_crashes",

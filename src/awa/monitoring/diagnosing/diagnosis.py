@@ -190,7 +190,8 @@ def _foreign_lock(holder: Row) -> Finding:
 
 
 def _maintenance(facts: Mapping[str, Any]) -> Iterator[Finding]:
-    leader, idle_s = facts["leader"], facts["statistics"].age_s
+    leader = facts["leader"]
+    idle_s = facts["statistics"].age_s
     if leader is None:
         last_run = "" if idle_s is None else f" Maintenance last ran {format_span(idle_s)} ago."
         yield Finding(
@@ -222,7 +223,8 @@ def _maintenance(facts: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> Iterator[Finding]:
-    workers, stale = facts["runtimes"]["workers"], facts["runtimes"]["stale"]
+    workers = facts["runtimes"]["workers"]
+    stale = facts["runtimes"]["stale"]
     if workers:
         yield Finding("workers", Severity.OK, f"Running workers: {workers}")
     else:
@@ -259,7 +261,8 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
 
 def _may_be_scaled_to_zero(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> bool:
     """Return whether maintenance runs, the last worker wasn't lost, and one may be starting."""
-    start, crashes = facts["cold_start"], facts["crashes"]
+    start = facts["cold_start"]
+    crashes = facts["crashes"]
     shutdown_age_s = start["shutdown_age_s"]
     has_crashed = crashes and (shutdown_age_s is None or crashes[0]["age_s"] <= shutdown_age_s)
     if facts["leader"] is None or facts["runtimes"]["stale"] or has_crashed:
@@ -274,7 +277,8 @@ def _may_be_scaled_to_zero(facts: Mapping[str, Any], waiting: queue_findings.Bac
 def _stranded(rows: list[Row]) -> Iterator[Finding]:
     """Report jobs that are shown as running although no worker holds them."""
     for row in rows:
-        jobs, ids = quantity(row["jobs"], "stranded job"), row["ids"][:NAMES_MAX]
+        jobs = quantity(row["jobs"], "stranded job")
+        ids = row["ids"][:NAMES_MAX]
         more = f" and {row['jobs'] - len(ids):,} more" if row["jobs"] > len(ids) else ""
         named = f"Jobs: {', '.join(map(str, ids))}{more}."
         if row["rescued"]:

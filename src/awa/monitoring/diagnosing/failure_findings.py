@@ -59,9 +59,12 @@ def _failed(kinds: list[Row], active: list[Row]) -> Iterator[Finding]:
     by_kind = {row["kind"]: row for row in kinds}
     for row in _workflows_first(kinds):
         children = [other["kind"] for other in kinds if other["workflow_kind"] == row["kind"]]
-        title, detail, retried = "Jobs", "", "the jobs"
+        title = "Jobs"
+        detail = ""
+        retried = "the jobs"
         if children:
-            title, retried = "Workflows", "the workflows"
+            title = "Workflows"
+            retried = "the workflows"
             detail = f" Kinds of their failed children: {some(children)}."
         elif row["workflow_kind"]:
             retried = f"their workflows of the kind {row['workflow_kind']}"
@@ -139,7 +142,8 @@ def _pacing(queue: str, share: str, kinds: list[str]) -> Finding:
 
 
 def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
-    counts, by_kind = facts["recent"][queue], facts["recent_kinds"]
+    counts = facts["recent"][queue]
+    by_kind = facts["recent_kinds"]
     # Without a job that shows an error, the attempts may only have asked to be repeated.
     has_errors = counts["failed"] or any(row["queue"] == queue for row in facts["retried"])
     verb, ended = ("fail", "Failed") if has_errors else ("are repeated", "Not completed")
@@ -158,14 +162,16 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     unguarded = {name: offer for name in kinds if (offer := offers.breaker(facts["rules"], name))}
     offer = next((breaker for name, breaker in unguarded.items() if by_kind[name]["retried"]), None)
     if not has_errors:
-        next_step, offer = _NO_ERRORS, None
+        next_step = _NO_ERRORS
+        offer = None
         command = f"awa queue stats {as_argument(queue)}" if queue else "awa queue list"
     open_rules = [rule for rule in facts["rules"] if _is_open_for(rule, queue, kinds, facts)]
     if not unguarded and any(
         rules.may_cover(open_rules, "breaker", kind or None, queue or None)
         for kind in kinds or [""]
     ):
-        next_step, command = "A circuit breaker is open. Check what it holds.", "awa rule list"
+        next_step = "A circuit breaker is open. Check what it holds."
+        command = "awa rule list"
     return Finding(
         "many_failures",
         Severity.WARNING,

@@ -54,7 +54,9 @@ def about_halts(groups: list[Row]) -> Iterator[Finding]:
 
 
 def _about_cause(group: Row) -> Finding:
-    job_id, kinds, is_one = group["job_id"], group["kinds"], group["keys"] == 1
+    job_id = group["job_id"]
+    kinds = group["kinds"]
+    is_one = group["keys"] == 1
     keys = quantity(group["keys"], "key")
     behind = ("at least " if group["behind"] == BEHIND_MAX_JOBS else "") + quantity(group["behind"])
     detail = f"Jobs of the kind {some(kinds)} are sequential, so later jobs of the same key wait."
@@ -112,7 +114,8 @@ def _first_jobs(group: Row) -> tuple[list[str], str]:
 
     No term selects the retried jobs that others wait for, and RetryAfter stores no cause.
     """
-    is_halted, cause = group["reason"] == "halted", f"cause:{group['cause']}"
+    is_halted = group["reason"] == "halted"
+    cause = f"cause:{group['cause']}"
     if is_halted and group["error"]:
         return ["is:halting", cause], ""
     terms = ["is:halting"] if is_halted else ["is:sequential", "state:retryable"]

@@ -198,7 +198,8 @@ def _open_schemas(schemas: list[Row]) -> Iterator[Finding]:
 
 
 def _rights(rows: list[Row]) -> Finding:
-    role, missing = rows[0]["role"], {row["purpose"]: row["objects"] for row in rows}
+    role = rows[0]["role"]
+    missing = {row["purpose"]: row["objects"] for row in rows}
     for purpose, (code, severity, consequence) in _RIGHTS.items():
         if missing[purpose]:
             return Finding(

@@ -44,7 +44,9 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
 
 
 def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Finding | None:
-    now, quoted, argument = facts["now"], quote(name), as_argument(name)
+    now = facts["now"]
+    quoted = quote(name)
+    argument = as_argument(name)
     oldest = format_span(backlog.age_s(now))
     waiting = f"Waiting jobs: {backlog.total.words()} in {name} (oldest {oldest})."
     finding = partial(Finding, page="queues", queues=(name,), subject=name)
@@ -165,7 +167,8 @@ def _trends(facts: Mapping[str, Any], backlogs: Backlogs) -> str:
     """Describe queues whose jobs haven't waited for long yet."""
     by_trend: dict[str, list[str]] = defaultdict(list)
     for name, backlog in sorted(backlogs.items(), key=lambda item: -item[1].total.jobs):
-        waiting, rates = backlog.moving, facts["rates"].get(name)
+        waiting = backlog.moving
+        rates = facts["rates"].get(name)
         flow = queues.flow(waiting, rates, facts["statistics"], facts["limits"].get(name))
         is_stalled = flow["trend"] == "steady" and not flow["started_per_s"]
         by_trend["unknown" if is_stalled else flow["trend"]].append(name)

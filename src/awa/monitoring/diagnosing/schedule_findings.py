@@ -75,14 +75,17 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
     """Report dynamic schedules whose jobs no worker would run, once for each kind."""
     for kind in dict.fromkeys(row["kind"] for row in unserved):
         rows = [row for row in unserved if row["kind"] == kind]
-        first, queues = rows[0], sorted(row["queue"] for row in rows)
+        first = rows[0]
+        queues = sorted(row["queue"] for row in rows)
         schedules = quantity(sum(row["schedules"] for row in rows), "schedule")
         if first["queues_of_kind"]:
-            code, target = "schedules_without_worker", ["--to-queue", _new_queue(first)]
+            code = "schedules_without_worker"
+            target = ["--to-queue", _new_queue(first)]
             title = f"No worker runs the kind {kind} in {some(queues)}, the queue of {schedules}"
             step = "If the task has moved, change their queue. Otherwise start a worker for it."
         else:
-            code, target = "schedules_of_unknown_kind", ["--to-kind", "NEW_KIND"]
+            code = "schedules_of_unknown_kind"
+            target = ["--to-kind", "NEW_KIND"]
             title = f"No worker knows the kind {kind} of {schedules}"
             close = nearest(kind, first["known_kinds"])
             step = (

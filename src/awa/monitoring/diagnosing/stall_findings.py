@@ -132,7 +132,8 @@ def _in_its_workers(queue: Row, facts: Mapping[str, Any]) -> list[Row]:
 
 def _silent(queue: Row, summary: str, facts: Mapping[str, Any]) -> Finding:
     """Report workers whose heartbeats another process sends. Any of their jobs may be the cause."""
-    name, running = queue["queue"], _in_its_workers(queue, facts)
+    name = queue["queue"]
+    running = _in_its_workers(queue, facts)
     causes = [describe_running(group, facts["now"], name) for group in running[:NAMES_MAX]]
     return Finding(
         "queue_stalled",
@@ -150,7 +151,8 @@ def _silent(queue: Row, summary: str, facts: Mapping[str, Any]) -> Finding:
 def _stall(
     queue: Row, summary: str, running: list[Row], hanging: list[str], facts: Mapping[str, Any]
 ) -> Finding:
-    name, now = queue["queue"], facts["now"]
+    name = queue["queue"]
+    now = facts["now"]
     # Queues can share the slots of their workers.
     occupants = running if running or hanging else _in_its_workers(queue, facts)
     causes = [describe_running(group, now, name) for group in occupants[:NAMES_MAX]]

@@ -82,7 +82,8 @@ async def listing(
             "hour": statistics.sums("kind", None, statistics.HOUR_S),
         }
         facts = await run_queries(conn, queries)
-        counted, hour = facts["waiting"] + facts["elsewhere"], facts["hour"]
+        counted = facts["waiting"] + facts["elsewhere"]
+        hour = facts["hour"]
         looked = {row["place"]: row["looked"] for row in counted}
         rest = await count.sample_rest(conn, [_counts(Counter(), looked)], JobFilter(), by="kind")
         jobs: dict[str, Counter[str]] = defaultdict(Counter)

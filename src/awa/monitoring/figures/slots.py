@@ -35,7 +35,8 @@ def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> 
         limited[row["queue"]].append(row)
     slots = {}
     for name in {*backlogs, *busy}:
-        backlog, running = backlogs.get(name, queues.Backlog()), busy.get(name, 0)
+        backlog = backlogs.get(name, queues.Backlog())
+        running = busy.get(name, 0)
         in_lanes = max(
             0, backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
         )

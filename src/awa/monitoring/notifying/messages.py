@@ -33,7 +33,9 @@ class Message:
 
 def compose(notice: Row, console_url: str | None) -> Message:
     """Return the message for a row of awa.notices."""
-    finding, database, has_ended = notice["finding"], notice["database"], notice["event"] == "ended"
+    finding = notice["finding"]
+    database = notice["database"]
+    has_ended = notice["event"] == "ended"
     shown = _shown(finding, database)
     others = [_shown(other, database) for other in finding.get("others", ())]
     more = finding.get("more", 0)

@@ -67,7 +67,9 @@ class Notifier:
 
     def __init__(self, pool: Pool, settings: Settings, guard: Guard) -> None:
         self.receivers = receivers(settings)
-        self._pool, self._settings, self._guard = pool, settings, guard
+        self._pool = pool
+        self._settings = settings
+        self._guard = guard
         self._due = {receiver.name: asyncio.Event() for receiver in self.receivers}
         self._installation: list[Finding] = []
         self._installation_due_s = 0.0
@@ -205,7 +207,8 @@ async def record(
     """Store the present findings, and the notices of those that have begun or ended."""
     present: dict[str, Row] = {}
     for finding, document in zip(findings, await redacted(conn, findings, mask), strict=True):
-        rank, document["place"] = RANKS.index(finding.severity) + 1, len(present)
+        rank = RANKS.index(finding.severity) + 1
+        document["place"] = len(present)
         # Of findings with the same key, the first is the most severe.
         present.setdefault(finding.key, {"key": finding.key, "rank": rank, "finding": document})
     lowest_ranks = {receiver.name: RANKS.index(receiver.least) + 1 for receiver in to}

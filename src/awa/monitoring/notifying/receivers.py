@@ -81,7 +81,8 @@ class Receiver:
 def receivers(settings: Settings) -> list[Receiver]:
     """Return the receivers. Their names stay the same when a token in a URL is replaced."""
     by_url: dict[str, Receiver] = {}
-    scheme_counts, secret = Counter[str](), settings.operation_webhook_secret
+    scheme_counts = Counter[str]()
+    secret = settings.operation_webhook_secret
     for scheme, url, least in webhooks.addresses(settings.notify_urls):
         scheme_counts[scheme] += 1
         name = scheme if scheme_counts[scheme] == 1 else f"{scheme} {scheme_counts[scheme]}"

@@ -62,7 +62,9 @@ class WriteAlarm:
     def __init__(
         self, pool: Pool, settings: Settings, led_since: Callable[[], float | None]
     ) -> None:
-        self._pool, self._settings, self._led_since = pool, settings, led_since
+        self._pool = pool
+        self._settings = settings
+        self._led_since = led_since
         self._outboxes = {receiver: asyncio.Queue[Message]() for receiver in receivers(settings)}
         self._database: str | None = None
         self._notice: Row | None = None
@@ -114,16 +116,19 @@ class WriteAlarm:
             self._notice = None
         elif now_s - self._seen_s >= self._quiet.next_s:
             self._post(self._notice, "ended")
-            self._notice, self._is_announced = None, False
+            self._notice = None
+            self._is_announced = False
             self._quiet.advance()
 
     def _see_problem(self, finding: Finding, now_s: float) -> None:
         now = datetime.now(UTC)
         if self._notice is None:
-            self._notice, self._began_s = {"episode": uuid4(), "began_at": now}, now_s
+            self._notice = {"episode": uuid4(), "began_at": now}
+            self._began_s = now_s
             if now_s - self._seen_s > notices.CALM_S:
                 self._quiet.reset()
-        self._notice["at"], self._seen_s = now, now_s
+        self._notice["at"] = now
+        self._seen_s = now_s
         if not self._is_announced and now_s - self._began_s >= LASTING_S[finding]:
             self._notice |= {"finding": asdict(finding), "database": self._database}
             self._is_announced = True
@@ -137,7 +142,8 @@ class WriteAlarm:
 
 async def _keep_sending(receiver: Receiver, outbox: asyncio.Queue[Message]) -> None:
     while True:
-        message, delivered = await outbox.get(), list[str]()
+        message = await outbox.get()
+        delivered = list[str]()
         pause = Backoff(notices.RETRY_FIRST_S, notices.RETRY_MAX_S)
         until_s = monotonic() + notices.KEEP_S
         while error := await receiver.send(message, delivered):

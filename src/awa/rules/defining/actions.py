@@ -71,7 +71,8 @@ class Rule:
     @classmethod
     def parse(cls, action: object, spec: object, filter: Any) -> Self:
         """Check a request. Raises ValidationError."""
-        checked, job_filter = parse_spec(action, spec), JobFilter.parse(filter)
+        checked = parse_spec(action, spec)
+        job_filter = JobFilter.parse(filter)
         refuse_marks(job_filter.to_json())
         refused = [
             FieldProblem(name, f"{REFUSED_FIELDS[name]}; leave it out, or use an operation")

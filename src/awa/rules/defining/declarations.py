@@ -42,7 +42,9 @@ async def declare(conn: Connection, app: str, declared: Iterable[Declaration]) -
     entries = []
     for declaration in declared:
         rule = declaration.rule
-        action, spec, filter = rule.spec.name, rule.spec.to_json(), rule.filter.to_json()
+        action = rule.spec.name
+        spec = rule.spec.to_json()
+        filter = rule.filter.to_json()
         text = json.dumps([declaration.name, action, spec, filter], sort_keys=True)
         version = sha256(text.encode()).hexdigest()[:16]
         params: dict[str, Any] = {"app": app, "name": declaration.name, "version": version}

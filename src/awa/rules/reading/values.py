@@ -47,7 +47,8 @@ async def described_states(conn: Connection, rows: list[Row]) -> list[Row]:
 
 
 def _described(row: Row) -> Row:
-    spec, filter = row.pop("spec"), row.pop("filter")
+    spec = row.pop("spec")
+    filter = row.pop("filter")
     subject = subject_of(spec, filter, row["value"])
     words = effect_words(_EVENTS[row["state"]], spec, subject)
     error = row["error_kind"] and f" Last error: {row['error_kind']} in job {row['failed_job_id']}."

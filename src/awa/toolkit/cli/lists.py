@@ -77,7 +77,8 @@ def selection_again(
     """Return the filter (or `@file`) and the options that select the same jobs again, with the
     same limits. A list stays in its file.
     """
-    fields, words = job_filter.to_json(), []
+    fields = job_filter.to_json()
+    words = []
     for name in ListFlags.__slots__:
         if isinstance(value := context.params.get(name), bool):
             words.append("--accept-near" if value else "--ignore-near")

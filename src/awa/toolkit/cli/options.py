@@ -116,7 +116,8 @@ def refuse_repeated(context: typer.Context, *names: str) -> None:
     words = options_of(context).arguments
     pairs = [*pairwise(words), *(word.partition("=")[::2] for word in words if "=" in word)]
     for spellings in map(str.split, names):
-        name, values = spellings[0], {value for word, value in pairs if word in spellings}
+        name = spellings[0]
+        values = {value for word, value in pairs if word in spellings}
         if len(values) > 1:
             message = f"{name} is given {len(values)} times, but takes only one value"
             raise ValidationError(message, fields=(FieldProblem(name.lstrip("-"), message),))
@@ -165,7 +166,8 @@ def warn_if_password_is_exposed(options: Options) -> None:
     """Log a warning if the database password comes from a file that others can read."""
     if options.database_url or options.embedded or _from_environment() or config.from_environment():
         return
-    path, url = config.context_file(), _from_context_file()
+    path = config.context_file()
+    url = _from_context_file()
     urls = " ".join((url or "", *(config.from_context_file() or {}).values()))
     if path and without_passwords(urls) != urls:
         warn_if_exposed(path, "the database password")
@@ -182,7 +184,8 @@ def _from_environment() -> str | None:
 
 
 def _from_context_file() -> str | None:
-    path, url = config.context_file(), config.read_context().get("database_url")
+    path = config.context_file()
+    url = config.read_context().get("database_url")
     if url is not None and not isinstance(url, str):
         raise ValidationError(f"database_url in {path} is {url!r}, not a string")
     return url and url.strip()

@@ -65,7 +65,10 @@ class Bar:
     def __init__(
         self, out: Output, label: str, total: int | None, unit: str, drawing: Progress | None = None
     ) -> None:
-        self._out, self._label, self._total, self._unit = out, label, total, unit
+        self._out = out
+        self._label = label
+        self._total = total
+        self._unit = unit
         self._drawing = drawing
         self._every_s = JSON_EVERY_S if out.as_json else PLAIN_EVERY_S
         self._rate = Rate()
@@ -99,7 +102,8 @@ class Bar:
         )
 
     def _write(self, done: int, label: str, facts: dict[str, Any]) -> None:
-        per_s, remaining_s = self._rate.per_second(), self._rate.left_s(done, self._total)
+        per_s = self._rate.per_second()
+        remaining_s = self._rate.left_s(done, self._total)
         if self._out.as_json:
             line = {
                 "label": self._label,

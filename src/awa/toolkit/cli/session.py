@@ -265,7 +265,8 @@ async def _checked(session: Session) -> AsyncIterator[list[str]]:
     down = {
         name: retried_later(databases[name], reason) for name, reason in checked.reasons.items()
     }
-    session.fleet, session.errors = {**databases, **down}, checked.errors
+    session.fleet = {**databases, **down}
+    session.errors = checked.errors
     session.fleet_out = FleetOutput(as_json=session.out.as_json)
     with _as_role(is_viewer=any(checked.results.values())):  # also while the lists are written
         try:

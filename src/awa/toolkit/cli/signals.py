@@ -22,7 +22,9 @@ class Stop:
     """A request to stop the program, and its signal."""
 
     def __init__(self, out: Output, words: str, end_now: EndNow | None = None) -> None:
-        self._out, self._words, self._end_now = out, words, end_now
+        self._out = out
+        self._words = words
+        self._end_now = end_now
         self.requested = asyncio.Event()
         self.by_ctrl_c = False
         self._timer: asyncio.TimerHandle | None = None

@@ -71,7 +71,8 @@ def _choice(options: Options) -> list[str]:
     """Return the options that differ from the environment's database, without a password."""
     if respellers:  # manage.py chooses the database
         return []
-    url, default = options.database_url, next(filter(None, map(os.getenv, URL_VARIABLES)), None)
+    url = options.database_url
+    default = next(filter(None, map(os.getenv, URL_VARIABLES)), None)
     if url == INHERITED_URL:
         return shlex.split(os.getenv(_CHOICE_VARIABLE, ""))
     if options.embedded:

@@ -57,9 +57,11 @@ def json_value(text: str, option: str, *, only_object: bool = False) -> Any:
     try:
         value = json.loads_strictly(text)
     except json.Unfaithful as error:
-        problem, hint = f"has a {error}", ""
+        problem = f"has a {error}"
+        hint = ""
     except MemoryError:
-        problem, hint = "is too large for the available memory", ""
+        problem = "is too large for the available memory"
+        hint = ""
     except ValueError as error:
         problem = f"is not valid JSON: {error}" if text.strip() else "is empty"
         if file is None:
@@ -149,7 +151,8 @@ def queue_spec(text: str) -> dict[str, Any]:
     """
     head, colon, tail = text.rpartition(":")
     if not colon or tail.partition("=")[0].strip() not in _QUEUE_OPTIONS:
-        head, tail = text, ""
+        head = text
+        tail = ""
     name, equals, width = head.partition("=")
     spec: dict[str, Any] = {"queue": name}
     if equals:

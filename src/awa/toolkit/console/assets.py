@@ -56,7 +56,8 @@ def assets() -> Assets:
     for path in sorted(FOLDER.rglob("*")):
         if path.suffix not in MEDIA_TYPES:
             continue
-        name, body = path.relative_to(FOLDER).as_posix(), path.read_bytes()
+        name = path.relative_to(FOLDER).as_posix()
+        body = path.read_bytes()
         digest.update(name.encode() + b"\0" + body)
         packed = gzip.compress(body, mtime=0) if path.suffix in _PACKED else None
         files[name] = Asset(body, packed, MEDIA_TYPES[path.suffix])

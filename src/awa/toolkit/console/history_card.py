@@ -104,7 +104,8 @@ async def history_card(request: Request, read_marks: ReadMarks, **terms: str) ->
 
     `read_marks` is `timeline.marks`, which this layer can't import.
     """
-    span, target = range_of(request), target_of(request)
+    span = range_of(request)
+    target = target_of(request)
     steps: Sequence[Row] = await history.series(target, span, **terms)
     if span == history.HOUR:  # so that the first minutes of a new installation are readable
         steps = charts.since_known(steps, "completed", least=5)
@@ -113,7 +114,9 @@ async def history_card(request: Request, read_marks: ReadMarks, **terms: str) ->
     )
     markers = time_axis.markers(steps, await read_events(time_axis.slice_bounds(steps)))
 
-    selected, selection, problems = None, None, {}
+    selected = None
+    selection = None
+    problems = {}
     try:
         selected = Period.from_query(request.query_params)
     except ValidationError as error:

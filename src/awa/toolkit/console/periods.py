@@ -42,7 +42,8 @@ class Period:
     @property
     def label(self) -> str:
         """The period in words: "Tue 2 Jun, 03:10 to 03:40 UTC"."""
-        start, end = self.start.astimezone(UTC), self.end.astimezone(UTC)
+        start = self.start.astimezone(UTC)
+        end = self.end.astimezone(UTC)
         until = f"{end:%H:%M}" if start.date() == end.date() else day_and_time(end)
         return f"{day_and_time(start)} to {until} UTC"
 

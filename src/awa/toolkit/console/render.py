@@ -132,9 +132,11 @@ def ago(at: datetime | None, now: datetime, *, style: str = "relative") -> Marku
         return formatting.DASH
     exact = exact_instant(at)
     if style == "relative":
-        text, kind = relative(at, now), ' data-relative=""'
+        text = relative(at, now)
+        kind = ' data-relative=""'
     else:
-        text, kind = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC", ""
+        text = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC"
+        kind = ""
     return Markup('<time datetime="{}" title="{}"{}>{}</time>').format(
         at.astimezone(UTC).isoformat(), exact, Markup(kind), text
     )

@@ -72,7 +72,8 @@ def slice_bounds(steps: Sequence[Row]) -> list[datetime]:
 
 def markers(steps: Sequence[Row], events: Sequence[Row]) -> list[Marker]:
     """Group events. A slice is never split, so a marker within the limit has all of its events."""
-    whole, starts = period_of(steps), [step["at"] for step in steps]
+    whole = period_of(steps)
+    starts = [step["at"] for step in steps]
 
     def step_of(event: Row) -> int:
         return bisect_right(starts, event["at"]) - 1

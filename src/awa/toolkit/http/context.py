@@ -130,7 +130,8 @@ class ServerContext:
 
 def served(request: Request) -> ServerContext:
     """Return the context of the request's database, or of the fleet if it is about all."""
-    context, name = site(request), getattr(request.state, "awa_database", None)
+    context = site(request)
+    name = getattr(request.state, "awa_database", None)
     return context.members.get(name or "", context)
 
 
@@ -207,7 +208,8 @@ async def changing_in_steps(request: Request) -> AsyncIterator[tuple[Pool, Setti
 
     Yields the pool, the settings and the actor's name.
     """
-    server, actor = served(request), actor_of(request)
+    server = served(request)
+    actor = actor_of(request)
     pool = await server.pool()
     async with server.shares.taking(shares_for(Use.CHANGE, actor, pool.max_size)):
         yield pool, server.settings, actor.name

@@ -153,7 +153,8 @@ def of_awa_error(error: AwaError, database: str | None = None) -> Response:
     status = STATUS_OF_CODE.get(error.code)
     if status is None or (isinstance(error, DatabaseError) and classify(error) in _NOT_RETRIABLE):
         return of_unexpected(error)
-    message, hint = error.message, error.hint and for_database(error.hint, database)
+    message = error.message
+    hint = error.hint and for_database(error.hint, database)
     if error.code == "database" and not (error.details or {}).get("retryable"):
         reference = secrets.token_hex(4)
         log.warning("%s [%s]: %s", error.code, reference, error.message)

@@ -31,7 +31,8 @@ async def read_bounded(request: Request, max_bytes: int) -> bytes:
     """
     max_s = BODY_MAX_S
     if getattr(request.state, "caller", ANONYMOUS) is ANONYMOUS:
-        max_bytes, max_s = ANONYMOUS_MAX_BYTES, ANONYMOUS_MAX_S
+        max_bytes = ANONYMOUS_MAX_BYTES
+        max_s = ANONYMOUS_MAX_S
     declared = request.headers.get("content-length", "")
     if declared.isdecimal() and int(declared[:20]) > max_bytes:
         raise _too_large(max_bytes)
@@ -166,7 +167,8 @@ def _parse_parts(boundary: str, body: bytes) -> Form:
     _, *parts = (b"\r\n" + body).split(b"\r\n--" + boundary.encode(), FORM_MAX_FIELDS)
     if not (boundary and parts and parts.pop().startswith(b"--")):
         raise invalid_field("form", "is incomplete, or has too many fields")
-    pairs, files = [], {}
+    pairs = []
+    files = {}
     for part in parts:
         head, _, content = part.partition(b"\r\n\r\n")
         if (disposition := _PART.search(head)) is None:

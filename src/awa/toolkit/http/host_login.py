@@ -82,7 +82,9 @@ def _actor_of(user: object) -> Actor:
 
 def _new_cookie(request: Request) -> str:
     """Return a new value, and leave its header for the middleware to send."""
-    value, holder, path = secrets.token_urlsafe(32), Response(), site_path(request) or "/"
+    value = secrets.token_urlsafe(32)
+    holder = Response()
+    path = site_path(request) or "/"
     holder.set_cookie(COOKIE, value, path=path, secure=came_by_https(request), httponly=True)
     request.state.awa_headers = [(b"set-cookie", holder.headers["set-cookie"].encode("latin-1"))]
     return value

@@ -113,7 +113,8 @@ def _is_ours(origin: str, request: HTTPConnection, allowed_hosts: frozenset[str]
     _, separator, authority = origin.lower().partition("://")
     if not separator:
         return False
-    host, name = request.headers.get("host", "").lower(), host_name(authority)
+    host = request.headers.get("host", "").lower()
+    name = host_name(authority)
     # A proxy may have replaced the Host header. The same name with another port is another site.
     return authority == host or (name in allowed_hosts and name != host_name(host))
 

@@ -28,7 +28,8 @@ def site_path(request: HTTPConnection) -> str:
 
 def route_path(scope: Scope) -> str:
     """Return the request's path within the application."""
-    path, root = str(scope["path"]), str(scope.get("root_path", "")).rstrip("/")
+    path = str(scope["path"])
+    root = str(scope.get("root_path", "")).rstrip("/")
     return path[len(root) :] if root and path.startswith(f"{root}/") else path
 
 

@@ -97,7 +97,8 @@ async def log_in(
 
 def begin_temporary(context: ServerContext, actor: Actor, keep_s: float) -> str:
     """Create a session in memory and return its token. Beyond the limit, the oldest one ends."""
-    session_token, sessions = secrets.token_urlsafe(32), context.temporary_sessions
+    session_token = secrets.token_urlsafe(32)
+    sessions = context.temporary_sessions
     if len(sessions) >= TEMPORARY_SESSIONS_MAX:
         del sessions[next(iter(sessions))]
     ends_at = datetime.now(UTC) + timedelta(seconds=keep_s)

@@ -103,7 +103,8 @@ class Shares:
             yield
 
     def _release(self, share: Share, taken_at: float) -> None:
-        loop, release = asyncio.get_running_loop(), self._places[share].release
+        loop = asyncio.get_running_loop()
+        release = self._places[share].release
         if share.rests and self.waiting[share] >= CROWDED_REQUESTS:
             loop.call_later(min(REST_MAX_S, 2 * (loop.time() - taken_at)), release)
         else:

@@ -192,7 +192,8 @@ def _check_together(tokens: list[Token], source: str) -> None:
     roles: dict[str, Role] = {}
     holders: dict[bytes, str] = {}
     for token in tokens:
-        name, role = token.actor.name, token.actor.role
+        name = token.actor.name
+        role = token.actor.role
         if roles.setdefault(name, role) is not role:
             raise _refuse(source, f"{name!r} appears with two roles")
         if holders.setdefault(token.digest, name) != name:

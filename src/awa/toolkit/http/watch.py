@@ -83,7 +83,8 @@ class Watch(Generic[S]):
             self._notify()
             return min(2 * wait_s, TROUBLE_INTERVAL_MAX_S)
         if self.version == 0 or self.trouble is not None or seen != self.seen:
-            self.seen, self.trouble = seen, None
+            self.seen = seen
+            self.trouble = None
             self._notify()
         return self.topic.interval_s
 

@@ -30,7 +30,8 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
     if not text:
         problem = f"the result of step {call.key} was erased"
         replay.stop(WorkflowError(problem, hint="enqueue a new workflow, or erase this one"))
-    reader, journal = result_reader_of(replay, call), replay.journal
+    reader = result_reader_of(replay, call)
+    journal = replay.journal
     try:
         if not reader.annotation.has_factories and job_id not in journal.details:
             return reader.read_as(text, classes)

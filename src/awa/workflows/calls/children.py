@@ -62,9 +62,12 @@ class Child(Generic[T_co]):
         prepare: Callable[[], NewJob],
     ) -> None:
         replay = current_replay(f"{task.kind}.run")
-        path, name = replay.branch.path, replay.recorded_name(step) if step else task.kind
-        self.task, self.is_named = task, step is not None
-        self.name, self.number = path + name, replay.branch.next_number(name)
+        path = replay.branch.path
+        name = replay.recorded_name(step) if step else task.kind
+        self.task = task
+        self.is_named = step is not None
+        self.name = path + name
+        self.number = replay.branch.next_number(name)
         self.key = f"{self.name}#{self.number}"
         self.job: NewJob | None = None
         self.place = replay.covering(self.name, self.number)
@@ -269,7 +272,8 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
         replay.add(entry)
         place = first.number, entry
         for call in series:
-            call.place, call.job = place, None
+            call.place = place
+            call.job = None
             replay.unawaited.pop(call.key, None)
 
 

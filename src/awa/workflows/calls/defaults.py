@@ -39,7 +39,9 @@ def keep_arguments(replay: Replay, text: str | bytes) -> None:
 
 
 def _read(replay: Replay, key: str, text: str | bytes, read: Read, adapter: Any) -> Any:
-    entries, document, recorded = replay.journal.entries, from_json(text), []
+    entries = replay.journal.entries
+    document = from_json(text)
+    recorded = []
     keys = (f"{key}{OUTCOME}defaults{number}" for number in count(1))  # a deploy can add fields
     while (entry := entries.get(key := next(keys))) is not None:
         _add(document, from_json(entry.value or "[]"))

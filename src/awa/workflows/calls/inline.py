@@ -111,10 +111,14 @@ class Step(Call[T_co]):
         cached = replay.workflow.functions.get(function) if type(function) is FunctionType else None
         super().__init__(replay, options._name or (cached.name if cached else name_of(function)))
         info: StepFunction = cached or self._describe(replay, function)
-        self._identity, self.reader, self.is_async = info.identity, info.reader, info.is_async
+        self._identity = info.identity
+        self.reader = info.reader
+        self.is_async = info.is_async
         self.takes_transaction = info.takes_transaction
         self.function: Callable[..., Any] = function
-        self.args, self.kwargs, self._options = args, kwargs, options
+        self.args = args
+        self.kwargs = kwargs
+        self._options = options
         self._digest = call_digest(args, kwargs)
         self._has_objects = not are_scalars(args) or not are_scalars(kwargs.values())
         if self._has_objects:
@@ -126,7 +130,9 @@ class Step(Call[T_co]):
         self._compensates = replay.is_compensating()
         self._position = ""  # of the branch that starts it
         self._value: Any = _UNREAD
-        self._failures, self._has_run, self.waits = 0, False, options._waits
+        self._failures = 0
+        self._has_run = False
+        self.waits = options._waits
         self._retry_at_s: float | None = None
 
     def _describe(self, replay: Replay, function: Any) -> StepFunction:
@@ -162,7 +168,9 @@ class Step(Call[T_co]):
         if not self.has_ended:
             await replay.events.wait_for([self])
         find = replay.unreached.equal_to if self.is_skipped else replay.journal.entries.get
-        entry, value, self._value = find(self.key), self._value, _UNREAD
+        entry = find(self.key)
+        value = self._value
+        self._value = _UNREAD
         if entry is None or entry.value is None:
             return cast("T_co", replay.skipped())
         try:
@@ -213,7 +221,8 @@ class Step(Call[T_co]):
             self._refuse_displaced(replay)
         replay.note_new(self.key, (self.name, self._digest), (self._identity, self._digest))
         while failure := replay.journal.entries.get(f"{self.key}{OUTCOME}{self._failures + 1}"):
-            self._failures, self._retry_at_s = self._failures + 1, failure.wake_at_s
+            self._failures = self._failures + 1
+            self._retry_at_s = failure.wake_at_s
 
     def _refuse_displaced(self, replay: Replay) -> None:
         call = self._identity, self._digest
@@ -245,9 +254,11 @@ class Step(Call[T_co]):
         """Stop the replay unless the entry matches this call."""
         if replay.originals is not None:
             replay.originals.note_compared(replay.job.id, self.key)
-        unreached, call = replay.unreached, (entry.function, entry.digest)
+        unreached = replay.unreached
+        call = (entry.function, entry.digest)
         if entry.function is not None and entry.function != self._identity:
-            old, new = entry.function.partition(STATE)[0], self._identity.partition(STATE)[0]
+            old = entry.function.partition(STATE)[0]
+            new = self._identity.partition(STATE)[0]
             if old != new and self._options._name is None:
                 if (new_call := successor(entry, new, self.function, replay.workflow)) is None:
                     hint = (
@@ -277,7 +288,8 @@ class Step(Call[T_co]):
         if recorded := as_recorded(function, (self.args, self.kwargs), entry.digest):
             self.args, self.kwargs = recorded  # the paths of its changes refer to these
             return
-        problem, unreached = "has other arguments than when it ran", replay.unreached
+        problem = "has other arguments than when it ran"
+        unreached = replay.unreached
         series = self.key.rpartition("#")[0]
         if self.name in replay.workflow.removed:  # the entry may belong to the removed call
             replay.differs(self.key, f"{problem}, and `removed` names it", DROP_ONE)
@@ -321,12 +333,14 @@ class Step(Call[T_co]):
     def new_entry(self) -> Entry:
         """Return its entry, without a value."""
         entry = Entry(self.key, "step", self._digest, function=self._identity, is_kept=True)
-        entry.compensates, entry.branch = self._compensates, self._position
+        entry.compensates = self._compensates
+        entry.branch = self._position
         return entry
 
     async def run(self, replay: Replay, host: Host) -> None:
         """Make one attempt, and add its outcome to the journal, or stop the replay."""
-        entry, token = self.new_entry(), CURRENT_REPLAY.set(None)
+        entry = self.new_entry()
+        token = CURRENT_REPLAY.set(None)
         self.threads: set[Future[None]] = set()
         self.followers: list[NewJob] = self.followers if self._has_run else []
         self._has_run, step_token = True, CURRENT_STEP.set(self)
@@ -448,7 +462,8 @@ class Step(Call[T_co]):
                 entry.key = f"{self.key}{OUTCOME}{self._failures}"
                 entry.wake_at_s = self._retry_at_s = replay.clock() + pause_s
                 # Don't log the error's text, which may contain a secret that the console masks.
-                message, job = "job %d (%s) tries step %s again in %g s after %s", replay.job
+                message = "job %d (%s) tries step %s again in %g s after %s"
+                job = replay.job
                 log.warning(message, job.id, job.kind, self.key, pause_s, problem.error_kind)
         entry.type, entry.value, entry.classes = "failed_step", write_error(problem), None
         with suppress(Stopped):

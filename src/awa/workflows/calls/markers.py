@@ -102,7 +102,8 @@ class _OnCancel(Call[OnCancel]):
         super().__init__(replay, f"on_cancel:{self._job.options['kind']}")
 
     async def _result(self, replay: Replay) -> OnCancel:
-        entry, unreached = replay.find(self.key, "step"), replay.unreached
+        entry = replay.find(self.key, "step")
+        unreached = replay.unreached
         # The arguments of a withdrawn job don't matter. In a copy, they may have another `job.id`.
         is_void = replay.originals is not None and self.key + OUTCOME in replay.journal.entries
         if entry is not None and (is_void or _is_recorded(self._job, entry)):
@@ -122,7 +123,8 @@ class _OnCancel(Call[OnCancel]):
 
 def _is_recorded(job: NewJob, entry: Entry) -> bool:
     """Return whether a job has the recorded arguments, apart from parameters that were added."""
-    recorded, args = orjson.loads(entry.value or "")["args"], orjson.loads(job.args_json)
+    recorded = orjson.loads(entry.value or "")["args"]
+    args = orjson.loads(job.args_json)
     if type(recorded) is type(args) is dict:
         args = {name: args.get(name, value) for name, value in recorded.items()}
     return bool(recorded == args)
@@ -152,7 +154,8 @@ class _Continue(Call[NoReturn]):
     def __init__(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         replay = current_replay("awa.continue_as_new")
         super().__init__(replay, "continue_as_new")
-        signature, task = replay.workflow.signature, replay.tasks.need(replay.job.kind)
+        signature = replay.workflow.signature
+        task = replay.tasks.need(replay.job.kind)
         try:
             arguments = signature.bind(args, kwargs)
             shape = signature.shape(arguments, (args, kwargs))

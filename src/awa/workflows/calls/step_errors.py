@@ -29,7 +29,8 @@ def write_error(error: TerminalError) -> bytes:
     `attributes` holds its plain values, `typed` holds values that need a class, and `lost` lists
     the attributes that can't be stored.
     """
-    kind, text = type(error), bounded(text_of(error), ERROR_MAX_CHARS)
+    kind = type(error)
+    text = bounded(text_of(error), ERROR_MAX_CHARS)
     stored: dict[str, Any] = {"kind": kind.__qualname__, "module": kind.__module__, "error": text}
     stored |= {"attributes": {}, "typed": {}, "lost": []}
     slots = [name for base in kind.__mro__ for name in getattr(base, "__slots__", ())]

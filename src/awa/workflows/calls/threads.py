@@ -31,7 +31,8 @@ def watched(call: Callable[[], T]) -> Callable[[], T]:
     """Return a call for a thread, whose end the current step can wait for."""
     if (step := CURRENT_STEP.get()) is None:
         return call
-    threads, ended = step.threads, Future[None]()
+    threads = step.threads
+    ended = Future[None]()
     threads.add(ended)
 
     def run() -> T:

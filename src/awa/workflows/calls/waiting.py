@@ -38,7 +38,8 @@ class Call(Wait, Generic[T_co]):
     __slots__ = ("__weakref__", "name")
 
     def __init__(self, replay: Replay, name: str) -> None:
-        branch, name = replay.branches.current, replay.recorded_name(name)
+        branch = replay.branches.current
+        name = replay.recorded_name(name)
         super().__init__(f"{branch.path}{name}#{branch.next_number(name)}")
         self.name = name
         replay.unreached.entries.pop(self.key, None)
@@ -66,7 +67,9 @@ class Call(Wait, Generic[T_co]):
         """Take a new key for each time that this call has failed its workflow."""
         if self.key + OUTCOME not in replay.journal.entries:
             return
-        entries, first_key, retries = replay.journal.entries, self.key, 0
+        entries = replay.journal.entries
+        first_key = self.key
+        retries = 0
         while (end := entries.get(self.key + OUTCOME)) is not None and end.value == UNHANDLED:
             if end.type == "signal":  # its payload
                 return
@@ -238,7 +241,8 @@ class _Receive(Call[T_co]):
         if not signal.was_skipped:
             is_model = signal.classes is not None and self._reader.annotation.has_models
             text = f"{problem} ({PASS_DUMP})" if is_model else str(problem)
-            signals, reason = replay.journal.signals, to_json(text)
+            signals = replay.journal.signals
+            reason = to_json(text)
             signals[signals.index(signal)] = signal._replace(was_skipped=True)
             key = f"{self.key}{OUTCOME}{signal.id}"
             replay.add(Entry(key, "rejected", value=reason, signal_id=signal.id, function=RECEIVE))
@@ -297,7 +301,8 @@ class _Receive(Call[T_co]):
             assert signal is not None
             replay.journal.signals.remove(signal)
             self._end = Entry(key, "signal", value=signal.payload, signal_id=signal.id)
-            self._end.function, self._end.classes = RECEIVE, signal.classes
+            self._end.function = RECEIVE
+            self._end.classes = signal.classes
             replay.add(self._end)
         return key if self._end.type == "timeout" else self.key
 

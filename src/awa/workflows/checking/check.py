@@ -157,7 +157,8 @@ async def _replay(
 
 def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
     if (error := replay.error) is not None and decision_in(error) is None:
-        detail, hint = f"{type(error).__name__}: {text_of(error)}", getattr(error, "hint", None)
+        detail = f"{type(error).__name__}: {text_of(error)}"
+        hint = getattr(error, "hint", None)
         if replay.outcome == "stopped":
             step = getattr(error, "step", "")
             yield Remark(
@@ -183,7 +184,8 @@ def _remarks(replay: Replay, *, has_begun: bool) -> Iterator[Remark]:
 
 def _missed(replay: Replay, *, has_new_calls: bool) -> Iterator[Remark]:
     """Describe the recorded calls that the replay hasn't reached. It ends at the new calls."""
-    overtaken, missed = set(replay.unreached.overtaken()), replay.unreached.missed()
+    overtaken = set(replay.unreached.overtaken())
+    missed = replay.unreached.missed()
     yield from (
         Remark("not_reached", key) for key in missed if key in overtaken or not has_new_calls
     )

@@ -116,7 +116,8 @@ class Branches:
         task = asyncio.current_task()
         assert task is not None
         self.task = task
-        self._on_park, self._on_unpark = on_park, on_unpark
+        self._on_park = on_park
+        self._on_unpark = on_unpark
         self._cancels = task.cancelling()
         self._ended: WeakSet[Branch] = WeakSet()
         self._noted: set[asyncio.Timeout] = set()
@@ -124,7 +125,8 @@ class Branches:
 
     def park(self, key: str, awaited: object) -> Any:
         """Return what the current branch awaits to give up its turn."""
-        self.current.parked_at, self.current.awaited = key, awaited
+        self.current.parked_at = key
+        self.current.awaited = awaited
         self._on_park(self.current)
         return _yield(_PARKED)
 
@@ -146,7 +148,8 @@ class Branches:
         group = Group(self.current, is_race, branches, len(branches), waits)
         position = self.current.position + key.rpartition("/")[2]
         for index, branch in enumerate(branches):
-            branch.group, self.open[branch] = group, None
+            branch.group = group
+            self.open[branch] = None
             branch.position = f"{position}/{index}/"
         self.ready.extendleft(reversed(branches))
         await self.park(key, group)
@@ -173,7 +176,8 @@ class Branches:
         return bool(self.ready)
 
     async def _turn(self, branch: Branch) -> None:
-        self.current, branch.has_begun = branch, True
+        self.current = branch
+        branch.has_begun = True
         while True:
             throw, branch.throw = branch.throw, None
             method = branch.body.send if throw is None else branch.body.throw
@@ -238,7 +242,9 @@ class Branches:
             return
 
     def _end(self, branch: Branch, result: Any, error: BaseException | None) -> None:
-        branch.has_ended, branch.result, branch.error = True, result, error
+        branch.has_ended = True
+        branch.result = result
+        branch.error = error
         del self.open[branch]
         self._ended.add(branch)
         branch.body = None
@@ -320,7 +326,8 @@ class Branches:
 
     async def close(self, error: type[BaseException]) -> None:
         """Unwind all branches, the inner ones first."""
-        self.is_stopped, self.on_suspend = True, None
+        self.is_stopped = True
+        self.on_suspend = None
         in_line = [branch for line in self.lines.values() for branch in line]
         for branch in in_line:  # so that no lock is passed on
             branch.awaited.cancel()

@@ -28,7 +28,8 @@ def new_losers(replay: Replay, *, is_call: bool) -> list[Entry]:
     """Return the entries for the children that the current branch is about to leave behind. A call
     in a `finally` block does so before the race or the timeout around it has ended.
     """
-    branch, entries = replay.branch, list(replay.branch.unhandled)
+    branch = replay.branch
+    entries = list(replay.branch.unhandled)
     if is_call:
         entries += replay.given_up
         while branch.group is not None:
@@ -66,7 +67,8 @@ async def wait_for_losers(replay: Replay) -> None:
     """Record the entries that cancel children but no later ones, and wait for these children."""
     keys = replay.up_to_losers
     await replay.record_entries(replay.host, [replay.new[key] for key in keys if key in replay.new])
-    pause, warn_at_s = Backoff(POLL_FIRST_S, POLL_MAX_S), replay.clock() + LONG_WAIT_S
+    pause = Backoff(POLL_FIRST_S, POLL_MAX_S)
+    warn_at_s = replay.clock() + LONG_WAIT_S
     while (await replay.host.load()).stopping_steps:
         if replay.clock() > warn_at_s:
             warn_at_s = inf

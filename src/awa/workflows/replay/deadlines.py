@@ -140,7 +140,8 @@ class Deadlines:
         """Return the recorded order without the expiries that were voided."""
         if not self._forgiven:
             return events
-        to_skip, remaining = self._forgiven.copy(), []
+        to_skip = self._forgiven.copy()
+        remaining = []
         for event in events:
             if to_skip[event]:
                 to_skip[event] -= 1

@@ -81,7 +81,8 @@ class Events:
         """Return when these calls have ended. False means that a probe has only assumed it."""
         if not waits:
             return True
-        branch, key = self.branches.current, waits[0].key
+        branch = self.branches.current
+        key = waits[0].key
         if self.deadlines.has_expired:
             self.deadlines.make_final(branch)
         if self.deadlines.places or self._replay.due_s:
@@ -114,12 +115,14 @@ class Events:
         await self.branches.show_frames(wait.key)
 
     def _note_suspended(self, branch: Branch) -> None:
-        place, deadlines = _place(branch), self.deadlines
+        place = _place(branch)
+        deadlines = self.deadlines
         if place in deadlines.places or place == deadlines.skipped:
             deadlines.note(self._replay, branch, place, records=place == deadlines.skipped)
 
     def _ends_at_once(self, wait: Wait) -> bool:
-        replay, is_alone = self._replay, len(self.branches.open) == 1
+        replay = self._replay
+        is_alone = len(self.branches.open) == 1
         if is_alone:
             self.is_replaying = False
         elif _AT_ONCE + wait.key in self._ranks:
@@ -207,7 +210,8 @@ class Events:
                     continue
             elif not await self._repeat_timeout(*subject):
                 continue
-            self._next_rank, self.is_replaying = max(self._next_rank, rank + 1), True
+            self._next_rank = max(self._next_rank, rank + 1)
+            self.is_replaying = True
             self.is_repeated = True
             return True
         return False
@@ -265,7 +269,9 @@ class Events:
             branch, timeout = self.branches.expired.popleft()
             if branch.parked_at is not None and timeout in (around := timeouts_in(branch.body)):
                 self._round.append(f"{_place(branch)}{TIMEOUT}{around.index(timeout)}")
-                self._has_advanced, self.is_replaying, self.is_repeated = True, False, False
+                self._has_advanced = True
+                self.is_replaying = False
+                self.is_repeated = False
                 self._interrupt(branch, timeout)
                 return True
         return False
@@ -295,7 +301,8 @@ class Events:
         if (due := self._next_due(until_s if deadline is None else deadline.end_s)) is not None:
             due_s, wait = due
         elif deadline is not None:
-            due_s, wait = deadline.end_s, signalled(replay, [deadline.branch])
+            due_s = deadline.end_s
+            wait = signalled(replay, [deadline.branch])
         else:
             return False
         gives_up = wait is None or wait.ends_receives(replay)
@@ -317,7 +324,8 @@ class Events:
         if wait.is_timer(replay):
             self.cause_s = inf
         if self._deliver(wait, is_new=is_new):
-            self._has_advanced, self.is_replaying = self._has_advanced or is_new, False
+            self._has_advanced = self._has_advanced or is_new
+            self.is_replaying = False
         return True
 
     @property
@@ -334,7 +342,8 @@ class Events:
         return True
 
     def _resume(self, wait: Wait) -> None:
-        wait.has_ended, self.is_repeated = True, False
+        wait.has_ended = True
+        self.is_repeated = False
         del self.parked[wait]
         wait.note_ended(self._replay)
         for branch in wait.waiters:
@@ -373,7 +382,8 @@ class Events:
         if not self._round and (self._rounds or not self._has_branched):
             return None
         events, self._round = self._round, []
-        self._rounds, self._is_unordered = self._rounds + 1, False
+        self._rounds = self._rounds + 1
+        self._is_unordered = False
         return Entry(f"#{self._rounds}{OUTCOME}", "handled", value=to_json(events))
 
 

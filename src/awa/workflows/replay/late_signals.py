@@ -62,7 +62,8 @@ class Listening:
 
     async def poll(self, replay: Replay) -> None:
         """Add the latest signals to the journal, or hold the timers."""
-        now_s, names = max(replay.clock(), replay.due_s), list(self.names)
+        now_s = max(replay.clock(), replay.due_s)
+        names = list(self.names)
         if (signals := await replay.host.poll_signals(names, known_signals(replay), None)) is None:
             self.held_until_s = max(replay.clock(), replay.due_s) + POLL_INTERVAL_S
             return
@@ -76,13 +77,15 @@ class Listening:
         """Refuse the signals that an ended replay has given up. If one has come in the meantime, or
         may still come, turn the replay into one that waits for it.
         """
-        names, until_s = list(self.given_up), max(self.given_up.values())
+        names = list(self.given_up)
+        until_s = max(self.given_up.values())
         signals = await replay.host.poll_signals(names, known_signals(replay), until_s)
         if signals is not None and all(signal.sent_at_s > until_s for signal in signals):
             replay.journal.signals += signals
             return
         replay.new = {key: entry for key, entry in replay.new.items() if entry.is_kept}
-        replay.outcome, replay.error = "waiting", None
+        replay.outcome = "waiting"
+        replay.error = None
         replay.awaited_signals = dict.fromkeys(names)
         replay.replay_at_s = 0.0
         if signals is None:

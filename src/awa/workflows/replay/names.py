@@ -25,7 +25,8 @@ def is_named(entry: Entry, names: Names, tasks: Tasks, own_module: str) -> bool:
         return True
     if entry.type == "children":
         task = next((task for task in tasks if entry.function in (task.kind, *task.aliases)), None)
-        function, exists = getattr(task and task.function, "__name__", name), task is not None
+        function = getattr(task and task.function, "__name__", name)
+        exists = task is not None
     else:
         path, function = function_of(entry)
         module = sys.modules.get(path or own_module)  # None for a method, or before its import

@@ -22,7 +22,8 @@ _CALLS: Final = ("step", "children", "sleep", "receive")
 
 async def probe(replay: Replay) -> None:
     """Stop before new calls start, unless the function has made all recorded calls."""
-    unreached, replay.is_rerun = replay.unreached, False
+    unreached = replay.unreached
+    replay.is_rerun = False
     if (refusal := refusal_of_new_calls(replay)) is not None:
         replay.stop(refusal)
     if replay.is_probed or not _may_lack(unreached):
@@ -40,7 +41,8 @@ async def probe(replay: Replay) -> None:
             error = unreached.error(unreached.suspects())
         else:
             error = evident_error(replay)
-    replay.outcome, replay.error = "probed" if error is None else "stopped", error
+    replay.outcome = "probed" if error is None else "stopped"
+    replay.error = error
     raise Stopped
 
 
@@ -85,7 +87,8 @@ def patch_hint(key: str) -> str:
 
 def evident_error(replay: Replay) -> WorkflowChanged | None:
     """Return the error for a recorded call that the function misses, whatever it does next."""
-    unreached, branches = replay.unreached, replay.branches.open
+    unreached = replay.unreached
+    branches = replay.branches.open
     # These branches haven't had their turn.
     waiting = (
         *(branch.path for branch in branches if waits_in_line(branch)),
@@ -97,8 +100,10 @@ def evident_error(replay: Replay) -> WorkflowChanged | None:
 
 
 async def _run_ahead(replay: Replay) -> None:
-    root, budget = replay.branches.root, len(replay.journal.entries) + PROBE_MAX_CALLS
-    events, unstarted = replay.events, replay.steps
+    root = replay.branches.root
+    budget = len(replay.journal.entries) + PROBE_MAX_CALLS
+    events = replay.events
+    unstarted = replay.steps
     while budget > 0 and not (root.has_ended or replay.outcome) and _may_lack(replay.unreached):
         if not await events.deliver_recorded(iter(unstarted)):
             is_due = not unstarted and await events.deliver_due(replay.clock())

@@ -119,8 +119,13 @@ class Replay:
         is_rerun: bool = False,
         originals: Originals | None = None,
     ) -> None:
-        self.workflow, self.job, self.tasks, self.journal = workflow, job, tasks, journal
-        self.clock, self.due_s, self.host = clock, due_s, host
+        self.workflow = workflow
+        self.job = job
+        self.tasks = tasks
+        self.journal = journal
+        self.clock = clock
+        self.due_s = due_s
+        self.host = host
         self.originals = originals
         self.listening = Listening()
         self.progress = Progress(job)
@@ -360,9 +365,11 @@ class Replay:
         """Return the name of the next call in the journal, which may have an original's ID."""
         if self.originals is None:
             return name
-        entries, recorded = self.journal.entries, {}
+        entries = self.journal.entries
+        recorded = {}
         for other in self.originals.names(self.job.id, name):
-            series, number = self.branch.path + other, self.branch.counts.get(other, 0) + 1
+            series = self.branch.path + other
+            number = self.branch.counts.get(other, 0) + 1
             key, place = f"{series}#{number}", self._fan_out_with(series, number)
             if entry := place[1] if place else entries.get(key) or entries.get(key + OUTCOME):
                 recorded[entry.id] = other
@@ -421,7 +428,9 @@ class Replay:
     def note_stop(self, error: BaseException | None) -> None:
         """End the replay as soon as possible. Without an error, it restarts."""
         if self.outcome is None or (self.outcome == "stopped" and self.error is None):
-            self.outcome, self.error, self.branches.is_stopped = "stopped", error, True
+            self.outcome = "stopped"
+            self.error = error
+            self.branches.is_stopped = True
 
     def stop(self, error: BaseException | None) -> NoReturn:
         """End the replay in a way that the function can't catch."""

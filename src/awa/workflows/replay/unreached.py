@@ -150,7 +150,8 @@ class Unreached:
             return _patch_error(key)
         if key in self.repeats:
             return repeat_error(self.repeats[key], key)
-        problem, name = "is no longer reached", name_of(key)
+        problem = "is no longer reached"
+        name = name_of(key)
         keep = f"write awa.step.options(name={name!r})"
         if self.entries[key].type == "children":
             keep = f"write task.options(step={name!r}), and keep an old kind in `aliases`"

@@ -56,7 +56,8 @@ class _Attempt:
     """The host of the replays in one attempt."""
 
     def __init__(self, workflow: Workflow, job: Any) -> None:
-        self._workflow, self._job = workflow, job
+        self._workflow = workflow
+        self._job = job
         self._attempt = attempt = job._attempt
         row = attempt.row
         self._store: Store = attempt.ledger.journals
@@ -68,7 +69,8 @@ class _Attempt:
         self._latest_signal: int | None = None
         self._originals: Originals | None = None
         self.announcement: Entry | None = None
-        self.verifies, self.holds_timers = self._store.verifies, False
+        self.verifies = self._store.verifies
+        self.holds_timers = False
 
     def _clock(self) -> float:
         """Return the time of the database."""
@@ -79,7 +81,8 @@ class _Attempt:
         # With these changes, the job also gets a row when it completes, and its journal lives as
         # long as that row.
         self._note({WORKFLOW_KEY: True, AWAITS_KEY: None} | self._trace())
-        attempt, previous = self._attempt, None
+        attempt = self._attempt
+        previous = None
         args = deepcopy(self._job.args) if self.verifies else None
         followers = attempt.followers
         while True:
@@ -97,7 +100,9 @@ class _Attempt:
                         return self._result(replay)
                     if not self._store.continues_at_once():
                         return Continued(replay.result)
-                    attempt.row.args, args, previous = replay.result.args_json.decode(), None, None
+                    attempt.row.args = replay.result.args_json.decode()
+                    args = None
+                    previous = None
                     self._recorded.clear()
             elif replay.outcome == "waiting" and self._recorded == before:
                 return self._wait(replay)

@@ -72,7 +72,8 @@ class ResultClasses:
                 _, classes, details, _ = reader.describe(result, text, omitted)
         except Exception as problem:
             # The child has done its work, so it completes. Its workflow reports the error.
-            classes, details = None, {"omitted": omitted} if omitted else None
+            classes = None
+            details = {"omitted": omitted} if omitted else None
             if isinstance(problem, ClassChanged):
                 place = problem.place.encode("unicode_escape").decode()  # for any database
                 classes = f"{classes_of(result)} {CHANGED} {place}".rstrip()

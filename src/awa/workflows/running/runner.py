@@ -43,7 +43,8 @@ async def run_replay(replay: Replay) -> Replay:
             hint="upgrade Awa, or run this worker on Python 3.11 to 3.15",
         )
     drop_repeated_lines()
-    token, root = CURRENT_REPLAY.set(replay), replay.branches.root
+    token = CURRENT_REPLAY.set(replay)
+    root = replay.branches.root
     runner = _Runner(replay)
     root.body = replay.run_branch(lambda: replay.workflow.signature.call(replay.job))
     try:
@@ -93,9 +94,11 @@ def _conclude(replay: Replay, root: Branch) -> None:
         if root.error is not None:
             error = replay.unreached.error_at_continuation(replay.journal.entries) or error
         if error is not None:
-            replay.outcome, replay.error = "stopped", error
+            replay.outcome = "stopped"
+            replay.error = error
     else:
-        replay.outcome, replay.error = "raised", root.error
+        replay.outcome = "raised"
+        replay.error = root.error
         if isinstance(root.error, TerminalError):
             _prepare_retry(replay, root, root.error)
 
@@ -174,7 +177,8 @@ class _Runner:
         the shutdown may cancel the attempt.
         """
         replay = self._replay
-        running, expired = set(replay.running.values()), replay.branches.expired
+        running = set(replay.running.values())
+        expired = replay.branches.expired
         for branch, timeout in list(expired):
             if running.isdisjoint(branch.waits()):  # it is late only because the replay has stopped
                 expired.remove((branch, timeout))
@@ -197,7 +201,8 @@ class _Runner:
 
     async def _advance(self) -> bool:
         """Take the next step towards an event. Returns False if the workflow has to wait."""
-        replay, events = self._replay, self._replay.events
+        replay = self._replay
+        events = self._replay.events
         if replay.branches.cancellation is not None:
             replay.branches.explain_cancellation()
         if events.has_recorded and await events.deliver_recorded(self._unfinished()):
@@ -220,7 +225,8 @@ class _Runner:
 
     async def _skip_time(self) -> bool:
         """Deliver a timer that a test has declared expired, or a timeout of an earlier replay."""
-        replay, until_s = self._replay, self._replay.clock()
+        replay = self._replay
+        until_s = self._replay.clock()
         holds_timers = replay.host is not None and replay.host.holds_timers
         if not holds_timers and not any(e.jobs for e in replay.new.values()):
             until_s = max(until_s, replay.due_s)
@@ -265,7 +271,8 @@ class _Runner:
 
     async def _wait(self, host: Host) -> None:
         """Wait for a step, a lock or a timer, and look for events from outside."""
-        replay, events = self._replay, self._replay.events
+        replay = self._replay
+        events = self._replay.events
         now_s = replay.clock()
         self._reload_at_s = self._reload_at_s or now_s + self._reload_s
         must_reload = len(events.parked) > len(replay.steps) + len(replay.running)
@@ -281,7 +288,8 @@ class _Runner:
         self._collect()
         if must_reload and replay.clock() >= self._reload_at_s and not replay.outcome:
             replay.journal.refresh(await host.load())
-            self._reload_s, self._reload_at_s = min(self._reload_s * 2, RELOAD_MAX_S), 0.0
+            self._reload_s = min(self._reload_s * 2, RELOAD_MAX_S)
+            self._reload_at_s = 0.0
             for wait in events.parked:
                 events.reconsider(wait)
 

@@ -40,7 +40,8 @@ async def fits_original(
 
     The next replay with the same `originals` then accepts all such calls.
     """
-    originals, error = stopped.originals, stopped.error
+    originals = stopped.originals
+    error = stopped.error
     if originals is None or not isinstance(error, WorkflowChanged):
         return False
     if error.step in originals.fitting:
@@ -51,7 +52,8 @@ async def fits_original(
             stopped.job, id=job_id, created_at=originals.created_at[job_id], args=read_args()
         )
         CURRENT_JOB.set(job)
-        scratch, journal = replace(originals, fitting=set()), await load()
+        scratch = replace(originals, fitting=set())
+        journal = await load()
         replay = Replay(
             stopped.workflow, job, stopped.tasks, journal, stopped.clock, originals=scratch
         )

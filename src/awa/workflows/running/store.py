@@ -120,7 +120,8 @@ class _Batches(Generic[Q, R]):
 
     async def _run(self) -> None:
         while self._waiting:
-            batch, room = [], 1.0
+            batch = []
+            room = 1.0
             while self._waiting and room > 0:
                 request, response, weight = self._waiting.popleft()
                 batch.append((request, response))
@@ -167,7 +168,8 @@ class DatabaseStore:
         now: datetime | None = None,
         verifies: bool = False,
     ) -> None:
-        self.now, self.verifies = now, verifies
+        self.now = now
+        self.verifies = verifies
         self._pool = pool
         self._transaction = transaction
         self._loads = _Batches(self._load_all)
@@ -262,7 +264,8 @@ def _weight(entries: Sequence[Entry]) -> float:
     for entry in entries:
         size += len(entry.value or b"")
         for job in entry.jobs:
-            jobs, size = jobs + 1, size + len(job.args_json)
+            jobs = jobs + 1
+            size = size + len(job.args_json)
     return max(jobs / CHUNK_JOBS, size / CHUNK_BYTES)
 
 
@@ -324,7 +327,8 @@ async def record_steps(
 
     `has_writes` means that the transaction also contains a step's writes, so its entry must be new.
     """
-    rows, values = [], []
+    rows = []
+    values = []
     jobs: list[NewJob] = []
     entry_nos: list[int] = []
     for attempt, (_, entries) in enumerate(requests, 1):

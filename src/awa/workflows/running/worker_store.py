@@ -26,7 +26,8 @@ class WorkerStore(DatabaseStore):
     """Uses the worker's pool, except for steps with a transaction, which are the application's."""
 
     def __init__(self, own_pool: Pool, of_application: DatabaseStore, repeat: Repeat) -> None:
-        self._of_application, self._repeat = of_application, repeat
+        self._of_application = of_application
+        self._repeat = repeat
         super().__init__(own_pool, of_application._transaction)
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:

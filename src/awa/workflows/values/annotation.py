@@ -59,7 +59,8 @@ class Annotation:
 
         A value that has lost something, or has become another member of a union, hasn't.
         """
-        kind, fields = type(original), fields_of(original)
+        kind = type(original)
+        fields = fields_of(original)
         if kind is not type(read):
             if kind is int and type(read) is float and original == read:
                 return True
@@ -111,11 +112,13 @@ def _validated_defaults(original: Any, read: Any) -> dict[str, Any]:
     """Return the computed defaults of a model that its validators have changed, and not JSON."""
     if not is_model(original):
         return {}
-    model, validated = type(original), {}
+    model = type(original)
+    validated = {}
     for name, field in model.model_fields.items():
         if name in original.model_fields_set or not is_computed(field):
             continue
-        default, arrived = getattr(original, name, None), getattr(read, name, None)
+        default = getattr(original, name, None)
+        arrived = getattr(read, name, None)
         if not are_equal(default, arrived):
             with suppress(Exception):  # from a validator; the caller then reports the change
                 copy = original.model_copy(deep=True)

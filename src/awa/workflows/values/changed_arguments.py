@@ -136,7 +136,8 @@ class Snapshot:
             container, before = self._objects.get(tuple(path), (None, None))
             if before is None:
                 raise ValueError("its arguments lack an object that it has changed")
-            now, is_list = self._members(container) or {}, isinstance(container, list | deque)
+            now = self._members(container) or {}
+            is_list = isinstance(container, list | deque)
             removed_keys = [untyped(key) for key in removed]
             members = dict.fromkeys(
                 sorted(removed_keys, reverse=True) if is_list else removed_keys, _ABSENT
@@ -144,7 +145,8 @@ class Snapshot:
             for number, (key, *stored) in enumerate(added):
                 members[untyped(key)] = _read(stored, (_NEW, place, number), by_path, lost)
             for key, member in members.items():
-                original, current = before.get(key, _ABSENT), now.get(key, _ABSENT)
+                original = before.get(key, _ABSENT)
+                current = now.get(key, _ABSENT)
                 last_id, last_member, _ = repeated.get((id(container), key), (0, original, None))
                 is_left_by_steps = _is_unchanged(original, current) or _is_unchanged(
                     last_member, current

@@ -149,11 +149,13 @@ def successor(entry: Entry, identity: str, function: Any, workflow: Workflow) ->
     recorded = (entry.function or "").partition(STATE)[0]
     if _has_moved(recorded, function, workflow.signature.function.__module__):
         return f"{identity}, which was {recorded}"
-    before, now = entry.noted("lambdas"), lambdas_around(function, workflow)
+    before = entry.noted("lambdas")
+    now = lambdas_around(function, workflow)
     if before is None or now is None or recorded.partition("(")[2] != identity.partition("(")[2]:
         return None
     # An edit keeps the lambda's place, and no lambda that the workflow had has changed places.
-    (old_position, old), (position, new) = before, now
+    (old_position, old) = before
+    (position, new) = now
     is_edit = (old_position, len(old)) == (position, len(new)) and all(
         old_digest == digest or (old_digest not in new and digest not in old)
         for old_digest, digest in zip(old, new, strict=True)

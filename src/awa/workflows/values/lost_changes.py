@@ -41,7 +41,8 @@ def held_by(function: Any) -> dict[str, object]:
             continue
         owner = getattr(function, "__self__", None)
         if type(function) is FunctionType:
-            names, cells = function.__code__.co_freevars, function.__closure__ or ()
+            names = function.__code__.co_freevars
+            cells = function.__closure__ or ()
             held |= zip(names, cells, strict=True)
             if "<locals>" in function.__qualname__ and function.__defaults__:
                 held[f"defaults {level}"] = function.__defaults__
@@ -57,7 +58,8 @@ def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
     """Return a snapshot of a step's objects, unless `arguments` already covers them all."""
     if step.name in replay.workflow.warned:
         return None
-    held, home = held_by(step.function), package_of(replay.workflow.signature.function)
+    held = held_by(step.function)
+    home = package_of(replay.workflow.signature.function)
     passed = arguments.objects() if arguments else {}
     if held or any(_has_attributes(value, home) for value in passed.values()):
         return Held(replay, step, held, arguments)
@@ -81,7 +83,9 @@ class Held(Snapshot):
     def __init__(
         self, replay: Replay, step: Any, held: dict[str, object], arguments: Snapshot | None
     ) -> None:
-        self._replay, self._key, self._name = replay, step.key, step.name
+        self._replay = replay
+        self._key = step.key
+        self._name = step.name
         self._home = package_of(replay.workflow.signature.function)
         if replay.shared is None:
             replay.shared = reachable_from(replay.workflow.signature.function) or {}
@@ -120,7 +124,8 @@ class Held(Snapshot):
 
     def warn_of_changes(self) -> None:
         """Log the first change of the step, once in each process."""
-        workflow, job = self._replay.workflow, self._replay.job
+        workflow = self._replay.workflow
+        job = self._replay.job
         paths = [
             path
             for path, (container, before) in self._objects.items()

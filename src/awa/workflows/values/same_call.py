@@ -25,7 +25,9 @@ def as_recorded(
     function: Callable[..., Any], call: Arguments, digest: int | None
 ) -> Arguments | None:
     """Return the arguments of a step in the spelling that has this digest, if there is one."""
-    (args, kwargs), positions, defaults = call, [], {}
+    (args, kwargs) = call
+    positions = []
+    defaults = {}
     with suppress(ValueError, TypeError):  # some built-in functions have no signature
         parameters = inspect.signature(function).parameters.values()
         positions = [

@@ -114,7 +114,8 @@ def _canonical(value: Any, omits: Omits = None) -> object:
 def _fields(value: object, fields: Mapping[str, Any], omits: Omits) -> object:
     included = {}
     for name, field in fields.items():
-        item, factory = getattr(value, name, None), field.default_factory
+        item = getattr(value, name, None)
+        factory = field.default_factory
         # Other factories may return another value each time.
         may_be_default = omits and (not item if factory in (list, dict, set) else callable(factory))
         if omits and may_be_default and omits(f"{type(value).__name__}.{name}"):
@@ -206,11 +207,10 @@ class Reader:
             with suppress(ValueError):
                 if is_same(value, (stored := self.stored_as(value, text, classes, omitted)).value):
                     return stored
-        readings, kinds = (
-            list(self._readings(text, omitted)),
-            (type(value), type(plain_value(value))),
-        )
-        closest, accepts = readings[0], self.annotation.accepts
+        readings = list(self._readings(text, omitted))
+        kinds = (type(value), type(plain_value(value)))
+        closest = readings[0]
+        accepts = self.annotation.accepts
         for classes in (
             None,
             *(classes_of(reading) for reading in readings if type(reading) in kinds),
@@ -273,7 +273,8 @@ class Reader:
 
     def _read_sent(self, text: str | bytes, classes: str, omitted: Keys | None) -> Any:
         """Return a payload with the sender's classes that this type has too."""
-        common, problems = set(classes.split()) & self.annotation.names, []
+        common = set(classes.split()) & self.annotation.names
+        problems = []
         for keys in readable_keys(omitted, text, self.adapter.validate_json) if omitted else [None]:
             try:
                 readings = [in_zone(reading, classes) for reading in self._readings(text, keys)]

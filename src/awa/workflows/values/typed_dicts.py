@@ -13,7 +13,8 @@ def with_usable_typed_dicts(hint: Any, copies: dict[type, Any]) -> Any:
     """Return an annotation with an equal class for each TypedDict. Raises NameError."""
     if typing.is_typeddict(hint):
         return copies.get(hint) or _equal_class(hint, copies)
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     usable = tuple(with_usable_typed_dicts(argument, copies) for argument in arguments)
     if usable == arguments:
         return hint

@@ -211,7 +211,9 @@ class Attempt:
         """Go to ENDED. Returns False if the attempt is over already: the first result counts."""
         if self.state is ENDED or self.state is DROPPED:
             return False
-        self.state, self.ending, self.busy_s = ENDED, ending, busy_s
+        self.state = ENDED
+        self.ending = ending
+        self.busy_s = busy_s
         return True
 
     def drop(self, why: StopReason, grace_s: float) -> bool:
@@ -337,7 +339,8 @@ class Attempt:
 
     def report(self, progress: dict[str, Any]) -> None:
         """Keep the progress for the next heartbeat."""
-        self.progress, self.unsaved = progress, True
+        self.progress = progress
+        self.unsaved = True
 
     def change_metadata(self, changes: Mapping[str, Any]) -> None:
         """Keep changes of the metadata for the next heartbeat and for the end of the attempt.
@@ -367,7 +370,8 @@ class Attempt:
 
     def discard_reports(self) -> None:
         """Forget progress and metadata that the database can't store."""
-        self.changes, self.unsaved = None, False
+        self.changes = None
+        self.unsaved = False
 
     def take_reports(self) -> Reports:
         """Return the handler's changes for the worker. Here they then count as saved."""
@@ -387,8 +391,10 @@ class Attempt:
         """Make the changes that the handler has made in another process."""
         self.unsaved |= reports.unsaved
         self.unsaved_changes |= reports.unsaved_changes
-        self.progress, self.changes = reports.progress, reports.changes
-        self.followers, self.saw_stop = reports.followers, reports.saw_stop
+        self.progress = reports.progress
+        self.changes = reports.changes
+        self.followers = reports.followers
+        self.saw_stop = reports.saw_stop
         self.row.attempt = reports.number
         if reports.is_handed_back:
             self._note_stop(StopReason.SHUTDOWN)
@@ -397,7 +403,8 @@ class Attempt:
         self, completed: list[NewJob] | None, failed: list[NewJob] | None = None
     ) -> None:
         """Replace the follow-ups for the job's completion and for its permanent failure."""
-        self.followers, self.if_failed = completed or None, failed or None
+        self.followers = completed or None
+        self.if_failed = failed or None
 
     def follow_up(self, args: object, options: JobOptions) -> None:
         """Keep a job that is inserted if this attempt completes its job."""
@@ -475,7 +482,8 @@ class HeldAttempts:
         self.flush_progress = flush_progress
         self.db_now = db_now
         self.confirmed_s = monotonic()  # when the database last confirmed the registration
-        self.dead, self.mask = False, DEFAULT_MASK
+        self.dead = False
+        self.mask = DEFAULT_MASK
         # By `uptime_s`. Later this runtime may have been declared dead, so no job may start.
         self.start_until_s = math.inf
         self.page: StartPage | None = None
@@ -564,7 +572,8 @@ class HeldAttempts:
     def forget_starts(self, attempts: Iterable[Attempt]) -> None:
         """Record for the supervisor that these attempts have ended, or have to wait."""
         if (page := self.page) is not None:
-            cells, free = page.cells, page.free
+            cells = page.cells
+            free = page.free
             for attempt in attempts:
                 if cell := attempt.cell:
                     attempt.cell = cells[cell] = 0

@@ -136,7 +136,8 @@ def _pause_s(claim: Claim) -> float:
 
 def _choose_process(claim: Claim, in_worker: Decision) -> Decision:
     """Choose a process. A job doesn't wait for one in its slot, which other kinds may need."""
-    is_suspect, wait = in_worker.takes_turn, Decision(Action.WAIT, WAIT_MIN_S)
+    is_suspect = in_worker.takes_turn
+    wait = Decision(Action.WAIT, WAIT_MIN_S)
     with_its_kind = Decision(Action.ISOLATE, takes_turn=is_suspect)
     by_itself = with_its_kind._replace(is_alone=True) if claim.has_spare_process else wait
     if claim.kind.is_proven:

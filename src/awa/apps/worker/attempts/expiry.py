@@ -29,7 +29,8 @@ def refuse_expired(attempt: Attempt) -> None:
 
     Both remove the limit, so that an operator can retry the job.
     """
-    row, metadata = attempt.row, attempt.row.metadata or {}
+    row = attempt.row
+    metadata = attempt.row.metadata or {}
     if metadata.get(EXPIRES_KEY) is None or not STARTED_KEYS.isdisjoint(metadata):
         return
     try:

@@ -55,7 +55,8 @@ def read_runtimes(file: IO[bytes]) -> list[UUID]:
 def read_starts(file: IO[bytes]) -> dict[UUID, list[int]]:
     """Return the runtimes of a process that has ended, and the positions of started attempts."""
     file.seek(0)
-    table, cells = file.read(_TABLE_BYTES), file.read().rstrip(b"\0")
+    table = file.read(_TABLE_BYTES)
+    cells = file.read().rstrip(b"\0")
     ids = [table[at : at + _ID_BYTES] for at in range(0, _TABLE_BYTES, _ID_BYTES)]
     rows: dict[int, list[int]] = {
         row: [] for row, runtime_id in enumerate(ids) if runtime_id != _NO_ID

@@ -92,6 +92,7 @@ class UnknownKinds:
             )
             if len(self._returned) >= KINDS_MAX:
                 self._returned.clear()
-            logged_s, returned = monotonic(), 0
+            logged_s = monotonic()
+            returned = 0
         self._returned[row.kind] = logged_s, returned + 1
         return return_job(row, problem, returned / DUE_PER_S)

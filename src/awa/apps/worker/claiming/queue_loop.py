@@ -202,7 +202,8 @@ class QueueLoop:
     def hand_back(self, older_than_s: float = 0.0) -> int:
         """Hand back claimed jobs that haven't started for this long. Returns how many."""
         latest_s = monotonic() - older_than_s
-        waiting, returned = self.runners.buffered, 0
+        waiting = self.runners.buffered
+        returned = 0
         if not older_than_s:  # the admission has time limits of its own
             returned = self.admission.hand_back()
         while waiting and waiting[0].claimed_s <= latest_s:

@@ -59,7 +59,8 @@ class NewRules:
                     retry.succeeded()
 
     async def _confirm(self) -> None:
-        pool, runtime_params = self._worker.pool, {"runtime": self._worker.ledger.runtime_id}
+        pool = self._worker.pool
+        runtime_params = {"runtime": self._worker.ledger.runtime_id}
         async with connection(pool) as conn:
             rules = await run.value(conn, "worker/new_rules", runtime_params)
         if not rules:

@@ -165,7 +165,8 @@ class Slots:
     def ask(self, attempts: int) -> None:
         """Record the size of a claim that is about to be sent; 0 when it has returned."""
         if self._shared is not None:
-            change, self.asked = attempts - self.asked, attempts
+            change = attempts - self.asked
+            self.asked = attempts
             self._shared.changed(change)
 
     def take(self, attempts: int) -> None:
@@ -201,7 +202,8 @@ class Slots:
         """
         if not self.wants and self._shared is not None:
             self._shared.begins_to_want(self)
-        self.wants, self._has_backlog = True, backlog
+        self.wants = True
+        self._has_backlog = backlog
         self._look_ahead()
         # Half of the jobs claimed in advance keep the handlers busy during the next claim.
         if self.room < (half := max(self.ahead // 2, 1)):
@@ -230,7 +232,8 @@ class Slots:
             return
         memory = _MEMORY ** max(elapsed_s / _MEMORY_S, 1.0)
         self._rate_hz = memory * self._rate_hz + (1 - memory) * self._ended / elapsed_s
-        self._ended, self._ended_at_s = 0, now_s
+        self._ended = 0
+        self._ended_at_s = now_s
         due = int(self._rate_hz * self.round_trip_s * 1.5)
         if self._has_backlog:
             short_jobs = int(self._rate_hz * self.ahead_s / self.limit) * self.limit

@@ -44,7 +44,9 @@ class Turns(Sleeper):
         super().__init__(name, poll_min_s, poll_max_s, rhythm)
         self.line: list[int] = []  # the server processes of the listeners; the first one is next
         self._pid: int | None = None
-        self._line_id, self._line_s, self._notifications = "", 0.0, 0
+        self._line_id = ""
+        self._line_s = 0.0
+        self._notifications = 0
         # Whom to wake if the next claim, or the current one, leaves jobs behind.
         self._wake_after_next: Whom | None = None
         self._wake_after_current: Whom | None = None
@@ -63,7 +65,8 @@ class Turns(Sleeper):
 
     def listen(self, listener: Listener | None) -> None:
         """Set the working listener, or None. The place in the line is lost with the old one."""
-        self.line, self._pid = [], None
+        self.line = []
+        self._pid = None
         super().listen(listener)
 
     def announced(self) -> None:
@@ -99,10 +102,8 @@ class Turns(Sleeper):
     def begin(self) -> bool:
         """Begin a claim, which covers all notifications so far."""
         self._is_away = False
-        self._wake_after_current, self._wake_after_next = (
-            self._wake_after_current or self._wake_after_next,
-            None,
-        )
+        self._wake_after_current = self._wake_after_current or self._wake_after_next
+        self._wake_after_next = None
         if self._is_standing_in:
             self._wake_after_current, self._checks = "all", self._last_notification
         self._is_standing_in = False
@@ -117,7 +118,8 @@ class Turns(Sleeper):
         """
         if not backlog and (claimed.more or claimed.locked):
             return  # this worker tries again
-        whom, checks = self._wake_after_current, self._checks
+        whom = self._wake_after_current
+        checks = self._checks
         self._wake_after_current = self._checks = None
         if backlog or claimed.held is not None:
             if whom is not None and any(pid != self._pid for pid in self.line):

@@ -123,7 +123,9 @@ class Containment:
 
     def admit(self, attempt: Attempt, crashes: Crashes) -> Decision:
         """Decide about a claimed job, and reserve the process or the trial that it gets."""
-        kind, queue, processes = attempt.row.kind, attempt.row.queue, self._worker.processes
+        kind = attempt.row.kind
+        queue = attempt.row.queue
+        processes = self._worker.processes
         decision = decide(self._evidence_about(attempt, crashes))
         if decision.starts_process:
             processes.kinds.process_of(kind)
@@ -138,7 +140,8 @@ class Containment:
         return decision
 
     def _evidence_about(self, attempt: Attempt, crashes: Crashes) -> Claim:
-        kind, processes = attempt.row.kind, self._worker.processes
+        kind = attempt.row.kind
+        processes = self._worker.processes
         return Claim(
             crashes,
             runs_once=attempt.row.max_attempts == 1,

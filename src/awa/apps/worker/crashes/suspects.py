@@ -100,7 +100,8 @@ class Admission:
 
     def _admit(self, attempt: Attempt) -> bool:
         """Return whether a job starts now. Otherwise it waits for its turn, or is put off."""
-        crashes, containment = crashes_of(attempt.row), self.suspects.containment
+        crashes = crashes_of(attempt.row)
+        containment = self.suspects.containment
         if not (crashes.number or containment.is_active):
             return True
         decision = containment.admit(attempt, crashes)
@@ -250,7 +251,8 @@ class Suspects:
         await self._watch(suspect)
 
     async def _try_alone(self, suspect: Suspect) -> None:
-        row, probation = suspect.attempt.row, self.probation
+        row = suspect.attempt.row
+        probation = self.probation
         job = f"job {row.job_id} ({row.kind}, queue {row.queue})"
         log.warning(
             "%s was running in %d crashes, so it runs alone. It fails if this process crashes too.",
@@ -275,7 +277,8 @@ class Suspects:
 
     async def _drain(self, suspect: Suspect, max_s: float) -> bool:
         """Wait until no other job runs in this process. Returns False if that takes too long."""
-        row, began_s = suspect.attempt.row, monotonic()
+        row = suspect.attempt.row
+        began_s = monotonic()
         # The deadline counts from the claim, and the wait must not use it up.
         deadline_s = (row.deadline_at_s or math.inf) - row.claimed_at_s
         pause = Backoff(*_POLL_S)

@@ -109,7 +109,8 @@ class Heartbeat:
 
     async def _beat_without_attempts(self) -> None:
         """Only report that this runtime is alive, and pause before the next full heartbeat."""
-        ledger, sent_s = self._worker.ledger, uptime_s()
+        ledger = self._worker.ledger
+        sent_s = uptime_s()
         try:
             async with self._worker.lifeline.connection() as conn:
                 if (await heartbeat(conn, ledger.runtime_id, None, lock_ms=LOCK_MAX_MS)).alive:
@@ -146,7 +147,8 @@ class Heartbeat:
             or a.row.lane_seq in to_verify
         ]
         open_since = ledger.beat_begins(older)
-        reports, sent_s = _Reports.by(older), uptime_s()
+        reports = _Reports.by(older)
+        sent_s = uptime_s()
         lock_ms = LOCK_MAX_MS if older else None
         if older:
             self._worker.pool.expect_work()

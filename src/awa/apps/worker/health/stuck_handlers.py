@@ -44,7 +44,8 @@ class TroubleWatch:
 
     def _log_lost(self, lost: set[Attempt]) -> None:
         for attempt in lost - self._lost:
-            row, line = attempt.row, line_of_handler(attempt)
+            row = attempt.row
+            line = line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s is still running%s although its attempt has ended, and takes up "
                 "a slot of queue %s%s; give its network calls a timeout",
@@ -67,7 +68,8 @@ class TroubleWatch:
             and attempt.progress is None
         }
         for attempt in slow - self._slow:
-            row, line = attempt.row, line_of_handler(attempt)
+            row = attempt.row
+            line = line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s has run for %s%s; if it is stuck, run `awa job cancel %d` and "
                 "give queue %s a deadline",

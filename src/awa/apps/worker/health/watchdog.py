@@ -168,7 +168,8 @@ class Watchdog:
     def _update_trouble(self) -> None:
         """Update `trouble`, and request an early report if the problem is new."""
         grace_s = self._worker.settings.cancel_grace_s
-        old, new = self.trouble, self._troubles.check(self._worker.running(), grace_s)
+        old = self.trouble
+        new = self._troubles.check(self._worker.running(), grace_s)
         self.trouble = new
         if (old.lost_slots, old.blocked_by) != (new.lost_slots, new.blocked_by):
             with contextlib.suppress(RuntimeError):  # the event loop is closed
@@ -186,7 +187,8 @@ class Watchdog:
     def _send_sign_of_life(self) -> None:
         """Report that this process is alive, if its heartbeats are late or a long block is new."""
         ledger = self._worker.ledger
-        now_s, since_s = monotonic(), self._blocked_since_s
+        now_s = monotonic()
+        since_s = self._blocked_since_s
         latest_s = max(ledger.confirmed_s, self._sign_sent_s)
         is_new = since_s is not None and latest_s < since_s + REPORT_AFTER_S <= now_s
         if ledger.dead or (now_s - latest_s < self._late_s and not is_new):
@@ -199,7 +201,8 @@ class Watchdog:
             self._sign_sent_s = now_s
 
     async def _report_alive(self, ledger: HeldAttempts) -> None:
-        runtime_id, sent_s = ledger.runtime_id, uptime_s()
+        runtime_id = ledger.runtime_id
+        sent_s = uptime_s()
         if self.blocked_s:
             connecting = self._worker.lifeline.from_thread()
         else:  # a silent host must leave time for the next one before the worker counts as dead

@@ -69,7 +69,8 @@ class Child:
         self._loop = asyncio.get_running_loop()
         self._keeper: Any = None
         self._socket: socket.socket | None = None
-        self._unsent, self._unread = bytearray(), bytearray()
+        self._unsent = bytearray()
+        self._unread = bytearray()
         self._questions: dict[int, asyncio.Future[Any]] = {}
         self._numbers = count()
         self.exited = asyncio.create_task(self._live(start_keeper))
@@ -90,7 +91,8 @@ class Child:
 
     def ask(self, name: str, *values: object) -> asyncio.Future[Any]:
         """Return the future reply, which is None if the process ends first."""
-        number, reply = next(self._numbers), self._loop.create_future()
+        number = next(self._numbers)
+        reply = self._loop.create_future()
         self.send(name, number, *values)
         self._questions[number] = reply
         if self.exit_reason is not None:
@@ -122,10 +124,12 @@ class Child:
                     self._keeper = await start_keeper(theirs)
                 self.exit_reason = describe_exit(await self._exchange(ours))
         except Exception as problem:
-            self.problem, self.exit_reason = problem, f"can't be started ({problem})"
+            self.problem = problem
+            self.exit_reason = f"can't be started ({problem})"
         finally:
             if self.exit_reason is None:  # this task was cancelled
-                self.is_dismissed, self.exit_reason = True, "was killed by its worker"
+                self.is_dismissed = True
+                self.exit_reason = "was killed by its worker"
             self._tell_keeper()
             for number in list(self._questions):
                 self._answer(number, None)
@@ -133,7 +137,8 @@ class Child:
 
     async def _exchange(self, connection: socket.socket) -> int:
         """Pass messages until the process has ended, and return its exit code."""
-        self.pid, self._socket = self._keeper.pid, connection
+        self.pid = self._keeper.pid
+        self._socket = connection
         if self.is_dismissed:  # while it was being started
             self._tell_keeper()
         connection.setblocking(False)

@@ -65,7 +65,8 @@ class Source(NamedTuple):
     def of(cls, task: Task[Any], tasks: Tasks, *, is_first: bool) -> Source:
         """Return the source of a task's function. The first one also prepares the process."""
         assert task.origin is not None
-        address, script = task.origin.address(), sys.modules["__main__"]
+        address = task.origin.address()
+        script = sys.modules["__main__"]
         # Celery's tasks have async handlers, which use the pool through a task of their own.
         is_sync = not task.is_async and any(known.kind == task.kind for known in tasks)
         middleware = [origin.address() for origin in tasks.sync_middleware if is_sync]
@@ -76,7 +77,8 @@ class Source(NamedTuple):
             main["init_main_from_name"] = script.__spec__.name
         elif needs_script:
             main["init_main_from_path"] = script.__file__
-        setup, contexts = tasks.process_setup if is_first else [], tasks.process_contexts
+        setup = tasks.process_setup if is_first else []
+        contexts = tasks.process_contexts
         is_function = task.signature is not None
         return cls(task.kind, address, is_function, main, setup, contexts, lifespans, middleware)
 
@@ -117,7 +119,8 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
                     else:
                         reply = Reply(copy_context().run(handlers[work.kind], work))
                 except BaseException as problem:
-                    reply, frames = pack_error(problem), frames_of(problem)
+                    reply = pack_error(problem)
+                    frames = frames_of(problem)
             sys.stdout.flush()
             if isinstance(work, tuple):
                 link.send("reply", work[0], reply)
@@ -240,7 +243,8 @@ class _Link(Parent):
                 self.job = _ProcessJob(self, fields, secrets)
                 self.work.put(self.job)
             case "stop", cancelled, stopping:
-                self.cancelled, self.stopping = cancelled, stopping
+                self.cancelled = cancelled
+                self.stopping = stopping
             case "stack", question:
                 self.send("reply", question, stack_of_thread(threading.main_thread().ident or 0))
             case None:

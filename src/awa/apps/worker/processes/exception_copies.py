@@ -52,7 +52,8 @@ class NotCopied:
 
 def pack_exception(problem: BaseException) -> list[PackedException]:
     """Return an exception, followed by all exceptions that it refers to."""
-    found, indexes = [problem], {id(problem): 0}
+    found = [problem]
+    indexes = {id(problem): 0}
 
     def index_of(other: BaseException) -> int:
         if id(other) not in indexes:

@@ -72,7 +72,8 @@ class KindProcesses:
     def __init__(self, size: int, waiting: set[Attempt], deaths: Deaths) -> None:
         self._size = size
         self.all: set[KindProcess] = set()
-        self._waiting, self._deaths = waiting, deaths
+        self._waiting = waiting
+        self._deaths = deaths
         self._shared: dict[str, KindProcess] = {}
         self._spare: list[KindProcess] = []
         self._alone: list[Attempt] = []
@@ -113,7 +114,8 @@ class KindProcesses:
 
     async def _run_in(self, process: KindProcess, sent: InKindProcess) -> object:
         """Return or raise what the handler does. A crash is returned as the end of the attempt."""
-        attempt, ledger = sent.attempt, sent.attempt.ledger
+        attempt = sent.attempt
+        ledger = sent.attempt.ledger
         ledger.forget_starts([attempt])
         self._waiting.add(attempt)
         try:
@@ -173,7 +175,8 @@ class InKindProcess(Executor):
 
     def pass_on_stop(self) -> None:
         """Send new reasons to stop to the process, which grants the grace period."""
-        attempt, ledger = self.attempt, self.attempt.ledger
+        attempt = self.attempt
+        ledger = self.attempt.ledger
         reasons = attempt.why, ledger.stopping, ledger.steps_until_s, attempt.is_unwanted
         if self.process is not None and reasons != self._passed_on:
             self._passed_on = reasons
@@ -195,7 +198,8 @@ class KindProcess(Child):
 
     async def run(self, sent: InKindProcess) -> object:
         """Run the middleware and the handler, and pass on requests to stop."""
-        attempt, number = sent.attempt, sent.number
+        attempt = sent.attempt
+        number = sent.number
         self._sent[number], sent.process = sent, self
         if len(self._sent) == 1:
             self._restart_timer()
@@ -216,7 +220,8 @@ class KindProcess(Child):
     def _loaded(self, reply: asyncio.Future[Reply | None]) -> None:
         match reply.result():
             case Reply(pid, None):
-                self.pid, self.is_loaded = pid, True
+                self.pid = pid
+                self.is_loaded = True
                 self._restart_timer()
             case Reply(_, error) if error is not None:
                 self.load_problem = f"importing the application raised {error['error']}"

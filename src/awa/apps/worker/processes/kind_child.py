@@ -106,7 +106,8 @@ class _Server:
                 await asyncio.sleep(0)  # a request to stop must find the handler running
             case "stop", number, why, stopping, until_s, is_unwanted if number in self._running:
                 attempt = self._running[number].attempt
-                attempt.ledger.stopping, attempt.ledger.steps_until_s = stopping, until_s
+                attempt.ledger.stopping = stopping
+                attempt.ledger.steps_until_s = until_s
                 attempt.note_workflow(is_cancelled=is_unwanted)
                 if why is not None and attempt.why is None:
                     is_urgent = why in (StopReason.SHUTDOWN, StopReason.DEADLINE)
@@ -191,10 +192,13 @@ class _Worker:
     verifies = ends_children = False
 
     def __init__(self, server: _Server, call: Callable[..., Awaitable[Any]]) -> None:
-        self._server, self._call = server, call
+        self._server = server
+        self._call = call
         self._loop = asyncio.get_running_loop()
-        self.load, self.record = partial(call, "load"), partial(call, "record")
-        self.poll_signals, self.remove = partial(call, "poll_signals"), partial(call, "remove")
+        self.load = partial(call, "load")
+        self.record = partial(call, "record")
+        self.poll_signals = partial(call, "poll_signals")
+        self.remove = partial(call, "remove")
         self.ended_at = partial(call, "ended_at")
 
     async def flush(self, attempt: Attempt) -> None:

@@ -28,7 +28,8 @@ def failures_of(
 ) -> Iterator[Failure]:
     """Yield the failed attempts. A job without a state gets the one that its worker expects."""
     for attempt in endings:
-        seq, ending = attempt.row.lane_seq, attempt.ending
+        seq = attempt.row.lane_seq
+        ending = attempt.ending
         if seq in lost or (ending.error is None and ending.outcome != "waiting"):
             continue
         expected = "failed" if is_final(attempt, ending) else "retryable"
@@ -77,7 +78,8 @@ def is_plain(attempt: Attempt) -> bool:
 
 def ending_of(attempt: Attempt) -> Ending:
     """Return the values for awa.finish."""
-    row, ending = attempt.row, attempt.ending
+    row = attempt.row
+    ending = attempt.ending
     still_runs = (
         ending is RETURNED and row.sequential and (attempt.executor or attempt.calling_thread())
     )

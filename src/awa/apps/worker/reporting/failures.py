@@ -54,12 +54,14 @@ class Failure(NamedTuple):
 
     def later_jobs(self) -> str:
         """Return what the failure means for the later jobs of a sequential key, or nothing."""
-        row, is_recorded = self.attempt.row, self.state != _UNRECORDED
+        row = self.attempt.row
+        is_recorded = self.state != _UNRECORDED
         return about_later_jobs(row.job_id, is_recorded and row.sequential, self.state)
 
     def fields(self) -> dict[str, Any]:
         """The fields of a JSON log. `error` is the type and the first line of the message."""
-        row, error = self.attempt.row, self.ending.error or _CALLBACK
+        row = self.attempt.row
+        error = self.ending.error or _CALLBACK
         lines = str(error["error"]).strip().splitlines() or [""]
         return {
             "job_id": row.job_id,
@@ -164,7 +166,8 @@ class FailureLog:
                 _log_summary(cause, repeated, repeated.last, now_s - self._since_s)
             if repeated.left_out < DETAILED_MAX_FAILURES:
                 del self._causes[cause]
-            repeated.left_out, repeated.last = 0, None
+            repeated.left_out = 0
+            repeated.last = None
         self._since_s = now_s
 
     async def _next_steps(self, job_ids: list[int]) -> dict[int, _NextStep]:
@@ -179,7 +182,8 @@ class FailureLog:
 
 
 def _log(failure: Failure, step: _NextStep | None) -> None:
-    fields, problem = failure.fields(), failure.ending.exception
+    fields = failure.fields()
+    problem = failure.ending.exception
     # A tuple, because logging ignores an exception whose truth value is false.
     raised = None if problem is None else (type(problem), problem, problem.__traceback__)
     command = None
@@ -204,7 +208,8 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     # The exception itself still has the secrets that were replaced in its stored form.
     stored = (failure.ending.error or {}).get("traceback") or ""
     if MASKED in stored:
-        raised, advice = None, f"{advice}\n{stored.rstrip()}"
+        raised = None
+        advice = f"{advice}\n{stored.rstrip()}"
     log.log(
         failure.level,
         "job %(job_id)d (%(kind)s, queue %(queue)s) failed in attempt %(attempts)s "

@@ -238,7 +238,8 @@ class Finisher:
         retry = Retry("ending attempts")
         unexpected = 0
         while not ledger.dead:
-            began_s, sent = monotonic(), False
+            began_s = monotonic()
+            sent = False
             try:
                 async with connection(self._pool) as conn:
                     sent = True
@@ -254,7 +255,8 @@ class Finisher:
                 await retry.after(problem)
                 continue
             except Exception as problem:
-                sent_before, unexpected = sent_before or sent, unexpected + 1
+                sent_before = sent_before or sent
+                unexpected = unexpected + 1
                 if unexpected == 1:
                     log.exception("ending attempts failed unexpectedly and will be retried")
                 if len(endings) > 1 or unexpected == UNEXPECTED_MAX_TRIES:
@@ -323,7 +325,8 @@ class Finisher:
             await self._send(endings[:middle], sent_before=sent_before)
             await self._send(endings[middle:], sent_before=sent_before)
             return
-        attempt, ending = endings[0], endings[0].ending
+        attempt = endings[0]
+        ending = endings[0].ending
         error = ending.error
         if error is not None and (escaped := as_ascii(error)) != error:
             # The encoding of the database may lack a character of the message.
@@ -333,7 +336,8 @@ class Finisher:
         message = "job %d reported a result, progress or metadata that could not be stored: %s"
         log.error(message, attempt.row.job_id, problem)
         if attempt.followers is not None or attempt.if_failed is not None:
-            ending, error = without_followers(attempt, ending, problem), None
+            ending = without_followers(attempt, ending, problem)
+            error = None
         elif ending.writes or (ending.value is not None and attempt.changes is None):
             explanation = f"the result could not be stored: {problem}"
             ending = AttemptResult("failed", error={"error": explanation, "kind": UNSTORABLE})
@@ -425,7 +429,8 @@ async def _finish(conn: Connection, ledger: HeldAttempts, endings: list[Attempt]
         follow_ups_by_callback: dict[UUID, tuple[list[NewJob], list[NewJob]]] = {}
         for attempt in endings:
             ending = attempt.ending
-            completed, failed = attempt.followers or [], attempt.if_failed or []
+            completed = attempt.followers or []
+            failed = attempt.if_failed or []
             match owned.get(attempt.row.lane_seq):
                 case "completed":
                     follow_ups += completed

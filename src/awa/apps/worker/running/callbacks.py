@@ -57,7 +57,8 @@ class CallbackClient:
         """Register a callback. Raises Conflict if this process no longer owns the attempt."""
         timeout_s = check_timeout(timeout_seconds)
         row = attempt.row
-        runtime_id, position = attempt.ledger.runtime_id, (row.lane_id, row.claim_no, row.lane_seq)
+        runtime_id = attempt.ledger.runtime_id
+        position = (row.lane_id, row.claim_no, row.lane_seq)
         new_id = uuid4()
         callback = await patiently(
             self._pool,

@@ -141,7 +141,8 @@ class InPool(OnLoop):
         on_begin: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         super().__init__(runner)
-        self._pool, self._on_begin = pool, on_begin
+        self._pool = pool
+        self._on_begin = on_begin
 
     def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> Awaitable[object]:
         return self._pool.run(attempt, task, job, self._on_begin)

@@ -88,7 +88,8 @@ class Hooks:
 
     async def _serve(self) -> bool:
         """Call hooks. Returns True if one has left something behind in this task."""
-        loop, reused = asyncio.get_running_loop(), ReusedTask()
+        loop = asyncio.get_running_loop()
+        reused = ReusedTask()
         while reused.is_untouched():
             if not self._calls:
                 if (event := await self._next()) is None:

@@ -78,7 +78,8 @@ class RunningJob(Job[A]):
         return self._attempt.should_stop()
 
     def set_progress(self, percent: float, message: str | None = None) -> None:
-        progress, replay = checked_progress(percent, message), CURRENT_REPLAY.get()
+        progress = checked_progress(percent, message)
+        replay = CURRENT_REPLAY.get()
         if replay is None or (not replay.is_dry_run and replay.progress.admits(progress)):
             self._attempt.report(progress)
 

@@ -171,7 +171,8 @@ async def _opened(function: Lifespan, end_thread: Callable[[], None]) -> AsyncIt
 
 @asynccontextmanager
 async def _in_thread(manager: Any, end_thread: Callable[[], None]) -> AsyncIterator[None]:
-    thread, context = Threads(), copy_context()
+    thread = Threads()
+    context = copy_context()
     try:
         await thread.run(context.run, manager.__enter__)
         yield

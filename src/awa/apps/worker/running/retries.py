@@ -32,7 +32,8 @@ def with_backoff(attempt: Attempt, task: Task[Any] | None, ending: AttemptResult
     """Add the delay of the task or its client to a retry that has none."""
     if ending.outcome != "retried" or ending.delay_s is not None:
         return ending
-    backoff, row = (task and task.backoff) or attempt.tasks.backoff, attempt.row
+    backoff = (task and task.backoff) or attempt.tasks.backoff
+    row = attempt.row
     if backoff is None or row.attempt >= row.max_attempts:
         return ending
     try:

@@ -156,7 +156,8 @@ class Runners:
             except (Exception, asyncio.CancelledError) as problem:
                 if not attempt.ended:
                     log.exception("running job %d failed unexpectedly", attempt.row.job_id)
-                ending, busy_s = decide(problem), 0.0
+                ending = decide(problem)
+                busy_s = 0.0
             finally:
                 del self.running[attempt]
             self._on_end(attempt, ending, busy_s)

@@ -37,7 +37,8 @@ def read_known_args(attempt: Attempt, task: Task[A], tasks: Tasks) -> A:
 
 def _log_unknown(attempt: Attempt, task: Task[Any], consequence: str) -> list[str]:
     """Return the names of the unknown arguments, and log each name once."""
-    names, logged = unknown_arguments(task, attempt.row.args), task.logged_args
+    names = unknown_arguments(task, attempt.row.args)
+    logged = task.logged_args
     for name in names:
         if name not in logged and len(logged) < LOGGED_MAX_NAMES:
             logged.add(name)

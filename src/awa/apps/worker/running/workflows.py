@@ -35,7 +35,9 @@ class Journals:
     """Stands in for a worker's store of journals, which it creates at the first use."""
 
     def __init__(self, own_pool: Pool, client_pool: Pool, tasks: Tasks) -> None:
-        self._own_pool, self._client_pool, self._tasks = own_pool, client_pool, tasks
+        self._own_pool = own_pool
+        self._client_pool = client_pool
+        self._tasks = tasks
         self._store: workflow_parts.Store | None = None
 
     def prepare(self) -> None:

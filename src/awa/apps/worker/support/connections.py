@@ -34,12 +34,15 @@ class Connections:
     def __init__(
         self, client_pool: Pool, settings: Settings, queues: int, roles: Collection[str]
     ) -> None:
-        self._client_pool, self._settings, self._layout = client_pool, settings, LAYOUT.get()
+        self._client_pool = client_pool
+        self._settings = settings
+        self._layout = LAYOUT.get()
         size = min(queues, CLAIM_CONNECTIONS) + RESULT_CONNECTIONS if queues else 0
         size += MAINTENANCE_CONNECTIONS if "maintenance" in roles else 0
         share = (self._layout or Layout()).share(settings.max_connections)
         self.pool = pool_like(client_pool, max(size if share is None else min(size, share - 1), 1))
-        self.pool.makes_room, self.pool.expects_work_until_s = True, 0.0
+        self.pool.makes_room = True
+        self.pool.expects_work_until_s = 0.0
         if share is not None:  # waiting in line is normal now
             self.pool.timeout = max(self.pool.timeout, settings.pool_timeout_s)
         self.lifeline = Lifeline(self.pool, client_pool, is_bounded=share is not None)

@@ -90,7 +90,8 @@ def without_worker(problem: BaseException, *modules: str) -> BaseException:
 
     They tell the reader nothing, and they would keep the attempt in memory.
     """
-    frame, skipped = problem.__traceback__, _WORKER + modules
+    frame = problem.__traceback__
+    skipped = _WORKER + modules
     while frame is not None and frame.tb_frame.f_globals.get("__name__", "").startswith(skipped):
         frame = frame.tb_next
     return problem if frame is None else problem.with_traceback(frame)

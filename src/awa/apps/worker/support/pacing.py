@@ -192,7 +192,8 @@ async def repeat_while_busy(
     or for a connection of a small pool. Neither has changed anything. A call that `is_idempotent`
     is also repeated after a lost response or a failover.
     """
-    pause, until_s = Backoff(FIRST_S, LONGEST_S), monotonic() + PATIENCE_MAX_S
+    pause = Backoff(FIRST_S, LONGEST_S)
+    until_s = monotonic() + PATIENCE_MAX_S
     while True:
         try:
             return await call()

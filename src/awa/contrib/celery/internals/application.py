@@ -83,7 +83,8 @@ class Application(Tracer):
         """Prepare a process that runs tasks, as Celery's pool does after its fork."""
         self.is_in_process = True
         process = billiard.current_process()
-        process.name, process.index = f"ForkPoolWorker-{index + 1}", index
+        process.name = f"ForkPoolWorker-{index + 1}"
+        process.index = index
         forbid_waiting_for_tasks()
         self.app.set_current()
         self.app.loader.init_worker_process()
@@ -100,7 +101,8 @@ class Application(Tracer):
 
     def limits(self, name: str) -> Limits:
         """Return the settings of a task."""
-        task, worker = self.app.tasks[name], self.worker
+        task = self.app.tasks[name]
+        worker = self.worker
         per_second = 0.0 if worker.disable_rate_limits else rate(task.rate_limit)
         return Limits(bool(task.acks_late), task.time_limit or worker.time_limit, per_second)
 
@@ -126,7 +128,8 @@ class Application(Tracer):
 
     def about(self, concurrency: int) -> dict[str, Any]:
         """Return the facts about this worker that `inspect` needs."""
-        pool, queues = self.worker.pool_cls, self.worker.consumer.task_consumer.queues
+        pool = self.worker.pool_cls
+        queues = self.worker.consumer.task_consumer.queues
         return {
             "queues": [queue.as_dict(recurse=True) for queue in queues],
             "tasks": {name: _attributes(task) for name, task in self.app.tasks.items()},
@@ -159,7 +162,8 @@ class Application(Tracer):
         if job is None:
             return Report("completed", recorded)
         recorded.jobs.remove(job)
-        options, meta = job.options, job.options["metadata"][KEY]
+        options = job.options
+        meta = job.options["metadata"][KEY]
         recorded.retry = RetryChange(job.args_json.decode(), options["queue"], options["priority"])
         recorded.task_id = meta["id"]
         return Report("snoozed", recorded, delay_s=delay_of(job), meta=meta)

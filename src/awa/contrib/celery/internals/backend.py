@@ -199,8 +199,10 @@ class Backend(BaseBackend):
         **_: Any,
     ) -> Iterator[tuple[str, Meta]]:
         """Yield the states of tasks as they end."""
-        waiting, reported = {str(task_id): task_id for task_id in task_ids}, dict[str, Meta]()
-        began_s, called_s = time.monotonic(), 0.0
+        waiting = {str(task_id): task_id for task_id in task_ids}
+        reported = dict[str, Meta]()
+        began_s = time.monotonic()
+        called_s = 0.0
         while waiting:
             read_s = time.monotonic()
             metas = self._read_with_retries(list(waiting))
@@ -231,10 +233,8 @@ class Backend(BaseBackend):
             except DatabaseError:
                 if not self.always_retry or (retries := retries + 1) > self.max_retries:
                     raise
-            least_ms, most_ms = (
-                self.base_sleep_between_retries_ms,
-                self.max_sleep_between_retries_ms,
-            )
+            least_ms = self.base_sleep_between_retries_ms
+            most_ms = self.max_sleep_between_retries_ms
             time.sleep(get_exponential_backoff_interval(least_ms, retries, most_ms, True) / 1000)
 
     @property

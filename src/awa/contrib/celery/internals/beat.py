@@ -28,7 +28,8 @@ class Beat:
     """The entries of an application that Awa's scheduler runs, and notes about the others."""
 
     def __init__(self, app: Any, *, with_cleanup: bool = True) -> None:
-        self._app, self._with_cleanup = app, with_cleanup
+        self._app = app
+        self._with_cleanup = with_cleanup
         self._scheduler = Scheduler(app, lazy=True)
         self._entries: dict[str, Any] = {}
         self.notes: list[str] = []
@@ -69,7 +70,8 @@ class Beat:
         self._scheduler.apply_async(self._entries[name], advance=False)
 
     def _declared(self) -> dict[str, Any]:
-        conf, scheduler = self._app.conf, self._scheduler
+        conf = self._app.conf
+        scheduler = self._scheduler
         if not conf.broker_transport_options.get("schedules", True):
             return {}
         if conf.beat_scheduler != _DEFAULT_SCHEDULER:

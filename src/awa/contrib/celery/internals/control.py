@@ -97,7 +97,8 @@ def unless_producer(consequence: str) -> Iterator[None]:
 
 def run_command(app: Any, database: Database, command: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Carry out a command. Returns the reply of each worker, if the caller waits for replies."""
-    method, arguments = command["method"], command["arguments"] or {}
+    method = command["method"]
+    arguments = command["arguments"] or {}
     inspection = _Inspection(app, database, arguments)
     reply: Callable[[list[_Worker]], object]
     if method in ("revoke", "revoke_by_stamped_headers"):
@@ -144,7 +145,8 @@ def requested_signal(database: Database, task_id: str) -> signal.Signals:
 
 def _revoke(app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
     refuse_in_workflow("revoke a Celery task", "cancel its job")
-    terminate, report = bool(arguments.get("terminate")), bool(signals.task_revoked.receivers)
+    terminate = bool(arguments.get("terminate"))
+    report = bool(signals.task_revoked.receivers)
     if "headers" in arguments:
         keys = stamp_keys(arguments["headers"])
         task_ids = []
@@ -184,7 +186,9 @@ class _Inspection:
     )
 
     def __init__(self, app: Any, database: Database, arguments: Mapping[str, Any]) -> None:
-        self._app, self._database, self._arguments = app, database, arguments
+        self._app = app
+        self._database = database
+        self._arguments = arguments
 
     @cached_property
     def nodes(self) -> dict[str, list[_Worker]]:
@@ -280,7 +284,8 @@ class _Inspection:
         """Return the running and the waiting tasks of a worker, which starts them in order."""
         running: list[ListedTask] = []
         waiting: list[ListedTask] = []
-        free, most = Counter(worker.slots), _concurrency(worker)
+        free = Counter(worker.slots)
+        most = _concurrency(worker)
         for task in self._claimed:
             if task.runtime_id == worker.runtime_id:
                 (running if free[task.queue] > 0 and len(running) < most else waiting).append(task)

@@ -114,7 +114,8 @@ def _chosen_wait(task: Any, call: Mapping[str, Any], cause: object) -> effects.W
     retried = tuple(getattr(task, "autoretry_for", None) or ())
     if getattr(task, "retry_backoff", False) and isinstance(cause, retried):
         return None
-    seconds, eta = call.get("countdown"), call.get("eta")
+    seconds = call.get("countdown")
+    eta = call.get("eta")
     if not seconds and eta:
         eta = datetime.fromisoformat(eta) if isinstance(eta, str) else eta
         seconds = (eta.replace(tzinfo=eta.tzinfo or UTC) - datetime.now(UTC)).total_seconds()

@@ -165,7 +165,8 @@ def _message(task: ListedTask) -> dict[str, Any]:
         call: object = None
         with suppress(ValidationError):  # after a wrong edit, which the task's worker reports
             call = body_of(task.args_json, meta, lambda text, *_: kombu_json.loads(text))
-        body, content = base64.b64encode(kombu_json.dumps(call).encode()).decode(), (JSON, "utf-8")
+        body = base64.b64encode(kombu_json.dumps(call).encode()).decode()
+        content = (JSON, "utf-8")
     delivery = delivery_of(meta, task.queue, task.attempt)
     return {
         "body": body,

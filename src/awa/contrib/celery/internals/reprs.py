@@ -29,7 +29,8 @@ def shown_of(app: Any, headers: Mapping[str, Any], body: Any) -> dict[str, Any]:
 
 def reprs_of(app: Any, args: Any, kwargs: Any, shown: Mapping[str, Any]) -> dict[str, str]:
     """Return the two headers."""
-    levels, amqp = _levels(app), app.amqp
+    levels = _levels(app)
+    amqp = app.amqp
     args = list(args) if shown.get("is_list") else tuple(args)
     built = {
         "argsrepr": _repr_of(args, amqp.argsrepr_maxsize, levels),

@@ -52,14 +52,17 @@ def _nothing(*_: object, **__: object) -> None:
 class Pool(bootsteps.StartStopStep):
     """The step and the object `worker.pool`. It calls `on_start` where Celery would fork."""
 
-    is_green, signal_safe = False, True
+    is_green = False
+    signal_safe = True
     on_start: Callable[[], object] = staticmethod(_nothing)
     stop = close = terminate = _nothing
 
     def __init__(self, worker: Any, autoscale: Any = None, **_: Any) -> None:
         if isinstance(autoscale, str):
             autoscale = autoscale.split(",")
-        worker.pool, worker.hub, worker.autoscale = self, None, autoscale
+        worker.pool = self
+        worker.hub = None
+        worker.autoscale = autoscale
         worker.max_concurrency = worker.min_concurrency = None
         self.kind = pool_name(worker.pool_cls)
         greatest = int(autoscale[0]) if autoscale else worker.concurrency
@@ -110,8 +113,12 @@ class Consumer:
     close = reset_rate_limits = cancel_active_requests = cancel_all_unacked_requests = _nothing
 
     def __init__(self, worker: Any) -> None:
-        self.app, self.hostname, self.pid = worker.app, worker.hostname, os.getpid()
-        self.controller, self.pool, self.timer = worker, worker.pool, worker.timer
+        self.app = worker.app
+        self.hostname = worker.hostname
+        self.pid = os.getpid()
+        self.controller = worker
+        self.pool = worker.pool
+        self.timer = worker.timer
         self.connection = self.conninfo = self.app.connection_for_read()
         self.task_consumer = SimpleNamespace(queues=[], cancel=_nothing)
         self.steps: list[Any] = []

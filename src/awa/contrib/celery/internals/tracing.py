@@ -57,7 +57,8 @@ class Tracer:
     """Runs the tasks of an application for Celery's worker object."""
 
     def __init__(self, app: Any, worker: Any) -> None:
-        self.app, self._worker = app, worker
+        self.app = app
+        self._worker = worker
         self.broker_url = app.conf.broker_read_url
         self.is_in_process = False  # of the pool
         self._tracers: dict[str, Any] = {}
@@ -78,18 +79,21 @@ class Tracer:
 
     @cached_property
     def _publishes_elsewhere(self) -> bool:
-        read, write = self.broker_url, self.app.conf.broker_write_url
+        read = self.broker_url
+        write = self.app.conf.broker_write_url
         return not (is_ours(write) and database_of(read).is_same(database_of(write)))
 
     def running(self, job_id: int, queue: str) -> Running:
         """Return a new attempt of a job."""
-        database, elsewhere = database_of(self.broker_url), self._publishes_elsewhere
+        database = database_of(self.broker_url)
+        elsewhere = self._publishes_elsewhere
         return Running(database, Effects(queue), job_id, publishes_elsewhere=elsewhere)
 
     def _running(self, call: Call) -> Running:
         attempt = self.running(call.job_id, call.queue)
         attempt.task_id, attempt.retries = call.meta["id"], call.meta.get("retries", 0)
-        attempt.group_id, attempt.is_probe = call.meta.get("group"), call.is_probe
+        attempt.group_id = call.meta.get("group")
+        attempt.is_probe = call.is_probe
         attempt.claim = call.claim
         attempt.effects.is_repeated = call.attempt > 1
         return attempt
@@ -125,7 +129,8 @@ class Tracer:
                 task.backend.mark_as_failure(call.meta["id"], problem)
                 return Report("failed", attempt.effects, error_of(problem))
             request = self._headers(call, args, kwargs) | canvas | self._delivery(call)
-            request["args"], request["kwargs"] = args, kwargs
+            request["args"] = args
+            request["kwargs"] = kwargs
             attempt.is_recording = False
             self._note_hooks(attempt, task, canvas["errbacks"])
             custom_request = self._accepted(call) if task.Request != hooks.USUAL_REQUEST else None
@@ -182,7 +187,8 @@ class Tracer:
         is_kept = task.store_errors_even_if_ignored or not is_ignored
         if is_certain and is_kept and hooks.has_receivers(task, [signals.task_postrun]):
             problem = TimeLimitExceeded(self._hard_limit(task, request.timelimit))
-            attempt.is_recording, attempt.is_in_function = True, False
+            attempt.is_recording = True
+            attempt.is_in_function = False
             call_hook(task.backend.mark_as_failure, request.id, problem)
 
     def announce(self, call: Call) -> None:
@@ -195,7 +201,8 @@ class Tracer:
 
     def revoked(self, call: Call, reason: str) -> Report:
         """Report that a task is revoked, terminated or expired."""
-        is_terminated, is_expired = reason == "terminated", reason == "expired"
+        is_terminated = reason == "terminated"
+        is_expired = reason == "expired"
         attempt = self._running(call)
         signum = requested_signal(attempt.database, call.meta["id"]) if is_terminated else None
 
@@ -289,7 +296,8 @@ class Tracer:
         return failed(call, attempt, error, again=any(requeued))
 
     def _request(self, call: Call, requeued: list[bool]) -> Any:
-        task, delivery = self.app.tasks[call.kind], self._delivery(call)
+        task = self.app.tasks[call.kind]
+        delivery = self._delivery(call)
         body = body_of(call.args_json, call.meta, self._loads)
         message = SimpleNamespace(headers=self._headers(call, *body[:2]), body=body, **delivery)
         request = symbol_by_name(task.Request)(
@@ -334,7 +342,8 @@ class Tracer:
 
     def forget_tracers(self) -> None:
         """Build the tracers again, because tasks may have been replaced."""
-        self._tracers, self._has_methods = {}, {}
+        self._tracers = {}
+        self._has_methods = {}
 
     def _new_tracer(self, task: Any) -> Any:
         """Build Celery's tracer around a function that marks where the task's own code ends."""
@@ -365,7 +374,8 @@ class Tracer:
                     raise
                 raise Retry(exc=problem) from problem  # so that no hook or errback sees a failure
             finally:
-                attempt.is_recording, attempt.is_in_function = True, False
+                attempt.is_recording = True
+                attempt.is_in_function = False
             if attempt.is_probe and attempt.retry is not None:  # so that its chain stops
                 raise Retry(exc=attempt.cause)
             return value

@@ -79,7 +79,8 @@ def _take_over(sender: Any = None, **_: Any) -> None:
         if not isinstance(sender, HostedWorker):
             # By name, because the worker is built on this module.
             steps = symbol_by_name("awa.contrib.celery.command:CommandSteps")
-            sender.Blueprint, sender.use_eventloop = steps, False
+            sender.Blueprint = steps
+            sender.use_eventloop = False
 
 
 def joins_transactions(options: Mapping[str, Any] | None) -> bool:

@@ -152,7 +152,8 @@ def chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[
         size += size_of(job)
         if chunk and (len(chunk) >= CHUNK_JOBS or size > CHUNK_BYTES):
             yield chunk
-            chunk, size = [], size_of(job)
+            chunk = []
+            size = size_of(job)
         chunk.append(job)
     if chunk:
         yield chunk
@@ -161,7 +162,8 @@ def chunks(jobs: Sequence[J], size_of: Callable[[J], int]) -> Iterator[Sequence[
 def _conflict(jobs: Sequence[NewJob], rows: Sequence[tuple[Any, ...]]) -> UniqueConflict:
     """Return the error for jobs whose unique keys are taken. The message describes the first."""
     conflicts = [{"place": index - 1, "job_id": job_id} for index, job_id, *_ in rows]
-    index, holder = conflicts[0]["place"], conflicts[0]["job_id"]
+    index = conflicts[0]["place"]
+    holder = conflicts[0]["job_id"]
     holder_name = "an earlier job of the list" if holder is None else f"job {holder}"
     replaces = jobs[index].options["unique_opts"].get("on_conflict") == "replace"
     return UniqueConflict(

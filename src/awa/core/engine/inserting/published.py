@@ -95,7 +95,8 @@ class PublishedOptions:
 
 
 def _expires_too_early(options: Options) -> bool:
-    due, limit = options.get("run_at"), options.get("metadata", {}).get(EXPIRES_KEY)
+    due = options.get("run_at")
+    limit = options.get("metadata", {}).get(EXPIRES_KEY)
     if due is None or limit is None:
         return False
     try:

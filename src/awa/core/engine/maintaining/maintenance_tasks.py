@@ -137,7 +137,8 @@ class Ageing:
     """Ages the lanes in parts. Each run continues where the last one has stopped."""
 
     def __init__(self, step_s: float) -> None:
-        self._step_s, self._after = step_s, -1
+        self._step_s = step_s
+        self._after = -1
 
     async def __call__(self, conn: Connection, now: datetime | None = None) -> int:
         """Return `AGE_MAX_LANES` if there may be more lanes, or else how many have changed."""

@@ -46,11 +46,14 @@ def delays(rows: list[Row], *, has_leader: bool, waits_for_standby: bool) -> lis
     """Return the longest delay for each cause and queue, the longest first."""
     longest: dict[tuple[str, str | None], Delay] = {}
     for row in rows:
-        cause, queue, pid = row["cause"], row["queue"], row["pid"]
+        cause = row["cause"]
+        queue = row["queue"]
+        pid = row["pid"]
         if cause == "unknown" and waits_for_standby:
             cause = "standby"
         elif cause in {"unknown", "open"} and not has_leader:
-            cause, queue = "no_leader", None
+            cause = "no_leader"
+            queue = None
         delay = Delay(row["overdue_s"], cause, queue, pid, *_explain(cause, row))
         longest.setdefault((cause, queue), delay)
     return list(longest.values())

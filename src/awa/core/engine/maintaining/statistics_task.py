@@ -260,7 +260,8 @@ class Notes:
 
 def _busiest(named: dict[str, Note]) -> list[tuple[str, Note]]:
     ordered = sorted(named.items(), key=lambda item: (-item[1].weight, item[0]))
-    kept, rest = ordered[:NAMES_MAX], ordered[NAMES_MAX:]
+    kept = ordered[:NAMES_MAX]
+    rest = ordered[NAMES_MAX:]
     if rest:
         others = Note()
         for _, note in rest:

@@ -37,12 +37,14 @@ class Outage:
         now_s = monotonic()
         with self._lock:
             if now_s - self._failed_s > FORGET_S:
-                self._since_s, self._is_logged = now_s, False
+                self._since_s = now_s
+                self._is_logged = False
             self._failed_s = now_s
             if now_s < self._next_line_s:
                 return
             self._next_line_s = now_s + REMIND_S
-            is_first, self._is_logged = not self._is_logged, True
+            is_first = not self._is_logged
+            self._is_logged = True
         reason = reason.removeprefix(f"database {self.prefix}") if self.prefix else reason
         if is_first:
             log.warning("%sdatabase calls fail and are retried: %s", self.prefix, reason)

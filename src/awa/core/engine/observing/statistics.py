@@ -52,7 +52,8 @@ def percentile_ms(counts: Sequence[float], share: float) -> float | None:
     for bucket, count in enumerate(counts):
         if below + count >= rank:
             part = (rank - below) / count
-            low, high = lower_ms(bucket), upper_ms(bucket)
+            low = lower_ms(bucket)
+            high = upper_ms(bucket)
             return round(low + (high - low) * part, 3)
         below += count
     raise AssertionError("the shares of a histogram add up")

@@ -139,7 +139,8 @@ async def _similar_by_value(
     conn: Connection, job_filter: JobFilter, missing: Sequence[str], keys: Mapping[str, int]
 ) -> dict[str, list[str]]:
     """Return for each missing value the keys that resemble it, and that the list doesn't have."""
-    listed, mask = set(await values_of(conn, job_filter)), hidden_from_filters.get()
+    listed = set(await values_of(conn, job_filter))
+    mask = hidden_from_filters.get()
     by_form = defaultdict[str, list[str]](list)
     named = replace(mask, is_by_name_only=False, shows_positional=True)
     secrets = await copies.secrets_of(conn, keys.values(), named)
@@ -234,7 +235,9 @@ class _Search:
         self, job_filter: JobFilter, prefilter: Callable[[], Predicate], max_ms: float
     ) -> bool:
         """Read one range of ids after the other. Returns False if the time was up."""
-        below_id, rows, until_s = JOB_ID_MAX, RANGE_FIRST_ROWS, monotonic() + max_ms / 1000
+        below_id = JOB_ID_MAX
+        rows = RANGE_FIRST_ROWS
+        until_s = monotonic() + max_ms / 1000
         while self.missing and below_id > 1:
             left_ms = int(min((until_s - monotonic()) * 1000, RANGE_MAX_MS))
             if left_ms <= 0:
@@ -254,7 +257,8 @@ class _Search:
         self, job_filter: JobFilter, prefilter: Predicate, below_id: int, rows: int
     ) -> int:
         """Read the keys of the matching jobs among the next rows. Returns the range's lowest id."""
-        places, from_id = suspects.tables_of(job_filter), 1
+        places = suspects.tables_of(job_filter)
+        from_id = 1
         if job_filter.ids is None:
             _, from_id = await next_range(self._conn, places, below_id, rows)
         if ids := await suspects.in_range(self._conn, prefilter, from_id, below_id, places=places):

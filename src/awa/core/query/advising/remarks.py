@@ -107,7 +107,8 @@ async def check(
     without: Collection[str] = (),
 ) -> Checked:
     """As `about`, and also return whether the names rule out every job."""
-    job_filter, queue = JobFilter.parse(filter), (spec or {}).get("queue")
+    job_filter = JobFilter.parse(filter)
+    queue = (spec or {}).get("queue")
     named = (job_filter, *job_filter.exclusions)
     queues = [name for part in named for name in (part.queue, *(part.queues or ())) if name]
     kinds = [name for part in named for name in (part.kind, *(part.kinds or ())) if name]

@@ -33,7 +33,8 @@ STORED_FIELDS: Final = ("queue", "kind", "tag", "release")
 
 async def stored_values(target: Connection | Databases, field: str) -> list[str]:
     """Return values of one of the `STORED_FIELDS` that jobs or workers have."""
-    statement, params = f"advising/known_{field}s", {"max_rows": KNOWN_MAX_ROWS, "name": None}
+    statement = f"advising/known_{field}s"
+    params = {"max_rows": KNOWN_MAX_ROWS, "name": None}
 
     async def read(_: str, conn: Connection) -> list[str]:
         rows = await run.rows(conn, statement, params)

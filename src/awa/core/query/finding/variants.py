@@ -62,7 +62,8 @@ def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """
     errors = []
     for cause in causes:
-        messages, jobs = cause["messages"], cause["jobs"]
+        messages = cause["messages"]
+        jobs = cause["jobs"]
         is_sample = round(sum(weight for _, weight in messages)) < jobs.jobs
         only_variant: Variant = {"error": messages[0][0] or "", "contains": None, "jobs": jobs}
         of_cause = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)

@@ -105,7 +105,8 @@ async def jobs_in_range(
             jobs += await run.rows_of(conn, statement, params)
         if len(ids) < most:
             break
-        before_id, most = ids[-1], min(most * SUSPECTS_GROWTH, SUSPECTS_MAX_ROWS)
+        before_id = ids[-1]
+        most = min(most * SUSPECTS_GROWTH, SUSPECTS_MAX_ROWS)
     return jobs
 
 
@@ -205,7 +206,8 @@ class Walk:
         return True
 
     async def _read_waiting(self, name: str, **limits: int) -> list[Row]:
-        split, predicate = self._split, compile_filter(self._filter, whole_rows=True)
+        split = self._split
+        predicate = compile_filter(self._filter, whole_rows=True)
         statement = _page(name, predicate=predicate.sql, places=split.places.sql, raw=split.raw.sql)
         page = {"before_id": self.below, "max_rows": self._limit - len(self.rows), **limits}
         return await run.rows_of(self._conn, statement, predicate.params | split.params | page)
@@ -230,7 +232,8 @@ class Walk:
         pace = Pace(budget_s, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX)
         until_s = monotonic() + budget_s
         while len(self.rows) < self._limit and self.below > down_to:
-            began_s, rows = monotonic(), pace.next_rows()
+            began_s = monotonic()
+            rows = pace.next_rows()
             least = await self._skip_gap(where, rows)
             if self.below <= down_to:
                 self.below = down_to

@@ -90,10 +90,12 @@ def _split(messages: Mapping[str, int]) -> Iterator[tuple[str, list[str]]]:
         is_whole = len(message) < MESSAGE_MAX_CHARS
         parts = _VALUE.split(message if is_whole else _without_last_word(message))
         rows.append(("\0".join(parts[::2]), is_whole, message, parts))
-    cut_wording, cut_parts = None, [""]
+    cut_wording = None
+    cut_parts = [""]
     for wording, is_whole, message, parts in sorted(rows):
         if cut_wording is None or not wording.startswith(cut_wording):
-            cut_wording, cut_parts = None if is_whole else wording, parts
+            cut_wording = None if is_whole else wording
+            cut_parts = parts
         if cut_wording is None:
             yield message, parts
         else:

@@ -28,7 +28,8 @@ class JobSecrets:
     """The hidden values of a job. Its arguments are only parsed when there is a text to check."""
 
     def __init__(self, mask: Mask, job: StoredValues) -> None:
-        self.mask, self._job = mask, job
+        self.mask = mask
+        self._job = job
         self.of_steps: list[str] = []  # spellings of values that a workflow received while it ran
 
     def note(self, values: Iterable[Any]) -> None:

@@ -185,7 +185,8 @@ class Mask:
 
     def hides_result(self, job: Mapping[str, Any]) -> bool:
         """Return whether a job's result is hidden, because its task is named like a secret."""
-        args, names = job.get("args"), [job.get("kind")]
+        args = job.get("args")
+        names = [job.get("kind")]
         if isinstance(args, dict) and "it" in args and isinstance(args.get("task"), dict):
             names.append(args["task"].get("task"))
         return any(isinstance(name, str) and self.hides(name.rpartition(".")[2]) for name in names)
@@ -194,7 +195,8 @@ class Mask:
         """Return a text without the secrets in its URLs, or the text itself if it has none."""
         if "://" not in text or not self.names or self.is_by_name_only:
             return text
-        parts, reached = [], 0
+        parts = []
+        reached = 0
         for start, end in secret_spans(text, self.hides):
             parts += [text[reached:start], MASKED]
             reached = end
@@ -290,7 +292,8 @@ class Mask:
         return self.text(text)
 
     def _quotable(self, source: Any) -> Iterator[str]:
-        parts, seen = [(source, False)], set()
+        parts = [(source, False)]
+        seen = set()
         for part, is_hidden in parts:
             if isinstance(part, dict | list | tuple):
                 if (id(part), is_hidden) in seen:  # unpickled arguments can contain themselves
@@ -325,7 +328,8 @@ class Mask:
             shown = {}
             for name, child in part.items():
                 if self.hides_field(name, part):
-                    shown[copy(name, depth)], hidden = MASKED, True
+                    shown[copy(name, depth)] = MASKED
+                    hidden = True
                 else:
                     shown[copy(name, depth)] = copy(child, depth + 1)
             return shown

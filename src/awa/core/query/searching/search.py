@@ -91,7 +91,8 @@ class Search:
         warnings = []
         for chip in self.chips:
             if chip.bare_time and (local := chip.bare_time.astimezone(zone)).utcoffset():
-                clock, term = f"{chip.bare_time:%H:%M}", chip.text.replace('"', "")
+                clock = f"{chip.bare_time:%H:%M}"
+                term = chip.text.replace('"', "")
                 meant = chip.bare_time.replace(tzinfo=zone).astimezone(zone)
                 day = _DAYS.get((local.date() - datetime.now(zone).date()).days, "")
                 warnings.append(
@@ -139,7 +140,8 @@ class _Wrong(Exception):
 
     def __init__(self, message: str, instead: str | None = None) -> None:
         super().__init__(message)
-        self.message, self.instead = message, instead
+        self.message = message
+        self.instead = instead
 
 
 @dataclass
@@ -200,7 +202,8 @@ class _Meaning:
 
     def chip(self, term: SearchTerm) -> Chip:
         """Return the term with the meaning of its fields."""
-        frozen, fields = term.text, _fields_of(term, self.now)
+        frozen = term.text
+        fields = _fields_of(term, self.now)
         if fields != _fields_of(term, self.now + timedelta(days=1)):  # it depends on the time
             frozen = write(fields)
         text = ", ".join(phrases(JobFilter.model_construct(**fields)))
@@ -260,7 +263,8 @@ def _matching(term: SearchTerm, now: datetime) -> dict[str, Any]:  # noqa: C901 
 
 
 def _workflow(term: SearchTerm) -> dict[str, Any]:
-    name, value = term.word.name, _only(term).lower()
+    name = term.word.name
+    value = _only(term).lower()
     if value == "workflow":
         return {"is_workflow": name == "is"}
     if value in TIES:
@@ -356,7 +360,8 @@ def _count(term: SearchTerm) -> dict[str, Any]:
 
 
 def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
-    value, name = _only(term), TIMES[term.word.name]
+    value = _only(term)
+    name = TIMES[term.word.name]
     _needs_operator(term, value)
     is_past = term.word.name != "run"
     if is_past and duration(value) is not None:

@@ -88,12 +88,15 @@ class Unreadable(Exception):
 
     def __init__(self, end: int, message: str, instead: str | None = None) -> None:
         super().__init__(message)
-        self.end, self.message, self.instead = end, message, instead
+        self.end = end
+        self.message = message
+        self.instead = instead
 
 
 def words_of(text: str) -> Iterator[SearchTerm | Problem]:
     """Yield the terms of a search, in order."""
-    at, before = _end_of(_BLANK, text, 0), None
+    at = _end_of(_BLANK, text, 0)
+    before = None
     while at < len(text):
         try:
             term: SearchTerm | Problem = _apart_from(before, _word(text, at))
@@ -101,7 +104,8 @@ def words_of(text: str) -> Iterator[SearchTerm | Problem]:
             written = text[at : problem.end]
             term = Problem(at, problem.end, written, problem.message, problem.instead)
         yield term
-        at, before = _end_of(_BLANK, text, term.end), term
+        at = _end_of(_BLANK, text, term.end)
+        before = term
 
 
 def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> SearchTerm:
@@ -148,7 +152,8 @@ def _word(text: str, start: int) -> SearchTerm:
         (first, *others), end = _values(word, text, argument.end())
         values = (replace(first, text=argument[0] + first.text), *others)
     elif word.takes == "moment" and (pasted_time := _SHOWN_TIME.match(text, at)):
-        values, end = (Value(pasted_time[0]),), pasted_time.end()
+        values = (Value(pasted_time[0]),)
+        end = pasted_time.end()
     else:
         values, end = _values(word, text, at)
     if word.name == "match" and not values[0].quoted and (rest := _PATH_REST.match(text, end)):
@@ -205,7 +210,8 @@ def _find(name: str) -> Word | None:
 
 
 def _check_free_text(text: str, start: int, end: int) -> None:
-    written, shown = text[start:end], shortened(text[start:end], 60)
+    written = text[start:end]
+    shown = shortened(text[start:end], 60)
     if negated := _OTHER_NEGATION.match(text, start):
         meant = f"-{negated[1]}"
         raise Unreadable(negated.end(), f"to exclude jobs, write {meant[:100]}", meant)

@@ -31,7 +31,8 @@ class Command(_Base):
 
     def handle(self, *args: Any, **options: Any) -> Any:
         """Report Awa's pending migrations before Django's, as they are applied."""
-        is_plan, is_check = options.get("plan"), options.get("check_unapplied")
+        is_plan = options.get("plan")
+        is_check = options.get("check_unapplied")
         pending = pending_migrations(options["database"]) if is_plan or is_check else []
         if pending and is_plan:
             self.stdout.write("Planned migrations of Awa:", self.style.MIGRATE_LABEL)
