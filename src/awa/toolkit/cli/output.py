@@ -23,6 +23,7 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.core import logs
+from awa.core.command import Command
 from awa.core.errors import NotConfirmed, respelled
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
@@ -123,6 +124,10 @@ class Output:
         """Write a line with users' text, whose commands aren't completed. Nothing with --json."""
         if not self.as_json:
             self.console.print(Text(self.label + without_passwords(words), style))
+
+    def suggest(self, lead: str, command: Command, *, style: str | None = None) -> None:
+        """Write a line that ends with a command to copy. Nothing with --json."""
+        self.literally(f"{lead}{command}", style=style)
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""

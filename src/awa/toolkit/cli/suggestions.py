@@ -10,7 +10,8 @@ from functools import partial
 from typing import Final
 
 from awa.core import logs
-from awa.core.errors import respellers
+from awa.core.command import Command
+from awa.core.errors import respelled, respellers
 from awa.toolkit import hints
 from awa.toolkit.cli.options import (
     ALL_DATABASES,
@@ -55,6 +56,11 @@ def in_same_database(text: str, database: str | None = None) -> str:
     """Return a text with the chosen database in its commands, or else this one of the fleet."""
     member, option = _chosen.get()
     return _in_database(database or member, option, text)
+
+
+def typed(command: Command, database: str | None = None) -> str:
+    """Return a command as the user of this terminal has to type it."""
+    return respelled(in_same_database(str(command), database))
 
 
 def pass_on() -> None:
