@@ -44,6 +44,9 @@ class AwaError(Exception):
     """
 
     code: ClassVar[str] = "error"
+    # The message with and without the name of its database; see `name_in_message`.
+    _named_message: str | None = None
+    _plain_message = ""
 
     def __init__(
         self,
@@ -177,6 +180,18 @@ def no_database() -> NoDatabase:
         hint='set AWA_DATABASE_URL, or pass a URL: AsyncClient("postgresql://…") or '
         "--database-url postgresql://…; --embedded starts a server without installing one",
     )
+
+
+def name_in_message(name: str, error: AwaError) -> None:
+    """Start an error's message with the name of a database, and remember the plain message."""
+    error._plain_message = message_without_name(error)
+    error.message = error._named_message = f"database {name}: {error._plain_message}"
+    error.args = (error.message, *error.args[1:])
+
+
+def message_without_name(error: AwaError) -> str:
+    """Return an error's message from before `name_in_message`, unless it was replaced since."""
+    return error._plain_message if error.message == error._named_message else error.message
 
 
 def invalid_field(field: str, message: str, *, hint: str | None = None) -> ValidationError:

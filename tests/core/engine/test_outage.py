@@ -4,7 +4,9 @@ import pytest
 from psycopg_pool import PoolTimeout
 
 import awa
+from awa.core.db.errors import unknown_outcome
 from awa.core.engine.observing import metrics, outage
+from awa.core.fleet.gather import with_name
 
 
 class Clock:
@@ -84,3 +86,19 @@ def test_errors_of_a_database_that_responds_are_logged_for_each_call(
     metrics.trouble("heartbeat", awa.DatabaseError("read-only"), 1.0)
     metrics.trouble("listening", awa.DatabaseError("read-only"), 1.0)
     assert len(warnings(caplog)) == 2
+
+
+@pytest.mark.parametrize(
+    ("problem", "reason"),
+    [
+        (with_name("eu", awa.DatabaseError("down", hint="wait")), "down (wait)"),
+        (with_name("us", awa.DatabaseError("down")), "database us: down"),
+        (with_name("eu", unknown_outcome("down")), "down"),
+        (TimeoutError(), "TimeoutError"),
+    ],
+)
+def test_outage_of_a_member_names_it_once_and_omits_the_hint_for_callers(
+    problem: Exception, reason: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    outage.Outage("eu").failed(problem)
+    assert warnings(caplog) == [f"eu: database calls fail and are retried: {reason}"]

@@ -20,7 +20,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar, cast
 
 from awa.core import lazy
-from awa.core.errors import AwaError, DatabaseError, SchemaNotMigrated, ValidationError
+from awa.core.errors import (
+    AwaError,
+    DatabaseError,
+    SchemaNotMigrated,
+    ValidationError,
+    message_without_name,
+    name_in_message,
+)
 from awa.core.support.waiting import end_tasks
 
 if TYPE_CHECKING:
@@ -67,7 +74,7 @@ class Gathered(Generic[T]):
     @property
     def reasons(self) -> dict[str, str]:
         """The messages of all errors, without the names of their databases."""
-        return {name: without_name(error.message, name) for name, error in self.errors.items()}
+        return {name: message_without_name(error) for name, error in self.errors.items()}
 
     @property
     def is_fleet(self) -> bool:
@@ -211,7 +218,7 @@ def with_name(name: str, error: AwaError) -> AwaError:
     if is_member(name) and "database" not in (error.details or {}):
         error.details = {**(error.details or {}), "database": name}
         if not isinstance(error, ValidationError):
-            _reworded(error, f"database {name}: {error.message}")
+            name_in_message(name, error)
     return error
 
 
@@ -219,7 +226,7 @@ def unnamed(name: str, error: AwaError) -> AwaError:
     """Undo `with_name`, for a caller that shows the error beside the name."""
     details = {key: value for key, value in (error.details or {}).items() if key != "database"}
     error.details = details or None
-    return _reworded(error, without_name(error.message, name))
+    return _reworded(error, message_without_name(error))
 
 
 def without_name(message: str, name: str) -> str:

@@ -10,7 +10,7 @@ from awa.core.db.catalog import Storage
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
 from awa.core.engine.change import check_job_id, get_job
-from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated
+from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated, name_in_message
 from awa.core.fleet import controls, growth, roster
 from awa.core.fleet.config import FLEET_MAX_DATABASES
 from awa.core.fleet.gather import (
@@ -20,7 +20,6 @@ from awa.core.fleet.gather import (
     named_errors,
     only,
     responsive,
-    without_name,
 )
 from awa.core.fleet.roster import Entry, Roster
 from awa.core.job import Job
@@ -91,7 +90,7 @@ async def migrate_all(
             async with responsive(borrow) as conn:
                 applied[name] = await migrate.migrate(conn, storage, report=partial(report, name))
         except AwaError as error:
-            error.message = f"database {name}: {without_name(error.message, name)}"
+            name_in_message(name, error)
             error.details = {**(error.details or {}), "database": name, "migrated": list(applied)}
             raise
     is_upgrade = any(applied.values())

@@ -10,9 +10,8 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID
 
-from awa.core.db.errors import UNKNOWN_OUTCOME_HINT, is_lost_connection, is_read_only
-from awa.core.engine.observing.outage import MEMBER_OUTAGE, Outage
-from awa.core.errors import AwaError
+from awa.core.db.errors import is_lost_connection, is_read_only
+from awa.core.engine.observing.outage import MEMBER_OUTAGE, Outage, retry_reason
 from awa.core.logs import Log
 from awa.core.telemetry.metrics import Counter, Duration, Gauge
 from awa.core.units.formatting import quantity
@@ -179,14 +178,8 @@ def _level_of(problem: BaseException) -> int:
     if not is_outage and not isinstance(problem, TimeoutError):
         return logging.WARNING
     if monotonic() >= _Late.until_s:
-        MEMBER_OUTAGE.get(_outage).failed(_reason(problem))
+        MEMBER_OUTAGE.get(_outage).failed(problem)
     return logging.DEBUG
-
-
-def _reason(problem: BaseException) -> str:
-    if isinstance(problem, AwaError) and problem.hint == UNKNOWN_OUTCOME_HINT:
-        return problem.message  # the hint is for callers, and these calls are safe to repeat
-    return str(problem) or type(problem).__name__
 
 
 def started(runtime_id: UUID, roles: Iterable[str], queues: Collection[str]) -> None:
@@ -228,7 +221,7 @@ def trouble(call: str, problem: BaseException, retry_in_s: float) -> None:
     """A database call failed and will be repeated."""
     DATABASE_ERRORS.add(1, call)
     level = _level_of(problem)
-    log.log(level, "%s failed, retrying in %.2f s: %s", call, retry_in_s, _reason(problem))
+    log.log(level, "%s failed, retrying in %.2f s: %s", call, retry_in_s, retry_reason(problem))
 
 
 def recovered() -> None:
@@ -252,7 +245,7 @@ def leading(leader: bool) -> None:
 def maintenance_failed(task_name: str, problem: BaseException) -> None:
     """A maintenance task failed. It runs again at its usual time."""
     MAINTENANCE_FAILURES.add(1, task_name)
-    log.log(_level_of(problem), "maintenance task %s failed: %s", task_name, _reason(problem))
+    log.log(_level_of(problem), "maintenance task %s failed: %s", task_name, retry_reason(problem))
 
 
 _unknown_now: set[tuple[str, str]] = set()

@@ -8,6 +8,8 @@ from threading import Lock
 from time import monotonic
 from typing import Final
 
+from awa.core.db.errors import is_disk_full
+from awa.core.errors import AwaError, message_without_name
 from awa.core.logs import Log
 from awa.core.units.formatting import format_span
 
@@ -22,17 +24,31 @@ FORGET_S: Final = 120.0
 log = Log("awa")
 
 
+def retry_reason(problem: BaseException, database: str | None = None) -> str:
+    """Describe the error of a call that is repeated, for a line that names `database` already."""
+    if not isinstance(problem, AwaError):
+        return str(problem) or type(problem).__name__
+    details = problem.details or {}
+    is_named = details.get("database") == database
+    message = message_without_name(problem) if is_named else problem.message
+    # The hint about an unknown outcome is for callers, and these calls are safe to repeat.
+    if problem.hint is None or (details.get("outcome_unknown") and not is_disk_full(problem)):
+        return message
+    return f"{message} ({problem.hint})"
+
+
 class Outage:
     """The current outage as this process sees it. Event loops in several threads may use it."""
 
     def __init__(self, name: str | None = None) -> None:
+        self._name = name
         self.prefix = "" if name is None else f"{name}: "
         self._lock = Lock()
         self._since_s = self._failed_s = -math.inf
         self._next_line_s = -math.inf
         self._is_logged = False
 
-    def failed(self, reason: str) -> None:
+    def failed(self, problem: BaseException | str) -> None:
         """Record that a call failed and will be repeated."""
         now_s = monotonic()
         with self._lock:
@@ -45,7 +61,10 @@ class Outage:
             self._next_line_s = now_s + REMIND_S
             is_first = not self._is_logged
             self._is_logged = True
-        reason = reason.removeprefix(f"database {self.prefix}") if self.prefix else reason
+        if isinstance(problem, str):
+            reason = problem.removeprefix(f"database {self.prefix}") if self.prefix else problem
+        else:
+            reason = retry_reason(problem, self._name)
         if is_first:
             log.warning("%sdatabase calls fail and are retried: %s", self.prefix, reason)
         else:
