@@ -209,7 +209,7 @@ class _Eager:
             ending, _, recording = await attempted(attempt, self._tasks, threads)
             state = "failed" if is_final(attempt, ending) else ending.outcome
             if ending.error is not None:
-                row = replace(row, errors=[*(row.errors or ()), ending.error])
+                row = replace(row, errors=[*(row.errors or ()), dict(ending.error)])
             running = RunningJob(attempt, json.loads(new.args_json))
             self._jobs[row.job_id] = job = replace(
                 Job(**{name: getattr(running, name) for name in JOB_COLUMNS}),

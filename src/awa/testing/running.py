@@ -168,7 +168,8 @@ async def attempted(
     # Middleware may raise or catch errors. So do a timeout and the check of the result.
     has_middleware = tasks.middleware or tasks.sync_middleware
     if has_middleware or (recording.job is not None and ending.exception is not None):
-        is_handled = (ending.error or {}).get("wait") == "pacing"  # by RetryAfter(…) from error
+        # The handler has dealt with an error if it raises RetryAfter(…) from it.
+        is_handled = ending.error is not None and ending.error.get("wait") == "pacing"
         recording.exception = None if is_handled else ending.exception
     return ending, busy_s, recording
 
@@ -184,7 +185,7 @@ def build_result(
         recording.returned,
         recording.exception,
         ending.delay_s,
-        ending.error,
+        None if ending.error is None else dict(ending.error),
         tuple(map(_following, (attempt.followers if may_complete else attempt.if_failed) or ())),
     )
 

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from enum import Enum, StrEnum, auto
 from itertools import count
 from time import monotonic
-from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from awa.apps.worker.attempts.follow_ups import make_follow_up
@@ -24,6 +24,7 @@ from awa.core.context import is_dry_run
 from awa.core.db.loaders import Inexact
 from awa.core.db.run import Connection
 from awa.core.engine.working.claim import ClaimedJob
+from awa.core.engine.working.finish import AttemptError, AttemptOutcome
 from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CHECKPOINT_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
@@ -81,9 +82,9 @@ class Writes(Protocol):
 class AttemptResult(NamedTuple):
     """The result of an attempt, as awa.finish expects it."""
 
-    outcome: str
+    outcome: AttemptOutcome
     delay_s: float | None = None
-    error: dict[str, Any] | None = None
+    error: AttemptError | None = None
     callback_id: UUID | None = None
     exception: BaseException | None = None  # of the handler; not stored
     value: bytes | None = None  # what the handler returned, as JSON
@@ -92,6 +93,17 @@ class AttemptResult(NamedTuple):
 
 COMPLETED: Final = AttemptResult("completed")
 RETURNED: Final = AttemptResult("returned")  # handed back before it began; not counted
+
+
+class StackFrame(TypedDict):
+    """A call in the stack of a running handler."""
+
+    line: str  # such as "shop/mail.py:42 in send_email"
+    code: str  # the source of that line
+    library: bool  # false for the application's own code
+
+
+Stack: TypeAlias = list[StackFrame]
 
 
 class Executor(ABC):
@@ -111,7 +123,7 @@ class Executor(ABC):
         """Interrupt the handler after a grace period, if that is possible."""
 
     @abstractmethod
-    async def stack(self, attempt: Attempt) -> list[dict[str, Any]] | None:
+    async def stack(self, attempt: Attempt) -> Stack | None:
         """Return the handler's calls, the innermost last. None if its process has ended."""
 
     def line(self) -> str | None:
@@ -130,7 +142,7 @@ class ProcessPool(Protocol):
         on_begin: Callable[[], Awaitable[object]] | None,
     ) -> object: ...
 
-    def stack(self, attempt: Attempt) -> Awaitable[list[dict[str, Any]] | None] | None: ...
+    def stack(self, attempt: Attempt) -> Awaitable[Stack | None] | None: ...
 
 
 class Reports(NamedTuple):
@@ -331,7 +343,7 @@ class Attempt:
         # A program may have written something else there.
         return stored if isinstance(stored, dict) else None
 
-    def carried(self, outcome: str) -> dict[str, Any] | None:
+    def carried(self, outcome: AttemptOutcome) -> dict[str, Any] | None:
         """Return the changes of the metadata that the next attempt needs, whether stored or not."""
         if not self.unsaved or outcome == "completed":
             return self.changes
@@ -561,7 +573,8 @@ class HeldAttempts:
     def join_page(self, page: StartPage | None) -> None:
         """Record the starts of this runtime for the supervisor, if there is one."""
         if page is not None:
-            self.page, self.page_offset = page, page.add_runtime(self.runtime_id)
+            self.page_offset = page.add_runtime(self.runtime_id)
+            self.page = page
 
     def note_start(self, attempt: Attempt) -> None:
         """Record for the supervisor that an open attempt starts."""

@@ -16,6 +16,7 @@ from awa.apps.worker.attempts.crash_decision import (
     decide,
 )
 from awa.core.engine.working.claim import ClaimedJob
+from awa.core.engine.working.finish import AttemptError
 from awa.core.units.formatting import quantity
 
 # A little longer than in awa.crashes_of, which relies on workers to record each of its suspects.
@@ -53,7 +54,7 @@ def stop_culprit(row: ClaimedJob, exit_reason: str) -> AttemptResult | None:
     if decide(Death(deaths, was_alone=True, is_last_chance=is_last)).action is not Action.FAIL:
         return None
     text = f"this job killed its process {deaths} times: the last one {exit_reason}"
-    error = {"kind": WORKER_KILLED, "error": text, "exit": exit_reason, "process_crashes": deaths}
+    error = AttemptError(kind=WORKER_KILLED, error=text, exit=exit_reason, process_crashes=deaths)
     return AttemptResult("failed", error=error)
 
 
@@ -68,20 +69,20 @@ def crash_in_process(
     """
     earlier = crashes_of(row)
     crashes = earlier.number + 1
-    error: dict[str, Any] = {"exit": exit_reason, "crashes": crashes}
     death = Death(crashes - earlier.as_bystander, jobs == 1, row.max_attempts == 1, is_kind_broken)
     if decide(death).action is Action.FAIL:
         text = f"this job killed its worker: it ran alone when the process {exit_reason}"
         text += f" (crash {crashes} of this job)" if crashes > 1 else ""
-        return AttemptResult("failed", error={**error, "kind": WORKER_KILLED, "error": text})
+        error = AttemptError(kind=WORKER_KILLED, error=text, exit=exit_reason, crashes=crashes)
+        return AttemptResult("failed", error=error)
     text = f"the process for the jobs of this kind {exit_reason}"
+    error = AttemptError(kind="ProcessDied", error=text, exit=exit_reason, crashes=crashes)
     if jobs > 1:
-        text += f"; this job shared the crash with {quantity(jobs - 1, 'other job')}"
+        error["error"] += f"; this job shared the crash with {quantity(jobs - 1, 'other job')}"
         error["shared_with"] = jobs - 1
     if row.max_attempts > 1:
-        text += "; the attempt does not count"
+        error["error"] += "; the attempt does not count"
         error["counts"] = False
-    error |= {"kind": "ProcessDied", "error": text}
     return AttemptResult("retried", delay_s=random.uniform(*RETURN_AFTER_S), error=error)
 
 

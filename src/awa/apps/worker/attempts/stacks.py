@@ -14,9 +14,7 @@ from traceback import walk_tb
 from types import FrameType
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import Attempt
-
-Stack = list[dict[str, Any]]
+from awa.apps.worker.attempts.attempt import Attempt, Stack
 
 FRAMES_MAX: Final = 100
 CODE_MAX_CHARS: Final = 200

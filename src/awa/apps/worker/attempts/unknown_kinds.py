@@ -10,10 +10,11 @@ from __future__ import annotations
 import random
 from datetime import datetime
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 
 from awa.apps.worker.attempts.attempt import AttemptResult
 from awa.core.engine.working.claim import ClaimedJob
+from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import UnknownJobKind
 from awa.core.json import bounded
 from awa.core.logs import Log
@@ -48,7 +49,7 @@ def return_job(row: ClaimedJob, problem: UnknownJobKind, later_s: float = 0.0) -
     `later_s`.
     """
     delay_s = min(max(_waited_s(row), DELAY_MIN_S), DELAY_MAX_S) * random.uniform(1.0, 1.1)
-    error: dict[str, Any] = {"error": str(problem), "kind": UnknownJobKind.__name__}
+    error: AttemptError = {"error": str(problem), "kind": UnknownJobKind.__name__}
     if isinstance(problem, UnknownArguments):
         error["arguments"] = problem.names  # see awa.unknown_kinds
     return AttemptResult("snoozed", delay_s + later_s, error)

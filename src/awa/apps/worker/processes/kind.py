@@ -14,10 +14,9 @@ from itertools import count
 from typing import Any, ClassVar, Final, NamedTuple
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, Executor, Reports
+from awa.apps.worker.attempts.attempt import RETURNED, Attempt, Executor, Reports, Stack
 from awa.apps.worker.attempts.crash_records import crash_in_process
 from awa.apps.worker.attempts.expiry import refuse_expired
-from awa.apps.worker.attempts.stacks import Stack
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.processes.channel import (
     IMPORT_MAX_S,

@@ -11,10 +11,9 @@ import sys
 from collections.abc import Awaitable, Callable, Container
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, Stack, StopReason
 from awa.apps.worker.attempts.cancellation import start_timer
 from awa.apps.worker.attempts.expiry import refuse_expired
-from awa.apps.worker.attempts.stacks import Stack
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.processes import child
 from awa.apps.worker.processes.channel import (

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from awa.apps.worker.processes.exception_copies import pack_exception, unpack_exception
 from awa.apps.worker.support.exceptions import error_in, note_original, stored_error, without_worker
+from awa.core.engine.working.finish import AttemptError
 
 
 class Reply(NamedTuple):
@@ -16,7 +17,7 @@ class Reply(NamedTuple):
     """
 
     value: Any
-    error: dict[str, Any] | None = None
+    error: AttemptError | None = None
 
 
 def pack_error(problem: BaseException) -> Reply:

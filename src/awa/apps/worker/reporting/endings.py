@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Final, cast
 
 from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.engine.working.finish import Ending
+from awa.core.engine.working.finish import AttemptError, AttemptOutcome, Ending
 
 UNSTORABLE: Final = "Unstorable"
 # Makes the key of a sequential job wait for a handler that a shutdown has given up. Not stored.
-_STILL_RUNS: Final = {"error": "the handler is still running", "kind": "Shutdown"}
+_STILL_RUNS: Final[AttemptError] = {"error": "the handler is still running", "kind": "Shutdown"}
 
 
-def queue_and_final_outcome(attempt: Attempt) -> tuple[str, str]:
+def queue_and_final_outcome(attempt: Attempt) -> tuple[str, AttemptOutcome]:
     """Return the labels of its metric. A retry without attempts left is a failure."""
     is_failed = is_final(attempt, attempt.ending)
     return attempt.row.queue, "failed" if is_failed else attempt.ending.outcome
@@ -38,12 +38,13 @@ def failures_of(
             yield Failure(attempt, ending, state)
 
 
-def as_ascii(error: dict[str, Any]) -> dict[str, Any]:
+def as_ascii(error: AttemptError) -> AttemptError:
     """Return an error with all other characters escaped."""
-    return {
+    escaped = {
         name: value.encode("ascii", "backslashreplace").decode() if type(value) is str else value
         for name, value in error.items()
     }
+    return cast("AttemptError", escaped)
 
 
 def without_followers(attempt: Attempt, ending: AttemptResult, problem: Exception) -> AttemptResult:
@@ -107,7 +108,8 @@ async def recorded_states(conn: Connection, attempts: list[Attempt]) -> dict[int
     states: dict[int, str] = dict(await run.tuples(conn, "worker/recorded_ends", params))
     for attempt in attempts:
         # A retry that doesn't count as an attempt is recorded as a snooze; see awa.final_outcome.
-        is_uncounted = (attempt.ending.error or {}).get("counts") is False
+        error = attempt.ending.error
+        is_uncounted = error is not None and error.get("counts") is False
         if is_uncounted and attempt.ending.outcome == "retried" and attempt.row.lane_seq in states:
             states[attempt.row.lane_seq] = "retryable"
     return states

@@ -20,6 +20,7 @@ from awa.apps.worker.support.workflow_parts import WaitFailed
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
+from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import AwaError
 from awa.core.logs import Log, as_typed
 from awa.core.outcome import TerminalError
@@ -32,7 +33,7 @@ CAUSES_MAX: Final = 1_000
 MESSAGE_MAX_CHARS: Final = 500
 _UNRECORDED: Final = "unknown"
 # If an attempt waits for a callback, the database decides how it ends.
-_CALLBACK: Final = {
+_CALLBACK: Final[AttemptError] = {
     "kind": "WaitForCallback",
     "error": "the callback doesn't belong to this attempt, or its response was an error",
 }
@@ -52,6 +53,11 @@ class Failure(NamedTuple):
         """ERROR if the job has failed permanently."""
         return logging.ERROR if self.state == "failed" else logging.WARNING
 
+    @property
+    def error(self) -> AttemptError:
+        """The attempt's error. Only an attempt that waits for a callback fails without one."""
+        return self.ending.error or _CALLBACK
+
     def later_jobs(self) -> str:
         """Return what the failure means for the later jobs of a sequential key, or nothing."""
         row = self.attempt.row
@@ -61,7 +67,7 @@ class Failure(NamedTuple):
     def fields(self) -> dict[str, Any]:
         """The fields of a JSON log. `error` is the type and the first line of the message."""
         row = self.attempt.row
-        error = self.ending.error or _CALLBACK
+        error = self.error
         lines = str(error["error"]).strip().splitlines() or [""]
         return {
             "job_id": row.job_id,
@@ -206,7 +212,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
     advice += f"{stop} To run it again: {command}" if command else ""
     advice = as_typed(advice)  # the log leaves named values as they are
     # The exception itself still has the secrets that were replaced in its stored form.
-    stored = (failure.ending.error or {}).get("traceback") or ""
+    stored = failure.error.get("traceback") or ""
     if MASKED in stored:
         raised = None
         advice = f"{advice}\n{stored.rstrip()}"
@@ -227,7 +233,7 @@ def _why_no_retry(failure: Failure) -> str:
         return ""
     if isinstance(failure.ending.exception, TerminalError):
         return ", because a TerminalError is never retried"
-    is_killer = (failure.ending.error or {}).get("kind") == WORKER_KILLED  # which says why
+    is_killer = failure.error["kind"] == WORKER_KILLED  # which says why
     if "celery" in (row.metadata or ()) and not is_killer:
         return ", because the task didn't ask for a retry"
     return "" if is_killer else ", because a retry wouldn't help"
@@ -235,7 +241,7 @@ def _why_no_retry(failure: Failure) -> str:
 
 def _has_traceback(failure: Failure) -> bool:
     """Return whether there is a traceback that the logging module can format."""
-    text = (failure.ending.error or {}).get("traceback")
+    text = failure.error.get("traceback")
     return text is not None and not text.startswith(NO_TRACEBACK)
 
 
@@ -259,10 +265,9 @@ def _log_summary(cause: _Cause, repeated: _Repeated, last: dict[str, Any], span_
 
 
 def _cause_of(failure: Failure) -> _Cause:
-    error = failure.ending.error or _CALLBACK
     return _Cause(
         failure.attempt.row.kind,
-        error["kind"],
+        failure.error["kind"],
         _place_of(failure.ending.exception),
         failure.level,
     )

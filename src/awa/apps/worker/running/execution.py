@@ -45,6 +45,7 @@ from awa.apps.worker.support.exceptions import (
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.callback import check_callback_id
+from awa.core.engine.working.finish import AttemptError, AttemptOutcome
 from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
 from awa.core.interpreter.cycles import free_soon
@@ -61,7 +62,7 @@ UNWANTED_S: Final = 10.0
 _UNAWAITED: Final = AttemptResult(
     "cancelled", error={"error": "its workflow no longer waits for it", "kind": "Cancelled"}
 )
-_NO_ATTEMPT_LEFT: Final = {
+_NO_ATTEMPT_LEFT: Final[AttemptError] = {
     "error": "the handler returned RetryAfter in the last attempt",
     "kind": "RetryAfter",
 }
@@ -216,7 +217,7 @@ def decide(result: object) -> AttemptResult:
             return AttemptResult("cancelled", error={"error": reason, "kind": "Expired"})
         case Cancel(reason):
             text = bounded(text_of(reason), ERROR_MAX_CHARS)
-            error = {"error": text, "kind": "Cancel"} if text else None
+            error = AttemptError(error=text, kind="Cancel") if text else None
             return AttemptResult("cancelled", error=error)
         case TerminalError():
             return _failed(result, "failed")
@@ -324,7 +325,7 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
 def _deadline_exceeded(attempt: Attempt) -> AttemptResult:
     text = f"still running at its deadline, {attempt.row.deadline_at}"
     line = line_of_handler(attempt)
-    error = {"error": f"{text}: {line}" if line else text, "kind": "DeadlineExceeded"}
+    error = AttemptError(error=f"{text}: {line}" if line else text, kind="DeadlineExceeded")
     return AttemptResult("retried", error=error)
 
 
@@ -345,7 +346,7 @@ def _usage_error(message: str) -> AttemptResult:
 
 
 def _failed(
-    problem: BaseException, outcome: str = "retried", message: str | None = None
+    problem: BaseException, outcome: AttemptOutcome = "retried", message: str | None = None
 ) -> AttemptResult:
     problem = without_worker(problem)
     return AttemptResult(outcome, error=stored_error(problem, message), exception=problem)

@@ -11,10 +11,9 @@ from functools import partial
 from threading import get_ident
 from typing import Any
 
-from awa.apps.worker.attempts.attempt import Attempt, Executor, ProcessPool, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, Executor, ProcessPool, Stack, StopReason
 from awa.apps.worker.attempts.cancellation import start_timer
 from awa.apps.worker.attempts.stacks import (
-    Stack,
     line_of_task,
     line_of_thread,
     stack_of_task,

@@ -72,7 +72,8 @@ class Hooks:
             job = RunningJob(attempt, _args_of(attempt))
             runtime_id = attempt.ledger.runtime_id
             problem = _exception_of(ending)
-            self._publish(JobEvent(event, job, state, ending.error, busy_s, runtime_id, problem))
+            error = None if ending.error is None else dict(ending.error)
+            self._publish(JobEvent(event, job, state, error, busy_s, runtime_id, problem))
 
     async def run(self) -> None:
         """Call hooks until `close` was called and all events are processed."""

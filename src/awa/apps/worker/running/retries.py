@@ -51,6 +51,7 @@ def with_backoff(attempt: Attempt, task: Task[Any] | None, ending: AttemptResult
 def _exception_of(ending: AttemptResult) -> BaseException:
     if ending.exception is not None:
         return ending.exception
-    error = ending.error or {}
-    kind = TimeoutError if error.get("kind") == "DeadlineExceeded" else TypeError
-    return kind(error.get("error"))
+    if (error := ending.error) is None:
+        return TypeError(None)
+    kind = TimeoutError if error["kind"] == "DeadlineExceeded" else TypeError
+    return kind(error["error"])

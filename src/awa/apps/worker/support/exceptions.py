@@ -6,8 +6,9 @@ import asyncio
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Final, NamedTuple
 
+from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import text_of
 from awa.core.interpreter.bytecode import is_at_raise
 from awa.core.json import bounded
@@ -31,9 +32,16 @@ class ProcessDied(Exception):
     """The signal or exit code in words, if the handler had started."""
 
 
-def note_original(copy: BaseException, error: dict[str, Any]) -> None:
+class _Original(NamedTuple):
+    """An error as another process has described it, and the text that its copy arrived with."""
+
+    error: AttemptError
+    text_of_copy: str
+
+
+def note_original(copy: BaseException, error: AttemptError) -> None:
     """Have an exception from another process stored as it was there, unless its text changes."""
-    vars(copy)[_ORIGINAL] = text_of(copy), error
+    vars(copy)[_ORIGINAL] = _Original(error, text_of(copy))
 
 
 def error_in(raised: BaseException) -> BaseException | None:
@@ -97,15 +105,15 @@ def without_worker(problem: BaseException, *modules: str) -> BaseException:
     return problem if frame is None else problem.with_traceback(frame)
 
 
-def stored_error(problem: BaseException, message: str | None = None) -> dict[str, Any]:
+def stored_error(problem: BaseException, message: str | None = None) -> AttemptError:
     """Return an exception as it is stored with the job: shortened, and without characters that
     jsonb rejects.
     """
-    copied_text, original = vars(problem).get(_ORIGINAL, (None, None))
-    if original is not None and message is None and copied_text == text_of(problem):
-        return dict(original)
+    original: _Original | None = vars(problem).get(_ORIGINAL)
+    if original is not None and message is None and original.text_of_copy == text_of(problem):
+        return original.error.copy()
     text = message or text_of(problem) or type(problem).__name__
-    error = {"error": bounded(text, ERROR_MAX_CHARS), "kind": type(problem).__name__}
+    error = AttemptError(error=bounded(text, ERROR_MAX_CHARS), kind=type(problem).__name__)
     if problem.__traceback__ is not None:
         error["traceback"] = bounded(_traceback(problem), TRACEBACK_MAX_CHARS)
     return error

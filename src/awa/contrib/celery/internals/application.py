@@ -26,6 +26,7 @@ from awa.contrib.celery.internals.state import forbid_waiting_for_tasks
 from awa.contrib.celery.internals.steps import announce_process, process_sender
 from awa.contrib.celery.internals.tracing import Tracer
 from awa.contrib.celery.messages import KEY, TICK
+from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import invalid_field
 from awa.core.query.hiding.job_secrets import argument_readers
 
@@ -156,7 +157,9 @@ class Application(Tracer):
                 close_old_connections()
         recorded = attempt.effects
         if not (recorded.jobs or attempt.publishes_elsewhere):
-            error = {"error": "the task's apply_async has published nothing", "kind": "Skipped"}
+            error = AttemptError(
+                error="the task's apply_async has published nothing", kind="Skipped"
+            )
             return Report("cancelled", recorded, error)
         job = next((new for new in recorded.jobs if new.options["kind"] == call.kind), None)
         if job is None:

@@ -11,6 +11,7 @@ from celery.exceptions import MaxRetriesExceededError, Retry
 from awa.apps.worker.support.exceptions import stored_error
 from awa.contrib.celery.effects import Claim, Effects, RetryChange, Running
 from awa.contrib.celery.messages import KEY
+from awa.core.engine.working.finish import AttemptError, AttemptOutcome
 from awa.core.engine.working.results import encode_result
 from awa.core.outcome import TerminalError
 from awa.core.tasks.prepare import NewJob
@@ -35,9 +36,9 @@ class Call(NamedTuple):
 class Report(NamedTuple):
     """The outcome of an attempt. `meta` replaces Celery's part of the job's metadata."""
 
-    outcome: str
+    outcome: AttemptOutcome
     effects: Effects
-    error: dict[str, Any] | None = None
+    error: AttemptError | None = None
     delay_s: float | None = None
     meta: dict[str, Any] | None = None
     value: bytes | None = None
@@ -72,7 +73,7 @@ def _report_of(call: Call, attempt: Running, info: Any, value: object) -> Report
     return failed(call, attempt, error_of(attempt.cause or info.retval))
 
 
-def failed(call: Call, attempt: Running, error: dict[str, Any], *, again: bool = False) -> Report:
+def failed(call: Call, attempt: Running, error: AttemptError, *, again: bool = False) -> Report:
     """Return the end of an attempt with an error. `again` means that Celery would redeliver it."""
     if attempt.retry is not None:
         return retried(call, attempt, error, is_quiet=True)
@@ -86,9 +87,7 @@ def failed(call: Call, attempt: Running, error: dict[str, Any], *, again: bool =
     return Report("failed", attempt.effects, error)
 
 
-def retried(
-    call: Call, attempt: Running, error: dict[str, Any], *, is_quiet: bool = False
-) -> Report:
+def retried(call: Call, attempt: Running, error: AttemptError, *, is_quiet: bool = False) -> Report:
     """Return the end of an attempt whose job continues as the message of `self.retry`.
 
     `is_quiet` means that Celery's tracer hasn't seen it, and has stored another state than RETRY.
@@ -121,7 +120,7 @@ def retried_elsewhere(attempt: Running) -> Report:
     return Report("completed", attempt.effects, value=encode_result("retried on another broker"))
 
 
-def error_of(problem: BaseException) -> dict[str, Any]:
+def error_of(problem: BaseException) -> AttemptError:
     """Return the stored form of a task's error, without the frames above the task."""
     frame = problem.__traceback__
     while frame is not None and frame.tb_frame.f_globals.get("__name__", "").startswith(_OURS):

@@ -39,6 +39,7 @@ from awa.contrib.celery.internals.reports import Call, Report, error_of, failed,
 from awa.contrib.celery.internals.reprs import reprs_of
 from awa.contrib.celery.internals.steps import HostedWorker
 from awa.contrib.celery.messages import DEFAULT_HEADERS, body_of, delivery_of, headers_of
+from awa.core.engine.working.finish import AttemptError
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.logs import Log
 from awa.core.support.objects import replaced
@@ -213,14 +214,16 @@ class Tracer:
 
         hooks.report_outside(attempt, report)
         attempt.end_hooks()
-        error = {"error": reason, "kind": "Expired" if is_expired else "Revoked"}
+        error = AttemptError(error=reason, kind="Expired" if is_expired else "Revoked")
         # Without its limit, so that an operator can retry the job.
         meta = {k: v for k, v in call.meta.items() if not k.startswith("expires")}
         return Report("cancelled", attempt.effects, error, meta=meta if is_expired else None)
 
     def timed_out(self, call: Call, limit_s: float) -> Report:
         """Report that a task's process was killed at its time limit."""
-        error = {"error": f"killed at its time limit of {limit_s:g} s", "kind": "TimeLimitExceeded"}
+        error = AttemptError(
+            error=f"killed at its time limit of {limit_s:g} s", kind="TimeLimitExceeded"
+        )
         if call.is_probe:
             hooks.recall(probe := self._running(call))
             if not probe.has_succeeded:  # otherwise a hook has reached the limit
@@ -276,7 +279,7 @@ class Tracer:
     def _report(
         self,
         call: Call,
-        error: dict[str, Any],
+        error: AttemptError,
         report: Callable[[Any], object],
         attempt: Running | None = None,
     ) -> Report:

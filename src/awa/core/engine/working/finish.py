@@ -1,7 +1,7 @@
 """End attempts in sets."""
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, Required, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from awa.core.db import run
@@ -10,6 +10,33 @@ from awa.core.db.run import Connection
 from awa.core.engine.working.documents import documents
 
 T = TypeVar("T")
+
+
+# Plain strings instead of an enum, because the worker compares and counts them for every job.
+AttemptOutcome: TypeAlias = Literal[
+    "completed",
+    "retried",  # runs again if it has attempts left, and fails otherwise
+    "failed",  # permanently
+    "cancelled",
+    "snoozed",  # runs again later, and the attempt doesn't count
+    "returned",  # handed back to its queue, and the attempt doesn't count
+    "waiting",  # for a callback
+]
+
+
+class AttemptError(TypedDict, total=False):
+    """The error that a worker reports for an attempt. The database adds it to the job's errors."""
+
+    error: Required[str]  # the message
+    kind: Required[str]  # usually the name of the exception's class
+    traceback: str
+    counts: bool  # false if the job gets this attempt back
+    wait: Literal["pacing", "requested"]  # set if the handler has asked for the retry itself
+    arguments: Sequence[str]  # the argument names that this version of the task doesn't know
+    exit: str  # how the handler's process ended, in words
+    crashes: int  # the crashes of shared processes that the job was in, including this one
+    shared_with: int  # how many other jobs were running in this crash
+    process_crashes: int  # how often the job has killed a process of its own
 
 
 class Ending(NamedTuple):
@@ -22,9 +49,9 @@ class Ending(NamedTuple):
     lane_id: int
     claim_no: int
     lane_seq: int
-    outcome: str
+    outcome: AttemptOutcome
     delay_s: float | None = None
-    error: dict[str, Any] | None = None
+    error: AttemptError | None = None
     metadata: dict[str, Any] | None = None
     callback_id: UUID | None = None
 
