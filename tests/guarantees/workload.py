@@ -14,7 +14,7 @@ from kombu.exceptions import OperationalError
 import awa
 from tests.conventions.walk import ROOT
 from tests.fixtures.commands import with_limits
-from tests.fixtures.waiting import until
+from tests.fixtures.waiting import InvariantBroken, until
 from tests.guarantees import app, log
 from tests.guarantees.cluster import query
 
@@ -29,7 +29,10 @@ QUICK_RESCUE = {
     "awa.apps.maintenance.rounds.QUIET_INTERVAL_S": 0.5,
     "awa.apps.worker.health.heartbeat.UNANSWERED_WATCH_S": 5.0,
 }
-UNFINISHED = "SELECT FROM awa.jobs WHERE state NOT IN ('completed', 'failed', 'cancelled') LIMIT 1"
+UNFINISHED = """
+    SELECT id, kind, state::text, metadata, errors -> -1 ->> 'error' FROM awa.jobs
+     WHERE state NOT IN ('completed', 'failed', 'cancelled') LIMIT 10
+"""
 
 
 class Worker:
@@ -117,7 +120,11 @@ class Workload:
             operator.cancel_batch_operation(self._operation_id)
         operation = operator.wait_batch_operation(self._operation_id, timeout=120)
         operator.pause_cron_job("each second")
-        until(lambda: not query(self.cluster.primary, UNFINISHED), invariant=True)
+        try:
+            until(lambda: not query(self.cluster.primary, UNFINISHED), invariant=True)
+        except InvariantBroken as problem:
+            problem.add_note(f"Unfinished jobs: {query(self.cluster.primary, UNFINISHED)}")
+            raise
         return operation
 
     def close(self):

@@ -143,6 +143,12 @@ class Journal:
             self.entries[entry.key] = entry
             self.size += len(entry.value or "")
 
+    def has(self, key: str) -> bool:
+        """Return whether it has the entry or the round with this key."""
+        if key in self.entries:
+            return True
+        return _ROUND.fullmatch(key) is not None and int(key[1:-1]) <= self.rounds
+
     def add_result(
         self, job_id: int, value: str | None, classes: str | None, notes: str | None
     ) -> None:

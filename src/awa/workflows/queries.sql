@@ -1,10 +1,11 @@
 -- name: record
 -- Adds entries and their children to journals. Returns the attempts that were no longer owned, and
 -- the latest signals of the workflows.
--- params: the parameters of awa.record_steps; values and args are binary arrays as in
---         engine/enqueue
+-- params: the parameters of awa.record_steps and awa.void_if_steps_lost; values and args are binary
+--         arrays as in engine/enqueue
 SELECT awa.record_steps(
-           %(runtime)s, %(ids)b::bigint[], %(lanes)b::int[], %(claim_nos)b::bigint[],
+           %(runtime)s, %(ids)b::bigint[], %(lanes)b::int[],
+           awa.void_if_steps_lost(%(claim_nos)b::bigint[], %(relies_on)s::jsonb),
            %(seqs)b::bigint[], %(entries)s::jsonb, %(values)b::json[], %(entry_nos)b::int[],
            %(args)b::json[], %(options)s::jsonb, %(option_nos)b::int[]),
        awa.latest_signals(%(ids)b::bigint[])

@@ -83,10 +83,14 @@ class Effects:
     continues: str | None = None  # the id of a task with hooks, if `jobs` are its next tasks
     unreported: tuple[str, bool] | None = None  # a task id, and whether it has retried itself
     earlier: Effects | None = None  # from before the hooks, if writing them has raised an error
+    written: Effects | None = None  # before the hooks; kept in case a failover loses them
+    reported: str | None = None  # the state that was committed together with these effects
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
-        has_rows = self.results or self.jobs or self.parts or self.sizes or self.earlier
+        if self.earlier or self.written:
+            return False
+        has_rows = self.results or self.jobs or self.parts or self.sizes
         return not (has_rows or self.is_repeated or self.joined or self.retry or self.unreported)
 
     def postponed(self) -> Effects:
@@ -99,6 +103,8 @@ class Effects:
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
         """Write the effects of the attempts that this transaction has ended."""
+        if lost := await _lost_effects(conn, by_job):
+            await self.write_all(conn, lost)
         if repeated := [job_id for job_id, effects in by_job.items() if effects.is_repeated]:
             await run.count(conn, "celery/drop_failures", {"job_ids": repeated})
         if earlier := {
@@ -187,7 +193,7 @@ class Running:
         report = {
             "job_id": self.job_id,
             "task_id": self.task_id,
-            "state": "SUCCESS" if self.has_succeeded else state,
+            "state": self._reported(state),
             "retry": None if self.retry is None or self.is_probe else _job_as_text(self.retry),
         }
         is_owned = True
@@ -202,6 +208,17 @@ class Running:
             effects = replace(self.effects, is_repeated=False)
             await effects.write_all(conn, {self.job_id: effects})
         return is_owned
+
+    def note_written(self, state: str) -> None:
+        """Stop recording after `write_effects`. The attempt's end checks that nothing is lost."""
+        written = replace(self.effects, reported=self._reported(state))
+        self.effects = Effects(written.queue)
+        if self.claim is not None and not written.is_empty():
+            self.effects.written = written
+        self.is_recording = False
+
+    def _reported(self, state: str) -> str:
+        return "SUCCESS" if self.has_succeeded else state
 
 
 RUNNING: Final[ContextVar[Running | None]] = ContextVar("awa_celery_running", default=None)
@@ -266,6 +283,17 @@ def job_from_text(text: str) -> NewJob:
 
 def _job_as_text(job: NewJob) -> str:
     return json.dumps([job.args_json.decode(), job.options]).decode()
+
+
+async def _lost_effects(conn: Connection, by_job: Mapping[int, Effects]) -> dict[int, Effects]:
+    """Return the effects from before the hooks that an asynchronous failover has lost."""
+    written = {job_id: effects.written for job_id, effects in by_job.items() if effects.written}
+    if written:
+        states = [(job_id, effects.reported) for job_id, effects in written.items()]
+        columns = _columns("job_ids states", states)
+        for (job_id,) in await run.tuples(conn, "celery/still_reported", columns):
+            del written[job_id]
+    return written
 
 
 async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> list[Effects]:

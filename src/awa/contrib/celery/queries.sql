@@ -69,6 +69,15 @@ RETURNING job_id, awa.mark_transaction(%(runtime_id)s::uuid)
 SELECT reported, retry::text FROM awa.celery_jobs WHERE job_id = %(job_id)s
 
 
+-- name: still_reported
+-- Returns the given jobs whose report from before their hooks is still stored.
+-- index: celery_jobs primary key
+-- params: job_ids, states
+SELECT given.job_id
+  FROM unnest(%(job_ids)b::bigint[], %(states)b::text[]) given(job_id, state)
+ WHERE given.state = (SELECT j.reported FROM awa.celery_jobs j WHERE j.job_id = given.job_id)
+
+
 -- name: end_hooks
 -- Forgets what tasks have reported. The state of one that has retried itself counts until its next
 -- attempt ends, and it may publish its next tasks again.

@@ -59,11 +59,7 @@ class _Attempt:
         self._workflow = workflow
         self._job = job
         self._attempt = attempt = job._attempt
-        row = attempt.row
         self._store: Store = attempt.ledger.journals
-        self._owner = Owner(
-            attempt.ledger.runtime_id, row.job_id, row.lane_id, row.claim_no, row.lane_seq
-        )
         self._due_s = 0.0 if self._store.now is None else self._store.now.timestamp()
         self._recorded: set[str] = set()
         self._latest_signal: int | None = None
@@ -71,6 +67,19 @@ class _Attempt:
         self.announcement: Entry | None = None
         self.verifies = self._store.verifies
         self.holds_timers = False
+
+    @property
+    def _owner(self) -> Owner:
+        attempt = self._attempt
+        row = attempt.row
+        return Owner(
+            attempt.ledger.runtime_id,
+            row.job_id,
+            row.lane_id,
+            row.claim_no,
+            row.lane_seq,
+            attempt.latest_keys,
+        )
 
     def _clock(self) -> float:
         """Return the time of the database."""
@@ -104,6 +113,7 @@ class _Attempt:
                     args = None
                     previous = None
                     self._recorded.clear()
+                    attempt.note_entries((), after=attempt.latest_keys)
             elif replay.outcome == "waiting" and self._recorded == before:
                 return self._wait(replay)
             # The next replay must start from the same state as a new attempt.
@@ -222,7 +232,14 @@ class _Attempt:
             return metadata
 
     async def load(self) -> Journal:
-        return await self._store.load(self._owner.job_id, self._workflow.max_bytes)
+        owner = self._owner
+        journal = await self._store.load(owner.job_id, self._workflow.max_bytes)
+        if not all(journal.has(key) for key in owner.latest_keys):
+            raise Conflict(
+                f"the database has lost the latest steps of job {owner.job_id}, as after a "
+                "failover to an asynchronous standby"
+            )
+        return journal
 
     async def ended_at(self, job_ids: Sequence[int]) -> Mapping[int, float]:
         return await self._store.ended_at(job_ids)
@@ -231,8 +248,9 @@ class _Attempt:
         if entries:
             if self._attempt.why == UNAWAITED:
                 raise Conflict(f"job {self._job.id} has lost a race, and starts nothing more")
-            self._latest_signal = await self._store.record(self._owner, entries)
-            self._note_recorded(entries)
+            owner = self._owner
+            self._latest_signal = await self._store.record(owner, entries)
+            self._note_recorded(owner, entries)
 
     async def poll_signals(
         self, names: list[str], known_ids: list[int], ends_after_s: float | None
@@ -273,7 +291,10 @@ class _Attempt:
             message = "if job %d is cancelled, its on_cancel waits until this worker stops: %s"
             log.warning(message, self._job.id, problem)
 
-    def _note_recorded(self, entries: Sequence[Entry]) -> None:
+    def _note_recorded(self, owner: Owner, entries: Sequence[Entry]) -> None:
+        # The announcement is removed again before the attempt ends.
+        if keys := [entry.key for entry in entries if entry is not self.announcement]:
+            self._attempt.note_entries(keys, after=owner.latest_keys)
         if self._attempt.row.attempt > 1 and any(entry.is_progress for entry in entries):
             self._attempt.row.attempt = 1  # as in awa.counted_attempts
         if self.verifies:
@@ -284,12 +305,13 @@ class _Attempt:
     def run_step(
         self, entry: Entry, step: Step[Any], call: Callable[..., Awaitable[None]]
     ) -> Awaitable[object]:
-        work = self._store.run(self._owner, entry, step, call)
-        return self._run_recorded(entry, work) if step.takes_transaction else work
+        owner = self._owner
+        work = self._store.run(owner, entry, step, call)
+        return self._run_recorded(owner, entry, work) if step.takes_transaction else work
 
-    async def _run_recorded(self, entry: Entry, work: Awaitable[int | None]) -> None:
+    async def _run_recorded(self, owner: Owner, entry: Entry, work: Awaitable[int | None]) -> None:
         self._latest_signal = await work
-        self._note_recorded([entry])
+        self._note_recorded(owner, [entry])
 
     async def call_in_thread(self, function: Callable[[], Any], admit: Callable[[], None]) -> Any:
         """Call a synchronous step in a thread, with the same wrappers as a synchronous handler."""

@@ -49,13 +49,16 @@ _OPTIONAL: Final = ("wake_at_s", "signal_id", "child_count")
 
 
 class Owner(NamedTuple):
-    """An attempt of a workflow. Only the open one can write to the journal."""
+    """An attempt of a workflow. Only the open one can write to the journal, and only while that
+    has the `latest_keys` which the attempt has recorded.
+    """
 
     runtime_id: UUID
     job_id: int
     lane_id: int
     claim_no: int
     lane_seq: int
+    latest_keys: tuple[str, ...] = ()
 
 
 class Recorded(NamedTuple):
@@ -283,7 +286,8 @@ def _latest_signal(owner: Owner, recorded: Recorded) -> int | None:
     if recorded.lost and owner in recorded.lost:
         raise Conflict(
             f"this attempt of job {owner.job_id} has already ended and can't record a step",
-            hint="it was cancelled, ran past its deadline, or was rescued or claimed again",
+            hint="it was cancelled, ran past its deadline, was rescued or claimed again, or has "
+            "lost steps in a failover",
         )
     return recorded.latest_signals.get(owner.job_id)
 
@@ -360,6 +364,7 @@ async def record_steps(
         "lanes": int4_array([owner.lane_id for owner in owners]),
         "claim_nos": int8_array([owner.claim_no for owner in owners]),
         "seqs": int8_array([owner.lane_seq for owner in owners]),
+        "relies_on": json.dumps([_relies_on(*request) for request in requests]).decode(),
         "entries": json.dumps(rows).decode(),
         "values": json_array(values),
         "entry_nos": int4_array(entry_nos),
@@ -372,3 +377,12 @@ async def record_steps(
         ((lost, latest),) = await run.tuples(conn, "workflows/record", params, binary=True)
     signals = {int(job_id): signal_id for job_id, signal_id in latest.items()} if latest else {}
     return Recorded({owners[number - 1] for number in lost}, signals)
+
+
+def _relies_on(owner: Owner, entries: Sequence[Entry]) -> dict[str, object]:
+    """Return what must still exist for these entries; see `awa.void_if_steps_lost`."""
+    return {
+        "workflow_id": owner.job_id,
+        "keys": owner.latest_keys,
+        "signal_ids": [entry.signal_id for entry in entries if entry.signal_id is not None],
+    }

@@ -156,6 +156,7 @@ class Reports(NamedTuple):
     saw_stop: bool
     number: int  # a workflow gets its attempts back when it makes progress
     is_handed_back: bool
+    latest_keys: tuple[str, ...]
 
 
 class Attempt:
@@ -175,6 +176,7 @@ class Attempt:
         "followers",
         "if_failed",
         "is_unwanted",
+        "latest_keys",
         "ledger",
         "progress",
         "recorded",
@@ -212,6 +214,7 @@ class Attempt:
         self.tasks = _NO_TASKS  # the worker's tasks, once it has started
         self.followers: list[NewJob] | None = None  # inserted when the job completes
         self.if_failed: list[NewJob] | None = None  # inserted if the job fails permanently
+        self.latest_keys: tuple[str, ...] = ()  # see `note_entries`
 
     def start(self, tasks: Tasks) -> None:
         """Go from CLAIMED to RUNNING."""
@@ -380,6 +383,13 @@ class Attempt:
         if changes is self.changes:
             self.unsaved_changes = False
 
+    def note_entries(self, keys: Iterable[str], *, after: Iterable[str]) -> None:
+        """Record the keys that a workflow has added to its journal, which had the keys in `after`.
+
+        A failover loses the last commits. So if the journal has the `latest_keys`, it has all.
+        """
+        self.latest_keys = (*set(self.latest_keys).difference(after), *keys)
+
     def discard_reports(self) -> None:
         """Forget progress and metadata that the database can't store."""
         self.changes = None
@@ -397,6 +407,7 @@ class Attempt:
             self.saw_stop,
             self.row.attempt,
             self.why is StopReason.SHUTDOWN,
+            self.latest_keys,
         )
 
     def apply_reports(self, reports: Reports) -> None:
@@ -408,6 +419,7 @@ class Attempt:
         self.followers = reports.followers
         self.saw_stop = reports.saw_stop
         self.row.attempt = reports.number
+        self.latest_keys = reports.latest_keys
         if reports.is_handed_back:
             self._note_stop(StopReason.SHUTDOWN)
 

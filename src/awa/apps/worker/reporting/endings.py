@@ -10,7 +10,7 @@ from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.engine.working.finish import AttemptError, AttemptOutcome, Ending
+from awa.core.engine.working.finish import AttemptError, AttemptOutcome, Ending, RecordedSteps
 
 UNSTORABLE: Final = "Unstorable"
 # Makes the key of a sequential job wait for a handler that a shutdown has given up. Not stored.
@@ -69,11 +69,12 @@ def split_into_calls(batch: list[Attempt]) -> list[list[Attempt]]:
 
 
 def is_plain(attempt: Attempt) -> bool:
-    """Return whether it is a completion without metadata and follow-ups."""
+    """Return whether it is a completion without metadata, follow-ups and steps."""
     return (
         attempt.ending.outcome == "completed"
         and attempt.changes is None
         and attempt.followers is None
+        and not attempt.latest_keys
     )
 
 
@@ -93,6 +94,7 @@ def ending_of(attempt: Attempt) -> Ending:
         _STILL_RUNS if still_runs else ending.error,
         attempt.carried(ending.outcome),
         ending.callback_id,
+        RecordedSteps(row.job_id, list(attempt.latest_keys)) if attempt.latest_keys else None,
     )
 
 

@@ -168,5 +168,4 @@ def _write(attempt: Running, state: str) -> None:
             attempt.effects = attempt.effects.postponed()
             return
         if is_written:  # otherwise the job was cancelled, and what its hooks publish is dropped too
-            attempt.effects = effects.Effects(attempt.effects.queue)
-            attempt.is_recording = False
+            attempt.note_written(state)

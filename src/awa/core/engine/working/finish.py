@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any, Literal, NamedTuple, Required, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
+from awa.core import json
 from awa.core.db import run
 from awa.core.db.arrays import int4_array, int8_array
 from awa.core.db.run import Connection
@@ -39,11 +40,19 @@ class AttemptError(TypedDict, total=False):
     process_crashes: int  # how often the job has killed a process of its own
 
 
+class RecordedSteps(NamedTuple):
+    """The latest entries that an attempt has added to the journal of its workflow."""
+
+    workflow_id: int
+    keys: list[str]
+
+
 class Ending(NamedTuple):
     """How an attempt ended. None for `delay_s` means the default backoff. `metadata` is merged into
     the job's.
 
-    `callback_id` is the callback that a `waiting` attempt waits for.
+    `callback_id` is the callback that a `waiting` attempt waits for. If the database has lost the
+    `steps`, the attempt counts as not owned, and the leader rescues it.
     """
 
     lane_id: int
@@ -54,6 +63,7 @@ class Ending(NamedTuple):
     error: AttemptError | None = None
     metadata: dict[str, Any] | None = None
     callback_id: UUID | None = None
+    steps: RecordedSteps | None = None
 
 
 async def finish(
@@ -65,26 +75,27 @@ async def finish(
     """
     if not endings:
         return {}
-    if all(e.outcome == "completed" and not e.metadata for e in endings):
+    has_steps = any(e.steps for e in endings)
+    if not has_steps and all(e.outcome == "completed" and not e.metadata for e in endings):
         lost = await complete(conn, runtime_id, *zip(*(e[:3] for e in endings), strict=True))
         return {e.lane_seq: "completed" for e in endings if e.lane_seq not in lost}
-    rows = await run.tuples(
-        conn,
-        "awa.finish",
-        {
-            "runtime": runtime_id,
-            "lanes": [e.lane_id for e in endings],
-            "claim_nos": [e.claim_no for e in endings],
-            "seqs": [e.lane_seq for e in endings],
-            "outcomes": [e.outcome for e in endings],
-            "delays_s": _unless_all_none([e.delay_s for e in endings]),
-            "errors": documents([e.error for e in endings]),
-            "metadata": documents([e.metadata for e in endings]),
-            "callbacks": _unless_all_none([e.callback_id for e in endings]),
-        },
-        binary=True,
-    )
-    return dict(rows)
+    statement = "awa.finish"
+    params: dict[str, Any] = {
+        "runtime": runtime_id,
+        "lanes": [e.lane_id for e in endings],
+        "claim_nos": [e.claim_no for e in endings],
+        "seqs": [e.lane_seq for e in endings],
+        "outcomes": [e.outcome for e in endings],
+        "delays_s": _unless_all_none([e.delay_s for e in endings]),
+        "errors": documents([e.error for e in endings]),
+        "metadata": documents([e.metadata for e in endings]),
+        "callbacks": _unless_all_none([e.callback_id for e in endings]),
+    }
+    if has_steps:
+        statement = "working/finish_unless_steps_lost"
+        relies_on = [e.steps._asdict() if e.steps else {} for e in endings]
+        params["relies_on"] = json.dumps(relies_on).decode()
+    return dict(await run.tuples(conn, statement, params, binary=True))
 
 
 async def complete(
