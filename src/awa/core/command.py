@@ -32,5 +32,9 @@ class Command:
         """Return the command with a last argument that may begin with a dash."""
         return self.plus("--", name) if name.startswith("-") else self.plus(name)
 
+    def is_any_of(self, *names: str) -> bool:
+        """Return whether the command begins with one of these names, such as "rule end"."""
+        return any(self.words[: len(name)] == tuple(name) for name in map(str.split, names))
+
     def __str__(self) -> str:
         return " ".join(("awa", *self.words))

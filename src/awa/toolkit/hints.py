@@ -1,9 +1,10 @@
-"""Make the commands that a text suggests work when they are pasted.
+"""Make suggested commands work when they are pasted.
 
-A hint is written where nobody knows how the reader starts Awa, or on which database, sometimes in
-SQL. So it says plain `awa …`, and is completed where the text is shown: first with the option that
-chooses the database, and then with the prefix that starts the program. JSON gets only the option.
-A command that already has such an option gets no other.
+A command is suggested where nobody knows how the reader starts Awa (`Spelling`), or on which
+database (`DatabaseChoice`). The output adds both. JSON gets only the database.
+
+The output takes a `Command`, or a text. Warnings, hints and errors are texts, and some come from
+SQL. One pass finds each plain `awa …` in them, and completes it like a `Command`.
 
 Quoted text never changes, so a sentence must put a user's text in quotation marks.
 """
@@ -21,7 +22,8 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final, NamedTuple, Self, TypeVar, cast
 
-from awa.core.errors import respelled, respellers
+from awa.core.command import Command
+from awa.core.errors import respellers
 
 T = TypeVar("T")
 
@@ -34,19 +36,16 @@ PER_DATABASE: Final = (
 _EVERYWHERE: Final = ("rule end", "rule change")
 # These commands are about the whole installation, whether that is one database or a fleet.
 _PER_INSTALLATION: Final = ("doctor", "maintenance run", "migrate", "status", "worker run")
-# These commands get the prefix too.
-_OTHER_COMMANDS: Final = (
-    "bench",
-    "celery",
-    "citus",
-    "demo",
-    "dev",
-    "enqueue",
-    "help",
-    "serve",
-    "maintenance",
-    "worker",
-)
+_NEED_FLEET: Final = ("migrate --drain", "migrate --remove")
+_WITHOUT_DATABASE: Final = ("celery", "demo", "dev", "help")
+_OTHER_COMMANDS: Final = ("bench", "citus", "enqueue", "maintenance", "serve", "worker")
+_ALL_COMMANDS: Final = (*PER_DATABASE, *_PER_INSTALLATION, *_WITHOUT_DATABASE, *_OTHER_COMMANDS)
+
+RUN_WORKER: Final = Command.of("worker", "run", "MODULE:CLIENT")
+PSQL: Final = 'psql "$AWA_DATABASE_URL"'
+"""The start of a suggested `psql` command. In a fleet, it gets the variable of one database."""
+
+_ADVICE_FIELDS: Final = ("warnings", "hints")
 _SPELLING_VARIABLE: Final = "_AWA_SPELLING"
 
 _QUOTED: Final = (
@@ -55,30 +54,58 @@ _QUOTED: Final = (
     r"|“(?:[^“”]|“[^“”]*”)*”"  # as in sentences
 )
 # A database can be called `awa` too, so the value of an option never starts a command.
-_KEPT: Final = rf"""{_QUOTED}|--database(?:-url)?[ =][^\s'"“]+"""
-_NEEDS_OPTION: Final = r"(?![\w -]* --(?:database|embedded|help)\b)"
-_IN_DATABASE: Final = rf"(?= (?:{'|'.join(PER_DATABASE)})\b)"
-_IN_MEMBER: Final = re.compile(
-    rf"{_KEPT}|(?P<start>\bawa{_IN_DATABASE}(?! (?:{'|'.join(_EVERYWHERE)}))){_NEEDS_OPTION}"
+_DATABASE_OPTION: Final = r"""--database(?:-url)?[ =][^\s'"“]+"""
+# `awa` before an option or a command, unless it ends a path or follows `python -m`.
+_PROGRAM: Final = rf"(?<![\w./-])(?<!-m )awa(?= (?:--\w|(?:{'|'.join(_ALL_COMMANDS)})\b))"
+# Only the first words of a command decide what it gets, so its true end needn't be found.
+_WORD: Final = rf"{_DATABASE_OPTION}|MODULE:CLIENT|(?!{_PROGRAM})[\w-]+"
+# The first two alternatives match text only to skip it.
+_MENTION: Final = (
+    rf"{_QUOTED}|{_DATABASE_OPTION}|{re.escape(PSQL)}|{_PROGRAM}(?P<words>(?: (?:{_WORD}))+)"
 )
-_IN_INSTALLATION: Final = re.compile(
-    rf"{_KEPT}|(?P<start>\bawa(?:{_IN_DATABASE}| (?:{'|'.join(_PER_INSTALLATION)})\b))"
-    r"(?! --drain| --remove)" + _NEEDS_OPTION  # which need the fleet
-)
+_NEEDS_NO_OPTION: Final = re.compile(r"[\w -]* --(?:database|embedded|help)\b")
 _OFFERED: Final = re.compile(r"(?:^ *|: )awa ", re.MULTILINE)
-_ADVICE_FIELDS: Final = ("warnings", "hints")
-_ALL_COMMANDS: Final = "|".join((*PER_DATABASE, *_PER_INSTALLATION, *_OTHER_COMMANDS))
-_BARE_PROGRAM: Final = rf"(?<![\w./-])(?<!-m )awa(?= (?:--\w|(?:{_ALL_COMMANDS})\b))"
-_WITH_DATABASE: Final = re.compile(
-    rf"{_KEPT}|(?P<start>{_BARE_PROGRAM})(?! (?:celery|demo|dev|help)\b){_NEEDS_OPTION}"
-)
+
+
+class DatabaseChoice(NamedTuple):
+    """The name of a fleet's database, and any other option that chose where a command runs."""
+
+    member: str | None = None
+    option: str = ""
+
+    def added_to(self, command: Command) -> Command:
+        """Return the command with the option that keeps it in this database, if it needs one."""
+        if _NEEDS_NO_OPTION.match(str(command)) or command.is_any_of(*_NEED_FLEET):
+            return command
+        if command.is_any_of(*PER_DATABASE):
+            if self.member is not None and not command.is_any_of(*_EVERYWHERE):
+                return _inserted(command, f"--database {self.member}")
+            return _inserted(command, self.option)
+        for name in _PER_INSTALLATION:
+            if command.is_any_of(name):
+                return _inserted(command, self.option, position=len(name.split()))
+        return command
+
+    def psql(self) -> str:
+        """Return the start of a `psql` command. The shell refuses it if the variable isn't set."""
+        if self.member is None:
+            return PSQL
+        variable = "URL_OF_" + re.sub(r"\W", "_", self.member).upper()
+        return f'psql "${{{variable}:?}}"'
+
+
+NO_CHOICE: Final = DatabaseChoice()
 
 
 class Spelling(NamedTuple):
-    """The prefix that replaces `awa` in a command, and an option that chooses the installation."""
+    """How the reader starts Awa."""
 
     prefix: str
+    """Replaces `awa`."""
     option: str = ""
+    """Chooses the installation of `awa dev`, in each command that has no database yet."""
+    run_worker: str = ""
+    """Replaces `RUN_WORKER`, if the reader has another command for that."""
 
     @classmethod
     def inherited(cls) -> Self | None:
@@ -90,40 +117,68 @@ class Spelling(NamedTuple):
         """Use this spelling in the logs and the console of the processes that this one starts."""
         os.environ[_SPELLING_VARIABLE] = json.dumps(self)
 
-    def apply(self, text: str) -> str:
-        """Return the text with its commands in this spelling. A second call changes nothing."""
-        if "awa " not in text:
-            return text
-        return re.sub(
-            rf"{re.escape(self.prefix)}|{_KEPT}|(?P<program>{_BARE_PROGRAM})",
-            lambda match: self.prefix if match["program"] else match[0],
-            _inserted(_WITH_DATABASE, text, self.option) if self.option else text,
-        )
+    def apply(self, suggestion: Command | str, choice: DatabaseChoice = NO_CHOICE) -> str:
+        """Complete a command, or those in a text. A second call changes nothing."""
+        if isinstance(suggestion, Command):
+            return self._spell(choice.added_to(suggestion))
+        if "awa " not in suggestion and PSQL not in suggestion:
+            return suggestion
+
+        def complete(match: re.Match[str]) -> str:
+            if match["words"]:
+                return self.apply(Command(tuple(match["words"].split())), choice)
+            return choice.psql() if match[0] == PSQL else match[0]
+
+        # Skip the commands that have the prefix already, which may end with `awa`.
+        pattern = _MENTION if self.prefix == "awa" else f"{re.escape(self.prefix)}|{_MENTION}"
+        return re.sub(pattern, complete, suggestion)
+
+    def _spell(self, command: Command) -> str:
+        worker_words = len(RUN_WORKER.words)
+        if self.run_worker and command.words[:worker_words] == RUN_WORKER.words:
+            return " ".join((self.run_worker, *command.words[worker_words:]))
+        if not _NEEDS_NO_OPTION.match(str(command)) and not command.is_any_of(*_WITHOUT_DATABASE):
+            command = _inserted(command, self.option)
+        return " ".join((self.prefix, *command.words))
+
+
+PLAIN: Final = Spelling("awa")
 
 
 @contextmanager
-def respelling(respell: Callable[[str], str]) -> Iterator[None]:
-    """Pass the sentences of the terminal and of the log through this function during the block."""
-    respellers.append(respell)
+def respelling(apply: Callable[..., str]) -> Iterator[None]:
+    """Let the terminal and the log use this `Spelling.apply` during the block."""
+    respellers.append(apply)
     try:
         yield
     finally:
         respellers.pop()
 
 
-def respelled_lines(text: str) -> Iterator[tuple[str, str]]:
-    """Return each line as written and as respelled. A quotation can span several lines."""
-    return zip_longest(text.split("\n"), respelled(text).split("\n"), fillvalue="")
+def for_terminal(suggestion: Command | str, choice: DatabaseChoice = NO_CHOICE) -> str:
+    """Return a command, or a text with commands, as the user of this terminal has to type it."""
+    apply: Callable[..., str] = respellers[-1] if respellers else PLAIN.apply
+    return apply(suggestion, choice)
 
 
-def for_console(text: str) -> str:
-    """Return a text with its commands as the user of `awa dev` has to type them.
+def terminal_lines(text: str, choice: DatabaseChoice) -> Iterator[tuple[str, bool]]:
+    """Yield each line with its commands completed, and whether it may be wrapped."""
+    completed = for_terminal(text, choice)  # as a whole, because a quotation can span lines
+    for written, line in zip_longest(text.split("\n"), completed.split("\n"), fillvalue=""):
+        has_prefix = bool(respellers) and line != written
+        yield line, not (has_prefix or offers_command(written))
 
-    Other consoles are read on other machines, where this one's paths mean nothing. Values other
-    than plain text, such as HTML, don't change.
+
+def for_console(text: str, database: str | None = None) -> str:
+    """Return a text with its commands completed, for the page of a fleet's `database` if given.
+
+    Only the console of `awa dev` adds a prefix. Others are read on other machines, where this one's
+    paths mean nothing. Values other than plain text, such as HTML, get no prefix either.
     """
     spelling = Spelling.inherited()
-    return spelling.apply(text) if spelling and type(text) is str else text
+    if spelling and type(text) is str:
+        return spelling.apply(text, DatabaseChoice(database))
+    return for_database(text, database)
 
 
 def program_prefix(*, embedded: bool = False) -> str:
@@ -180,18 +235,19 @@ def offers_command(text: str) -> bool:
     return _OFFERED.search(text) is not None
 
 
+def mentions_command(text: str) -> bool:
+    """Return whether a text has a command anywhere, even in quotation marks."""
+    return re.search(_PROGRAM, text) is not None
+
+
 def for_database(text: str, name: str | None) -> str:
     """Return the text with its commands limited to one database of a fleet."""
-    if name is None:
-        return text
-    text = _inserted(_IN_MEMBER, text, f"--database {name}")
-    variable = "URL_OF_" + re.sub(r"\W", "_", name).upper()
-    return text.replace('psql "$AWA_DATABASE_URL"', f'psql "${{{variable}:?}}"')
+    return text if name is None else PLAIN.apply(text, DatabaseChoice(name))
 
 
 def with_option(text: str, option: str) -> str:
     """Return the text with an option that chooses the installation, such as `--embedded`."""
-    return _inserted(_IN_INSTALLATION, text, option) if option else text
+    return PLAIN.apply(text, DatabaseChoice(option=option))
 
 
 def in_document(document: T, rewrite: Callable[[str], str]) -> T:
@@ -206,5 +262,8 @@ def in_document(document: T, rewrite: Callable[[str], str]) -> T:
     return cast("T", {**document, **advice} if advice else document)
 
 
-def _inserted(commands: re.Pattern[str], text: str, option: str) -> str:
-    return commands.sub(lambda match: f"{match[0]} {option}" if match["start"] else match[0], text)
+def _inserted(command: Command, option: str, position: int = 0) -> Command:
+    """Return the command with an option that is quoted already, and may be empty."""
+    if not option:
+        return command
+    return Command((*command.words[:position], option, *command.words[position:]))

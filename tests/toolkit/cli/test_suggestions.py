@@ -11,6 +11,7 @@ from rich.text import Text
 
 from awa.batch.cli.preview import outline_lines
 from awa.batch.previewing.outline import Note, Outline
+from awa.core.command import Command
 from awa.core.errors import Conflict
 from awa.core.logs import Log
 from awa.toolkit.cli.errors import Interrupted, report_error
@@ -18,12 +19,13 @@ from awa.toolkit.cli.options import take_options
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.suggestions import INHERITED_URL, pass_on, suggesting
 from awa.toolkit.console.render import sentence
-from awa.toolkit.hints import Spelling, command, with_option
+from awa.toolkit.hints import Spelling, with_option
 from tests.fixtures.suggestions import suggested
 
 WORDS = ["bulk", "cancel", """key:shop:100:a error:"it's [b]awa job x" """ + "tag:long " * 70]
-ADVICE = f"To stop them: {command(*WORDS)}"
+ADVICE = f"To stop them: {Command.of(*WORDS)}"
 WAYS = {
+    "value": lambda: Output().suggest("To stop them: ", Command.of(*WORDS)),
     "sentence": lambda: Output().say(ADVICE),
     "line": lambda: Output().literally(ADVICE),
     "warning": lambda: Output().result({"warnings": [ADVICE]}, "Done."),
@@ -74,6 +76,18 @@ def test_database_called_awa_is_not_taken_for_the_program(option):
     text = f"awa {option} queue resume mail"
     assert with_option(text, option) == text
     assert Spelling("/env/awa", option).apply(text) == f"/env/{text}"
+
+
+def test_argument_called_awa_is_not_taken_for_the_program():
+    backfill = Command.of("cron", "backfill", "awa", "--from", "1h")
+    assert Spelling("/env/awa").apply(backfill) == "/env/awa cron backfill awa --from 1h"
+
+
+def test_each_command_of_a_sentence_is_completed():
+    spelling = Spelling("manage.py awa", run_worker="manage.py awa_worker")
+    assert spelling.apply("awa doctor or awa worker run MODULE:CLIENT --queue=a") == (
+        "manage.py awa doctor or manage.py awa_worker --queue=a"
+    )
 
 
 def test_json_warnings_and_hints_keep_the_database(capsys):

@@ -17,6 +17,7 @@ from awa.apps.demo.demo import Demo
 from awa.apps.demo.dev import MAIL_QUEUE, MISSPELLED_QUEUE, Running, run_dev, run_night
 from awa.apps.demo.load import Plan
 from awa.apps.demo.stage import Stage
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, install_hint
 from awa.core.units.formatting import quantity
@@ -26,7 +27,7 @@ from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.session import embedded_data_dir
 from awa.toolkit.cli.signals import take_hangup_for_ctrl_c, take_sigterm_for_ctrl_c
 from awa.toolkit.cli.values import wrong
-from awa.toolkit.hints import Spelling, program_prefix, respelling
+from awa.toolkit.hints import PLAIN, Spelling, program_prefix, respelling
 from awa.toolkit.sockets import listen
 
 
@@ -48,7 +49,8 @@ def demo(
     """
     stage = Stage(_begin(context, "the demo"))
     try:
-        with respelling(str):  # these commands are for reading, as their database is temporary
+        # These commands are for reading, as their database is temporary.
+        with respelling(PLAIN.apply):
             has_passed = _play(stage, rounds)
     except KeyboardInterrupt:
         raise Interrupted(
@@ -190,8 +192,8 @@ def _announce(out: Output, spelling: Spelling, running: Running) -> None:
             f"\nThe misspelled queue {MISSPELLED_QUEUE} holds {quantity(running.stuck)}. "
             "Move them in the console, and then undo the move. Or use another terminal:"
         )
-        move = f"awa bulk move queue:{MISSPELLED_QUEUE} --to {MAIL_QUEUE}"
-        out.literally(spelling.apply(f"  {move}"), style="cyan")
+        move = Command.of("bulk", "move", f"queue:{MISSPELLED_QUEUE}", "--to", MAIL_QUEUE)
+        out.literally(f"  {spelling.apply(move)}", style="cyan")
     out.say("\nA workflow prepares a release, and will ask for your approval:")
     out.literally(spelling.apply(f"  awa workflow show {running.workflow_id}"), style="cyan")
     out.say("\nTo see Awa contain a crash, an outage and two floods, run: awa dev --night")

@@ -19,9 +19,9 @@ import typer
 from awa.core import errors
 from awa.core.errors import AwaError, install_hint, nearest
 from awa.toolkit.cli.options import without_passwords
-from awa.toolkit.cli.suggestions import in_same_database
+from awa.toolkit.cli.suggestions import chosen_database, in_same_database
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import offers_command, respelled_lines
+from awa.toolkit.hints import terminal_lines
 
 # The exit codes are part of the public interface.
 
@@ -101,13 +101,10 @@ def report_error(error: BaseException, *, as_json: bool, debug: bool) -> int:
     if debug and not isinstance(error, KeyboardInterrupt | Interrupted | ReportedError):
         traceback.print_exception(error, file=sys.stderr)
     report = describe(error)
-    hint = report.hint and in_same_database(report.hint)
-    report = replace(report, message=in_same_database(report.message), hint=hint)
     if as_json:
-        text = escaped_json(orjson.dumps(report.as_error_object(), default=str).decode())
+        _write_json(report)
     else:
-        text = _plain_text(report)
-    _write(without_passwords(text), as_json=as_json)
+        _write_text(report)
     return report.status
 
 
@@ -181,9 +178,17 @@ def _nearest(words: str, context: Any) -> str:
     return f" Did you mean {close!r}?" if close else ""
 
 
+_EXTRA_OF_PACKAGE: Final = {
+    "fastapi": "server",
+    "jinja2": "server",
+    "starlette": "server",
+    "uvicorn": "server",
+    "watchfiles": "reload",
+}
+
+
 def _of_missing_module(name: str) -> ErrorReport:
-    is_for_server = name in {"fastapi", "uvicorn", "jinja2", "starlette"}
-    extra = "server" if is_for_server else "reload" if name == "watchfiles" else None
+    extra = _EXTRA_OF_PACKAGE.get(name)
     hint = install_hint(extra) if extra else f"install {name}"
     return ErrorReport("missing", f"The package {name!r} is not installed.", FAILED, hint)
 
@@ -212,13 +217,20 @@ def _plain_text(report: ErrorReport) -> str:
     return label + printable("\n".join(lines))
 
 
-def _write(text: str, *, as_json: bool) -> None:
+def _write_json(report: ErrorReport) -> None:
+    hint = report.hint and in_same_database(report.hint)
+    report = replace(report, message=in_same_database(report.message), hint=hint)
+    text = escaped_json(orjson.dumps(report.as_error_object(), default=str).decode())
+    print(without_passwords(text), file=sys.stderr)
+
+
+def _write_text(report: ErrorReport) -> None:
     """Write to stderr. On a terminal, lines without a command are wrapped."""
-    for line, typed in respelled_lines(text):
-        formatted = line if as_json else typed
-        if sys.stderr.isatty() and formatted == line and not offers_command(line):
-            formatted = fill(line, get_terminal_size().columns, break_long_words=False)
-        print(formatted, file=sys.stderr)
+    for line, may_wrap in terminal_lines(without_passwords(_plain_text(report)), chosen_database()):
+        if may_wrap and sys.stderr.isatty():
+            print(fill(line, get_terminal_size().columns, break_long_words=False), file=sys.stderr)
+        else:
+            print(line, file=sys.stderr)
 
 
 def _red(text: str) -> str:

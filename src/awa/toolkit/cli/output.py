@@ -24,16 +24,16 @@ from rich.text import Text
 
 from awa.core import logs
 from awa.core.command import Command
-from awa.core.errors import NotConfirmed, respelled
+from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
 from awa.core.query.hiding.shown import shown as without_secrets
 from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords
-from awa.toolkit.cli.suggestions import in_same_database
+from awa.toolkit.cli.suggestions import chosen_database, in_same_database, typed
 from awa.toolkit.cli.terminal import escaped_json, printable
-from awa.toolkit.hints import in_document, offers_command, respelled_lines
+from awa.toolkit.hints import in_document, offers_command, terminal_lines
 
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
@@ -116,9 +116,9 @@ class Output:
     def say(self, words: str, *, style: str | None = None) -> None:
         """Write a sentence. Nothing with --json."""
         if not self.as_json:
-            for line, typed in respelled_lines(without_passwords(self._in_database(words))):
-                has_command = typed != line or offers_command(line)
-                self.console.print(Text(typed, style or ""), soft_wrap=has_command)
+            choice = chosen_database(self.database)
+            for line, may_wrap in terminal_lines(without_passwords(words), choice):
+                self.console.print(Text(line, style or ""), soft_wrap=not may_wrap)
 
     def stored(self, words: str, *, style: str = "") -> None:
         """Write a line with users' text, whose commands aren't completed. Nothing with --json."""
@@ -127,7 +127,9 @@ class Output:
 
     def suggest(self, lead: str, command: Command, *, style: str | None = None) -> None:
         """Write a line that ends with a command to copy. Nothing with --json."""
-        self.literally(f"{lead}{command}", style=style)
+        if not self.as_json:
+            line = self._as_typed(lead) + self._as_typed(command)
+            self.console.print(Text(line, style or ""), soft_wrap=True)
 
     def literally(self, words: str, *, style: str | None = None) -> None:
         """Write a line unchanged, so that it can be copied. Nothing with --json."""
@@ -219,9 +221,8 @@ class Output:
     def _in_database(self, words: str) -> str:
         return in_same_database(words, self.database)
 
-    def _as_typed(self, words: str) -> str:
-        """Return a text with its commands as the reader has to type them."""
-        return respelled(self._in_database(words))
+    def _as_typed(self, suggestion: Command | str) -> str:
+        return typed(suggestion, self.database)
 
     def _copyable(self, renderable: RenderableType) -> RenderableType:
         """Complete the commands in lines of text. Tables hold data, so they stay as they are."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from awa.core import logs
 from awa.core.command import Command
-from awa.core.errors import respelled, respellers
+from awa.core.errors import respellers
 from awa.toolkit import hints
 from awa.toolkit.cli.options import (
     ALL_DATABASES,
@@ -24,18 +24,17 @@ INHERITED_URL: Final = "inherited"
 """The `--database-url` of a worker process that gets its database from its supervisor."""
 _CHOICE_VARIABLE: Final = "_AWA_DATABASE_OPTION"
 _PASSWORD: Final = re.compile(r":\*{3}(?=@)|(?:ssl)?password\s*=\s*\*{3}&?")
-# The name of the fleet's database, and any other option that chose where the command runs.
-_chosen: Final = ContextVar[tuple[str | None, str]]("awa_chosen_database", default=(None, ""))
+_chosen: Final = ContextVar("awa_chosen_database", default=hints.NO_CHOICE)
 
 
 @contextmanager
 def suggesting(options: Options) -> Iterator[None]:
     """Make `in_same_database` and the log repeat the choice of these options."""
-    option = shlex.join(_choice(options))
-    token = _chosen.set((options.member, option))
+    choice = hints.DatabaseChoice(options.member, shlex.join(_choice(options)))
+    token = _chosen.set(choice)
     in_log: AbstractContextManager[None] = nullcontext()
-    if (options.member or option) and not hints.Spelling.inherited():  # which has its own option
-        in_log = logs.adding_database(partial(_in_database, options.member, option))
+    if choice != hints.NO_CHOICE and not hints.Spelling.inherited():  # which has its own option
+        in_log = logs.adding_database(partial(hints.PLAIN.apply, choice=choice))
     try:
         with in_log:
             yield
@@ -49,28 +48,28 @@ def as_started(options: Options) -> AbstractContextManager[None]:
         return nullcontext()
     prefix = "awa" if options.as_json else hints.program_prefix(embedded=options.embedded)
     spelling = hints.Spelling.inherited() or hints.Spelling(prefix)
-    return nullcontext() if spelling == hints.Spelling("awa") else hints.respelling(spelling.apply)
+    return nullcontext() if spelling == hints.PLAIN else hints.respelling(spelling.apply)
+
+
+def chosen_database(member: str | None = None) -> hints.DatabaseChoice:
+    """Return the choice of the command line, narrowed to a `member` of the fleet if given."""
+    choice = _chosen.get()
+    return choice._replace(member=member) if member else choice
 
 
 def in_same_database(text: str, database: str | None = None) -> str:
-    """Return a text with the chosen database in its commands, or else this one of the fleet."""
-    member, option = _chosen.get()
-    return _in_database(database or member, option, text)
+    """Return a text for JSON, whose commands get the chosen database but no prefix."""
+    return hints.PLAIN.apply(text, chosen_database(database))
 
 
-def typed(command: Command, database: str | None = None) -> str:
-    """Return a command as the user of this terminal has to type it."""
-    return respelled(in_same_database(str(command), database))
+def typed(suggestion: Command | str, database: str | None = None) -> str:
+    """Return a command, or a text with commands, with the prefix and the chosen database."""
+    return hints.for_terminal(suggestion, chosen_database(database))
 
 
 def pass_on() -> None:
     """Make the processes that this one starts with `INHERITED_URL` suggest the same database."""
-    _, option = _chosen.get()
-    os.environ[_CHOICE_VARIABLE] = option
-
-
-def _in_database(member: str | None, option: str, text: str) -> str:
-    return hints.with_option(hints.for_database(text, member), option)
+    os.environ[_CHOICE_VARIABLE] = _chosen.get().option
 
 
 def _choice(options: Options) -> list[str]:

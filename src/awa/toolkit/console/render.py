@@ -27,7 +27,7 @@ from markupsafe import Markup, escape
 from awa.core.units import formatting
 from awa.toolkit.console.context import database_url, page_context
 from awa.toolkit.console.sorting import sorted_by
-from awa.toolkit.hints import for_console, for_database, offers_command
+from awa.toolkit.hints import for_console, offers_command
 from awa.toolkit.http.context import shown_to
 
 # A notice about the last form. It is sent in a cookie and shown once.
@@ -182,7 +182,7 @@ def sentence(text: str) -> str:
 @pass_context
 def in_database(page: Context, text: str) -> str:
     """Limit the commands in a text to the fleet's database that the page shows."""
-    return for_console(for_database(text, page["database"]))
+    return for_console(text, page["database"])
 
 
 @pass_context  # which keeps Jinja from filtering a literal once, when it compiles the template

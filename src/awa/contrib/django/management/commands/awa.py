@@ -6,7 +6,6 @@ import os
 import shlex
 import sys
 from argparse import REMAINDER, ArgumentParser
-from functools import partial
 from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
@@ -101,7 +100,7 @@ def run_awa(command: list[str], options: dict[str, Any]) -> None:
             prefix = script_prefix(script.argv[0], script.module)
             names = filter(options.get, ("settings", "pythonpath"))
             repeated += [f"--{name}={options[name]}" for name in names]
-        respellers.append(partial(_respell, prefix, repeated))
+        respellers.append(_spelling(prefix, repeated).apply)
     url_variable = URL_VARIABLES[0]
     own_url = os.environ.get(url_variable)
     debug_flags = ["--debug"] if is_debug else []
@@ -133,7 +132,9 @@ def _check_in_test(command: list[str], alias: str) -> None:
         connections[alias].cursor().close()
 
 
-def _respell(prefix: str, options: list[str], text: str) -> str:
-    """Let the commands that a text suggests run through manage.py. Quoted values don't change."""
-    awa, worker = (f"{prefix} {shlex.join([name, *options])}" for name in ("awa", "awa_worker"))
-    return Spelling(awa).apply(text).replace(f"{awa} worker run MODULE:CLIENT", worker)
+def _spelling(script: str, options: list[str]) -> Spelling:
+    """Return the spelling that runs suggested commands through manage.py."""
+    return Spelling(
+        f"{script} {shlex.join(['awa', *options])}",
+        run_worker=f"{script} {shlex.join(['awa_worker', *options])}",
+    )
