@@ -6,6 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 
 import awa
+from awa.core.json import loads, to_json, to_text
 from awa.monitoring import offers
 from awa.monitoring.diagnosing import halt_findings
 from awa.monitoring.diagnosing.queue_findings import about_unknown_kinds
@@ -154,6 +155,12 @@ def notice_text(found: Finding) -> str:
 def test_all_commands_of_a_finding_and_its_notice_name_the_database():
     assert repr(REPAIR.of("eu")).count("awa --database eu ") == 3
     assert notice_text(REPAIR).count("awa --database eu ") == 3
+
+
+def test_json_of_a_finding_has_only_the_commands_for_its_database():
+    limited = REPAIR.of("eu")
+    assert loads(to_json(limited)) == loads(to_text(limited))
+    assert to_text(limited).count("awa ") == 3
 
 
 def test_notice_never_cuts_a_command():

@@ -1,7 +1,6 @@
 """`awa doctor`: check the installation and the running system."""
 
 import asyncio
-from dataclasses import asdict
 from typing import Annotated, Final
 
 import typer
@@ -80,7 +79,7 @@ def _show(out: Output, findings: list[Finding]) -> None:
     diagnosis = report(findings if out.as_json else joined(findings))
     findings = diagnosis["findings"]
     if out.as_json:
-        completed = [asdict(finding.with_commands(in_same_database)) for finding in findings]
+        completed = [finding.with_commands(in_same_database).json() for finding in findings]
         out.json({**diagnosis, "findings": completed})
         return
     for finding in findings:

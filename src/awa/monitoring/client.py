@@ -61,13 +61,14 @@ class MonitoringMethods(ClientBase):
         """
         deadline_s = perf_counter() + ELECTION_MAX_S
         while True:
-            health = await self._read_health()
-            is_electing = health.get("maintenance") and diagnosis.NO_LEADER in health["problems"]
+            health, is_electing = await self._read_health()
             if not is_electing or perf_counter() > deadline_s:
                 return health
             await asyncio.sleep(ELECTION_POLL_S)
 
-    async def _read_health(self) -> Health:
+    async def _read_health(self) -> tuple[Health, bool]:
+        """Return the health, and whether maintenance processes run but none leads yet."""
+        is_electing = False
         health: Health = {"healthy": False, "problems": []}
         began_s = perf_counter()
         try:
@@ -83,9 +84,11 @@ class MonitoringMethods(ClientBase):
                     health["problems"] = [finding.title for finding in findings]
                     health["workers"] = counts["workers"]
                     health["maintenance"] = counts["maintenance"]
+                    lacks_leader = any(finding.code == "no_leader" for finding in findings)
+                    is_electing = lacks_leader and counts["maintenance"] > 0
         except AwaError as problem:
             health["problems"].append(str(problem))
-            return health
+            return health, is_electing
         health["database_ms"] = round((perf_counter() - began_s) * 1e3, 3)
         health["healthy"] = not health["problems"]
-        return health
+        return health, is_electing

@@ -2,12 +2,12 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from hashlib import sha256
-from shlex import quote
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
+from awa.core.command import Command
 from awa.core.units.formatting import quantity
 from awa.monitoring.offers import Offer
 from awa.toolkit.hints import for_database
@@ -55,6 +55,8 @@ class Finding:
     workflow_kind: str | None = None  # of the workflows to retry instead of their failed children
     since: str | None = None  # when a rule came into force for the value, in ISO 8601
     search: str = ""  # the jobs that the next step changes
+    # The finding before `of` limited its commands. orjson leaves out names with an underscore.
+    _original: "Finding | None" = field(default=None, repr=False, compare=False)
 
     @property
     def key(self) -> str:
@@ -65,7 +67,21 @@ class Finding:
     def of(self, database: str | None) -> "Finding":
         """Return the finding as one about this database of a fleet."""
         limited = self.with_commands(lambda text: for_database(text, database))
-        return replace(limited, database=database)
+        return replace(limited, database=database, _original=self.for_all_databases())
+
+    def for_all_databases(self) -> "Finding":
+        """Return the finding as it was before `of`."""
+        return self._original or self
+
+    def suggests(self, *words: str) -> bool:
+        """Return whether the finding's command begins with these words."""
+        return f"{self.for_all_databases().command} ".startswith(f"{Command.of(*words)} ")
+
+    def json(self) -> dict[str, Any]:
+        """Return the finding as the API shows it and a notice stores it."""
+        document = asdict(self)
+        del document["_original"]
+        return document
 
     def with_commands(self, rewrite: Callable[[str], str]) -> "Finding":
         """Return the finding with each text rewritten that may suggest a command."""
@@ -75,12 +91,20 @@ class Finding:
         )
 
 
+class Diagnosis(TypedDict):
+    """The findings, with the worst severity and a sentence that counts them."""
+
+    severity: Severity
+    summary: str
+    findings: list[Finding]
+
+
 def by_severity(findings: Collection[Finding]) -> list[Finding]:
     """Sort findings, the most severe first."""
     return sorted(findings, key=lambda finding: -list(Severity).index(finding.severity))
 
 
-def report(findings: list[Finding]) -> dict[str, Any]:
+def report(findings: list[Finding]) -> Diagnosis:
     """Return sorted findings as the API and `awa doctor --json` show them."""
     is_urgent = bool(findings) and findings[0].severity in (Severity.PROBLEM, Severity.WARNING)
     listed = folded(findings)
@@ -136,8 +160,3 @@ def some(names: list[str]) -> str:
     shown = ", ".join(names[:NAMES_MAX])
     more = len(names) - NAMES_MAX
     return f"{shown} and {more} more" if more > 0 else shown
-
-
-def as_argument(name: str) -> str:
-    """Return a name as the last argument of a command."""
-    return f"-- {quote(name)}" if name.startswith("-") else quote(name)

@@ -4,6 +4,7 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.migrate import check_schema
 from awa.core.db.run import Connection, Row
@@ -114,12 +115,10 @@ def joined(findings: Sequence[Finding]) -> list[Finding]:
     """
     by_cause: dict[object, list[Finding]] = {}
     for finding in findings:
-        is_shared = finding.database and finding.code in _SHARED_CAUSES
-        key = (
-            (finding.code, finding.severity, finding.title, _for_all(finding).command)
-            if is_shared
-            else object()
-        )
+        key = object()  # equals no other key
+        if finding.database and finding.code in _SHARED_CAUSES:
+            command = finding.for_all_databases().command
+            key = (finding.code, finding.severity, finding.title, command)
         by_cause.setdefault(key, []).append(finding)
     databases = {finding.database for finding in findings if finding.database}
     groups: list[list[Finding]] = []
@@ -136,18 +135,13 @@ def _merged(group: list[Finding]) -> Finding:
     if len(group) == 1:
         return first
     return replace(
-        _for_all(first),
+        first.for_all_databases(),
         title=f"{', '.join(str(finding.database) for finding in group)}: {first.title}",
         detail=" ".join(f"{finding.database}: {finding.detail}" for finding in group),
         queues=tuple(dict.fromkeys(name for finding in group for name in finding.queues)),
         database=None,
         job_id=None,
     )
-
-
-def _for_all(finding: Finding) -> Finding:
-    limited = f"awa --database {finding.database} "
-    return finding.with_commands(lambda text: text.replace(limited, "awa "))
 
 
 def node_findings(identities: Mapping[str, Row], names: Container[str]) -> list[Finding]:
@@ -169,7 +163,7 @@ async def control_findings(databases: Databases) -> list[Finding]:
             f"The database {name} is a member but isn't listed, and may have jobs",
             "No worker with this list runs them, and no search or operation finds them.",
             "Add it to the list. If it should leave the fleet, wait for its jobs, and then run: "
-            f"awa migrate --remove {name}",
+            f"{Command.of('migrate', '--remove', name)}",
         )
         for name in controls.dropped(stored, databases)
     ]
@@ -202,11 +196,9 @@ async def without_workers(databases: Databases) -> list[str]:
     by_database = (
         await gather(databases, lambda _, conn: run.value(conn, "fleet/has_workers"))
     ).results
-    return (
-        [name for name, has_workers in by_database.items() if not has_workers]
-        if any(by_database.values())
-        else []
-    )
+    if not any(by_database.values()):
+        return []
+    return [name for name, has_workers in by_database.items() if not has_workers]
 
 
 async def citus_findings(databases: Databases) -> list[Finding]:

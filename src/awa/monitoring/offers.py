@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from shlex import join
 
 from awa import rules
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.query.searching.search_words import word
 
@@ -38,5 +38,7 @@ def fair(active: Iterable[Row], queue: str, tag: str) -> Offer | None:
 
 
 def _offer(action: str, search: str, per: str | None, purpose: str) -> Offer:
-    command = join(["awa", "rule", action, search, *(["--per", per] if per else [])])
-    return Offer(action, search, per, purpose, command)
+    command = Command.of("rule", action, search)
+    if per:
+        command = command.plus("--per", per)
+    return Offer(action, search, per, purpose, str(command))

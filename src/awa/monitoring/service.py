@@ -18,7 +18,7 @@ from awa.core.units.formatting import STATES, Count, total
 from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.monitoring.figures import metrics
 from awa.monitoring.figures.finished import FinishedCounts
-from awa.monitoring.findings import report
+from awa.monitoring.findings import Diagnosis, report
 
 
 async def update_periodic_gauges(conn: Connection, now: datetime | None = None) -> int:
@@ -61,6 +61,23 @@ class Outlook(TypedDict):
     failing: list[str]
 
 
+class OldestWaiting(TypedDict):
+    """The queue of the job that has waited longest, and since when it has."""
+
+    queue: str
+    age_s: float
+    at: datetime
+
+
+class Pickup(TypedDict):
+    """How long the recently started jobs have waited for a worker."""
+
+    p50_ms: float | None
+    p95_ms: float | None
+    p99_ms: float | None
+    jobs: int
+
+
 class Overview(TypedDict):
     """The state of one database. docs/reference/http.md describes each field."""
 
@@ -71,14 +88,14 @@ class Overview(TypedDict):
     backlog: list[QueueBacklog]
     outlook: Outlook
     totals: dict[str, Count]
-    oldest_waiting: Row | None
-    pickup: Row | None
+    oldest_waiting: OldestWaiting | None
+    pickup: Pickup | None
     operations: list[Row]
     operations_held: Row | None
     runtimes: dict[str, int]
     leader: Row | None
     ring: Row
-    diagnosis: Row
+    diagnosis: Diagnosis
 
 
 async def overview(
@@ -177,19 +194,25 @@ def _backlog(
 
 
 def _outlook(backlog: Sequence[QueueBacklog]) -> Outlook:
-    moving = [(row, s) for row in backlog if (s := row["worked_off_in_s"]) and not row["paused"]]
-    return {
-        "empty_in_s": max((row["empty_in_s"] or s for row, s in moving), default=None),
+    times_to_empty_s = []
+    growing = []
+    for row in backlog:
+        worked_off_in_s = row["worked_off_in_s"]
+        if row["paused"] or not worked_off_in_s:
+            continue
+        times_to_empty_s.append(row["empty_in_s"] or worked_off_in_s)
         # A queue that keeps up with its new jobs is never quite empty, but it has no backlog.
-        "growing": [
-            row["queue"] for row, s in moving if row["empty_in_s"] is None and s > CAUGHT_UP_S
-        ],
+        if row["empty_in_s"] is None and worked_off_in_s > CAUGHT_UP_S:
+            growing.append(row["queue"])
+    return {
+        "empty_in_s": max(times_to_empty_s, default=None),
+        "growing": growing,
         "stalled": [row["queue"] for row in backlog if row["paused"] or row["started_per_s"] == 0],
         "failing": [row["queue"] for row in backlog if row["trend"] == "failing"],
     }
 
 
-def _oldest(waiting: Mapping[str, queues.Backlog], now: datetime) -> dict[str, Any] | None:
+def _oldest(waiting: Mapping[str, queues.Backlog], now: datetime) -> OldestWaiting | None:
     candidates = [
         (backlog.oldest, name) for name, backlog in waiting.items() if backlog.oldest is not None
     ]
@@ -199,9 +222,13 @@ def _oldest(waiting: Mapping[str, queues.Backlog], now: datetime) -> dict[str, A
     return {"queue": name, "age_s": waiting[name].age_s(now), "at": at}
 
 
-def _pickup(rows: Sequence[Row]) -> dict[str, Any] | None:
+def _pickup(rows: Sequence[Row]) -> Pickup | None:
     if not rows or not sum(rows[0]["pickup"]):
         return None
     waits = rows[0]["pickup"]
-    shares = {f"p{n}_ms": statistics.percentile_ms(waits, n / 100) for n in (50, 95, 99)}
-    return {**shares, "jobs": sum(waits)}
+    return {
+        "p50_ms": statistics.percentile_ms(waits, 0.50),
+        "p95_ms": statistics.percentile_ms(waits, 0.95),
+        "p99_ms": statistics.percentile_ms(waits, 0.99),
+        "jobs": sum(waits),
+    }

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.monitoring.findings import Finding, Severity, some
 
@@ -57,7 +58,7 @@ def about_chords(chords: list[Row]) -> Iterator[Finding]:
                 f"The Celery chord {group} waits for cancelled jobs",
                 f"Its body doesn't run without the jobs {some(ids)}.",
                 "Retry these jobs. To fail the chord instead, revoke its task in Celery.",
-                f"awa job retry {ids[0]}",
+                str(Command.of("job", "retry", ids[0])),
                 subject=group,
             )
         else:

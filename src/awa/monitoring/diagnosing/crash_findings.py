@@ -65,7 +65,7 @@ def about_crashes(facts: Mapping[str, Any]) -> Iterator[Finding]:
 def _running_kinds(crashes: list[Row]) -> str:
     """Name the kinds that were running, ordered by their number of crashes."""
     counts = Counter(kind for crash in crashes for kind in crash["kinds"]).most_common()
-    names = [f"{kind} (in {times:,})" if crashes[1:] else kind for kind, times in counts]
+    names = [f"{kind} (in {times:,})" if len(crashes) > 1 else kind for kind, times in counts]
     return f" Kinds that were running: {some(names)}." if names else ""
 
 

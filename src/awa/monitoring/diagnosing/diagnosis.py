@@ -30,6 +30,7 @@ from awa.monitoring.diagnosing.release_findings import about_releases
 from awa.monitoring.diagnosing.rule_findings import about_rules, about_values
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
 from awa.monitoring.findings import NAMES_MAX, Finding, Severity, by_severity, some
+from awa.toolkit.hints import PSQL, RUN_WORKER
 
 # Thresholds of the findings. Two more are shared with other pages: `statistics.STALE_S` for
 # statistics and half of AWA_RUNTIME_STALE_S for heartbeats.
@@ -43,8 +44,6 @@ OLD_TRANSACTION_S: Final = 10 * 60
 VERY_OLD_TRANSACTION_S: Final = 60 * 60
 # A slot that stays open for too long matters only if it is large.
 LARGE_SLOT_BYTES: Final = 3 * 1024**3
-
-NO_LEADER: Final = "No maintenance leader is running"
 
 PAUSED_MAX_ROWS: Final = 1_000
 LIMITED_MAX_ROWS: Final = 100
@@ -184,7 +183,7 @@ def _foreign_lock(holder: Row) -> Finding:
         "Another program holds locks of Awa",
         locks.describe(holder),
         "End its session, and change the program to use other keys.",
-        f'psql "$AWA_DATABASE_URL" -c "{holder["remedy"]}"',
+        f'{PSQL} -c "{holder["remedy"]}"',
         subject=str(holder["pid"] or ""),
     )
 
@@ -197,7 +196,7 @@ def _maintenance(facts: Mapping[str, Any]) -> Iterator[Finding]:
         yield Finding(
             "no_leader",
             Severity.PROBLEM,
-            NO_LEADER,
+            "No maintenance leader is running",
             "Scheduled jobs, retries and cron jobs don't start, bulk operations don't proceed, "
             f"and the jobs of crashed workers aren't recovered.{last_run}",
             "Start a maintenance process, or a worker with the role maintenance.",
@@ -239,7 +238,7 @@ def _runtimes(facts: Mapping[str, Any], backlogs: queue_findings.Backlogs) -> It
             "No worker is running",
             f"Waiting jobs: {ready.words()}.",
             "Start a worker with your tasks.",
-            "awa worker run MODULE:CLIENT",
+            str(RUN_WORKER),
             page="runtimes",
         )
     if stale:
@@ -391,7 +390,7 @@ def _transaction(oldest: Row | None) -> Iterator[Finding]:
         f"Database process {oldest['pid']} ({session or 'no name'}) keeps PostgreSQL from "
         "removing dead rows and Awa from freeing space.",
         "End it if it isn't needed.",
-        f'psql "$AWA_DATABASE_URL" -c "SELECT pg_terminate_backend({oldest["pid"]})"',
+        f'{PSQL} -c "SELECT pg_terminate_backend({oldest["pid"]})"',
     )
 
 

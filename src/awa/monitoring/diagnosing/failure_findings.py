@@ -5,6 +5,7 @@ from shlex import quote
 from typing import Any, Final
 
 from awa import rules
+from awa.core.command import Command
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.engine.observing import statistics
@@ -12,7 +13,7 @@ from awa.core.query.advising import reruns
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring import offers
-from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
+from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
 
 # A few failed attempts are normal, and a share of very few attempts says little.
 FAILURE_WINDOW_S: Final = 5 * 60
@@ -164,7 +165,7 @@ def _attempts(queue: str, share: str, facts: Mapping[str, Any]) -> Finding:
     if not has_errors:
         next_step = _NO_ERRORS
         offer = None
-        command = f"awa queue stats {as_argument(queue)}" if queue else "awa queue list"
+        command = str(Command.of("queue", "stats").plus_name(queue)) if queue else "awa queue list"
     open_rules = [rule for rule in facts["rules"] if _is_open_for(rule, queue, kinds, facts)]
     if not unguarded and any(
         rules.may_cover(open_rules, "breaker", kind or None, queue or None)

@@ -5,9 +5,9 @@ They name jobs instead of keys, because a key may be made of a secret.
 
 from collections.abc import Iterator
 from functools import partial
-from shlex import join
 from typing import Any, Final
 
+from awa.core.command import Command
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.query.advising import reruns
@@ -88,7 +88,7 @@ def _about_cause(group: Row) -> Finding:
     if group["copied"]:
         scope += f"The retry leaves out {quantity(group['copied'])} that a rerun has copied. "
         terms = [" ".join([*terms, reruns.NOT_COPIED])]  # alone, it would look like an option
-    retry = join(["awa", "bulk", "retry", *terms])
+    retry = Command.of("bulk", "retry", *terms)
     if group["reason"] == "halted":
         return finding(
             "key_halted",
@@ -96,7 +96,7 @@ def _about_cause(group: Row) -> Finding:
             if is_one
             else f"Jobs that failed with one cause have halted {keys}, with {behind} behind them",
             next_step=f"{scope}To go on without a job, cancel or discard it. "
-            f"Otherwise fix the cause, and run: {retry} --dead-letters include",
+            f"Otherwise fix the cause, and run: {retry.plus('--dead-letters', 'include')}",
         )
     return finding(
         "key_blocked",

@@ -16,6 +16,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import SchemaNotMigrated
 from awa.core.units.formatting import format_span
 from awa.monitoring.findings import Finding, Severity, some
+from awa.toolkit.hints import PSQL
 
 # Awa uses the database's clock. A difference matters for times that a program computes itself.
 CLOCK_SKEW_S: Final = 2.0
@@ -99,7 +100,7 @@ async def examine(conn: Connection) -> list[Finding]:
 
 
 def _flaw(flaw: schema_name.Flaw) -> Finding:
-    command = f'psql "$AWA_DATABASE_URL" -c {shlex.quote(flaw.repair)}'
+    command = f"{PSQL} -c {shlex.quote(flaw.repair)}"
     words = flaw.title, flaw.detail, flaw.next_step
     return Finding(flaw.code, Severity.WARNING, *words, command, subject=flaw.role)
 
@@ -156,7 +157,7 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "default_transaction_read_only is on, so jobs can't be enqueued or run. Some providers "
             "set it when the disk is full.",
             "Remove the cause, or change the setting of the role.",
-            'psql "$AWA_DATABASE_URL" -c "SET default_transaction_read_only = off" '
+            f'{PSQL} -c "SET default_transaction_read_only = off" '
             '-c "ALTER ROLE CURRENT_USER SET default_transaction_read_only = off"',
         )
     if server["encoding"] != "UTF8":
@@ -176,7 +177,7 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "Awa needs READ COMMITTED, default_transaction_isolation is higher, and a connection "
             "pooler keeps Awa from changing it for the session.",
             "Set the default of Awa's role, and reconnect the pooler.",
-            'psql "$AWA_DATABASE_URL" -c '
+            f"{PSQL} -c "
             "\"ALTER ROLE CURRENT_USER SET default_transaction_isolation = 'read committed'\"",
         )
 
@@ -192,7 +193,7 @@ def _open_schemas(schemas: list[Row]) -> Iterator[Finding]:
                 f"Roles: {some(row['roles'])}. A connection with this schema in its search_path "
                 "may run their functions instead of built-in ones, with its own rights.",
                 "Revoke the right unless you trust these roles.",
-                f'psql "$AWA_DATABASE_URL" -c {shlex.quote(revoke)}',
+                f"{PSQL} -c {shlex.quote(revoke)}",
                 subject=row["schema"],
             )
 

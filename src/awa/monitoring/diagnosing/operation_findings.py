@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from awa import batch
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring.findings import Finding, Severity
@@ -65,7 +66,7 @@ def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
             f"Rule in force: {rule['description']}",
             f"{rule['created_by']} created it {age} ago{reason}.{held} It {expiry}.",
             "" if is_permanent else "End it when it is no longer needed.",
-            "" if is_permanent else f"awa rule end {rule['id']}",
+            "" if is_permanent else str(Command.of("rule", "end", rule["id"])),
             page="rules",
             subject=str(rule["id"]),
             rule_id=str(rule["id"]),
@@ -77,7 +78,7 @@ def _rules(rules: list[Row], now: datetime) -> Iterator[Finding]:
                 f"A hold is about to expire: {rule['description']}",
                 f"It {expiry}, and its jobs can then start.{held}",
                 "Extend it if the cause isn't fixed yet.",
-                f"awa rule change {rule['id']} --for 2h",
+                str(Command.of("rule", "change", rule["id"], "--for", "2h")),
                 page="rules",
                 subject=str(rule["id"]),
                 rule_id=str(rule["id"]),
@@ -105,7 +106,7 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
                 f"An operation waits for an approval: {row['op_kind']}",
                 request,
                 "Approve or reject it.",
-                f"awa bulk approve {row['id']}",
+                str(Command.of("bulk", "approve", row["id"])),
                 page="operations",
                 subject=str(row["id"]),
             )

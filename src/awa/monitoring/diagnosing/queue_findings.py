@@ -4,18 +4,19 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from functools import partial
-from shlex import quote
 from typing import Any, Final
 
 from awa import queues
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import format_span
 from awa.monitoring import offers
 from awa.monitoring.diagnosing import stall_findings
-from awa.monitoring.findings import NAMES_MAX, Finding, Severity, as_argument, some
+from awa.monitoring.findings import NAMES_MAX, Finding, Severity, some
 from awa.rules import described_states
+from awa.toolkit.hints import RUN_WORKER
 
 # Workers often need some minutes for a burst of jobs.
 LONG_WAIT_S: Final = 10 * 60
@@ -45,8 +46,6 @@ def about_queues(facts: Mapping[str, Any], backlogs: Backlogs) -> Iterator[Findi
 
 def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Finding | None:
     now = facts["now"]
-    quoted = quote(name)
-    argument = as_argument(name)
     oldest = format_span(backlog.age_s(now))
     waiting = f"Waiting jobs: {backlog.total.words()} in {name} (oldest {oldest})."
     finding = partial(Finding, page="queues", queues=(name,), subject=name)
@@ -57,7 +56,7 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             f"Queue {name} is paused with waiting jobs",
             f"{waiting} {_pause(pause)}" if pause["paused_reason"] else waiting,
             "Resume processing, or move the jobs to another queue.",
-            f"awa queue resume {argument}",
+            str(Command.of("queue", "resume").plus_name(name)),
         )
     if name not in facts["runtimes"]["served"]:
         unserved = finding(
@@ -66,7 +65,7 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
             f"Queue {name} is not served by any worker",
             waiting,
             "Start a worker, or move the jobs to a queue that is served.",
-            f"awa worker run MODULE:CLIENT --queue={quoted}",
+            str(RUN_WORKER.plus_option("--queue", name)),
         )
         return unserved if facts["runtimes"]["workers"] else None
     if backlog.age_s(now) <= LONG_WAIT_S:
@@ -87,7 +86,7 @@ def _delay(name: str, backlog: queues.Backlog, facts: Mapping[str, Any]) -> Find
         f"Queue {name} is falling behind",
         waiting,
         "Add workers, or raise the concurrency or the limits.",
-        f"awa queue stats {argument}",
+        str(Command.of("queue", "stats").plus_name(name)),
     )
 
 
@@ -201,7 +200,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
                 f"Waiting jobs: {_returned(unknown, now)}.",
                 "Start a worker of the version that has the task. If the task was renamed, give "
                 "the jobs its new name. The jobs wait and lose no attempts.",
-                f"awa bulk set-kind {quote(search)} --to NEW_KIND",
+                str(Command.of("bulk", "set-kind", search, "--to", "NEW_KIND")),
                 search=search,
                 page="kinds",
                 subject=kind,
@@ -224,6 +223,7 @@ def about_unknown_kinds(returned: list[Row], now: datetime) -> Iterator[Finding]
 def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
     argument = rows[0]["argument"]
     rows = [row for row in rows if row["argument"] == argument]
+    edit = Command.of("bulk", "edit-args", _waiting_in(kind, rows))
     return Finding(
         "unknown_kind",
         _after_a_deploy(max((now - row["since"]).total_seconds() for row in rows)),
@@ -231,7 +231,7 @@ def _unknown_argument(kind: str, rows: list[Row], now: datetime) -> Finding:
         f"Waiting jobs: {_returned(rows, now)}.",
         "Start a worker of the version that has the parameter. If the parameter was removed, "
         "remove the argument from the jobs. They wait and lose no attempts.",
-        f"awa bulk edit-args {quote(_waiting_in(kind, rows))} --remove={quote(argument)}",
+        str(edit.plus_option("--remove", argument)),
         page="kinds",
         subject=kind,
         kind=kind,

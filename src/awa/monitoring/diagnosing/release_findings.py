@@ -1,8 +1,8 @@
 """Findings about releases whose workers are paused."""
 
-import shlex
 from collections.abc import Iterator
 
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.units.formatting import quantity
 from awa.monitoring.findings import Finding, Severity, some
@@ -20,7 +20,7 @@ def about_releases(paused: list[Row]) -> Iterator[Finding]:
             f"{row['paused_by']} has stopped {quantity(row['workers'], 'worker')} from claiming "
             f"jobs{reason}.{unserved if row['unserved'] else ''}",
             "Deploy another release, or resume this one.",
-            f"awa release resume {shlex.quote(row['release'])}",
+            str(Command.of("release", "resume", row["release"])),
             page="releases",
             subject=row["release"],
         )

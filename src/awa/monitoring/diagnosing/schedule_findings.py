@@ -4,17 +4,17 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
-from shlex import join
 from typing import Final
 
 from awa.core.checks import QUEUE_DEFAULT
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.errors import nearest
 from awa.core.fleet.gather import Databases, gather
 from awa.core.units.formatting import format_span, quantity
-from awa.monitoring.findings import Finding, Severity, as_argument, some
+from awa.monitoring.findings import Finding, Severity, some
 
 # During a deploy, it is normal that workers disagree.
 DISPUTED_S: Final = 15 * 60
@@ -94,11 +94,11 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             )
             if close:
                 step += f" A similar kind is {close}."
-        words = ["change", "--kind", kind, *target]
+        command = Command.of("cron", "change", "--kind", kind, *target)
         # Schedules can't be selected by their queue, so the change would also move these.
         elsewhere = sorted(set(first["scheduled_queues"]) - {*queues, _new_queue(first)})
         if first["queues_of_kind"] and elsewhere:
-            words = ["list", "--kind", kind]
+            command = Command.of("cron", "list", "--kind", kind)
             step += f" Select them by name, because the kind also has some in {some(elsewhere)}."
         else:
             step += " The change includes the paused schedules of this kind."
@@ -109,7 +109,7 @@ def about_unserved(unserved: list[Row]) -> Iterator[Finding]:
             title,
             f"Their jobs will wait. One of them is {first['example']}. The next tick is {due}.",
             step,
-            join(["awa", "cron", *words]),
+            str(command),
             page="cron",
             subject=kind,
         )
@@ -119,7 +119,9 @@ def _new_queue(row: Row) -> str:
     """Return the task's queue if it has a worker, or the only possible one, or a placeholder."""
     served: list[str] = row["queues_of_kind"]
     task_queue: str = json.loads(row["task_options"] or "{}").get("queue", QUEUE_DEFAULT)
-    return task_queue if task_queue in served else served[0] if len(served) == 1 else "NEW_QUEUE"
+    if task_queue in served:
+        return task_queue
+    return served[0] if len(served) == 1 else "NEW_QUEUE"
 
 
 async def about_duplicates(databases: Databases) -> list[Finding]:
@@ -144,7 +146,7 @@ async def about_duplicates(databases: Databases) -> list[Finding]:
             f"Each copy enqueues its own jobs, unless it is paused: {some(names)}.",
             "Compare the copies. To keep only the right one, call set_cron_job with key= and "
             "without connection=.",
-            f"awa cron show {as_argument(names[0])}",
+            str(Command.of("cron", "show").plus_name(names[0])),
             page="cron",
             subject=places,
         )

@@ -14,6 +14,7 @@ from awa.core.query.searching.search_words import word
 from awa.core.settings import Settings
 from awa.core.units.formatting import format_span, quantity, size
 from awa.monitoring.findings import Finding, Severity
+from awa.toolkit.hints import PSQL
 
 
 def overdue_query() -> Query[list[Row]]:
@@ -42,7 +43,7 @@ def about_overdue(facts: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _command_for(delay: overdue.Delay) -> str:
     if delay.pid:
-        return f'psql "$AWA_DATABASE_URL" -c "SELECT pg_terminate_backend({delay.pid})"'
+        return f'{PSQL} -c "SELECT pg_terminate_backend({delay.pid})"'
     if delay.queue and delay.cause != "newer_jobs":
         return _list_waiting(delay.queue)
     return "awa maintenance run" if delay.cause == "no_leader" else ""

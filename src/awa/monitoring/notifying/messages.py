@@ -1,20 +1,53 @@
 """The text and the JSON document of a notice."""
 
 from dataclasses import dataclass
-from typing import Final
+from datetime import datetime
+from typing import Final, TypedDict
 from urllib.parse import quote, urlencode
+from uuid import UUID
 
 from awa.core.db.run import Row
 from awa.core.units.formatting import format_span
 from awa.core.webhooks import inert
 from awa.monitoring.findings import and_more
 from awa.monitoring.notifying.redaction import without_url_secrets
-from awa.toolkit.hints import for_database
+from awa.toolkit.hints import for_database, mentions_command
 
 # PagerDuty accepts 1,024 characters in all.
 TITLE_MAX_CHARS: Final = 150
 DETAIL_MAX_CHARS: Final = 300
 LISTED_MAX_OTHERS: Final = 10
+
+
+class ShownFinding(TypedDict):
+    """The part of a finding that a notice contains, shortened and without the secrets of URLs."""
+
+    code: str
+    severity: str
+    job_id: int | None
+    rule_id: str | None
+    subject: str
+    queues: list[str]
+    kind: str | None
+    title: str
+    detail: str
+    next_step: str
+    command: str
+
+
+class NoticeDocument(TypedDict):
+    """The JSON that a webhook receives. The beginning and the end of an episode share their id."""
+
+    event: str
+    text: str
+    id: UUID
+    began_at: datetime
+    ended_at: datetime | None
+    link: str | None
+    database: str | None
+    finding: ShownFinding
+    more: int
+    others: list[ShownFinding]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +56,7 @@ class Message:
 
     title: str
     body: str
-    document: Row
+    document: NoticeDocument
 
     @property
     def has_ended(self) -> bool:
@@ -57,7 +90,7 @@ def compose(notice: Row, console_url: str | None) -> Message:
     if finding.get("is_shared"):
         title += ", and all that were reported with it"
     body = "\n".join(filter(None, lines))
-    document = {
+    document: NoticeDocument = {
         "event": f"finding.{notice['event']}",
         "text": f"{title}\n{body}",
         "id": notice["episode"],
@@ -72,8 +105,12 @@ def compose(notice: Row, console_url: str | None) -> Message:
     return Message(title, body, document)
 
 
-def _shown(finding: Row, database: str | None) -> Row:
-    return {name: finding[name] for name in ("code", "severity", "job_id", "rule_id")} | {
+def _shown(finding: Row, database: str | None) -> ShownFinding:
+    return {
+        "code": finding["code"],
+        "severity": finding["severity"],
+        "job_id": finding["job_id"],
+        "rule_id": finding["rule_id"],
         "subject": without_url_secrets(finding["subject"]),
         "queues": [without_url_secrets(name) for name in finding["queues"]],
         "kind": finding["kind"] and without_url_secrets(finding["kind"]),
@@ -91,7 +128,7 @@ def _short(text: str, max_chars: int) -> str:
 
 def _whole_step(next_step: str) -> str:
     """Refer to the doctor if a command would be cut off, because it would select other jobs."""
-    if len(next_step) > DETAIL_MAX_CHARS and "awa " in next_step:
+    if len(next_step) > DETAIL_MAX_CHARS and mentions_command(next_step):
         return "For the next step, run: awa doctor"
     return _short(next_step, DETAIL_MAX_CHARS)
 
@@ -107,14 +144,16 @@ def _link(console_url: str, finding: Row, database: str | None) -> str:
     elif finding["rule_id"]:
         path = f"rules/{finding['rule_id']}"
     elif finding["kind"]:
-        path = f"kind?{_name(finding['kind'])}"
+        path = f"kind?{_name_query(finding['kind'])}"
     elif len(finding["queues"]) == 1:
-        path = f"queue?{_name(finding['queues'][0])}"
+        path = f"queue?{_name_query(finding['queues'][0])}"
     else:
         path = finding["page"]
-    return f"{console_url.rstrip('/')}{f'/db/{quote(database)}' if database else ''}/{path}"
+    member = f"/db/{quote(database)}" if database else ""
+    return f"{console_url.rstrip('/')}{member}/{path}"
 
 
-def _name(name: str) -> str:
+def _name_query(name: str) -> str:
+    """Return the query for a name, encoded further if a chat would read it as markup."""
     query = urlencode({"name": without_url_secrets(name)})
     return query if query == inert(query) else query.replace("_", "%5F").replace("~", "%7E")

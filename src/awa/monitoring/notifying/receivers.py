@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Callable
 from contextvars import ContextVar
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from hashlib import sha256
@@ -98,7 +98,7 @@ async def check_receivers(settings: Settings) -> list[Finding]:
     test = Finding("test", Severity.NOTE, "This is a test", "Awa can send notices here.")
     now = datetime.now(UTC)
     notice = {"event": "began", "episode": uuid4(), "began_at": now, "at": now, "database": None}
-    message = compose(notice | {"finding": asdict(test)}, settings.console_address)
+    message = compose(notice | {"finding": test.json()}, settings.console_address)
 
     async def check(receiver: Receiver) -> Finding:
         if error := await receiver.send(message):
@@ -174,7 +174,8 @@ def _track_recipients(service: Any, salt: str, delivered: list[str]) -> None:
         # Apprise sends the copies along with each mail, which fails if one of them is refused.
         copies = sorted((service.cc | service.bcc) - {address for _, address in service.targets})
         service.targets += [(service.names.get(address, False), address) for address in copies]
-        service.cc, service.bcc = set(), set()
+        service.cc = set()
+        service.bcc = set()
 
 
 def _divert_logs() -> None:

@@ -7,7 +7,6 @@ can repeat a hidden argument, and can be URLs.
 import re
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import asdict
 from typing import Final
 from urllib.parse import quote, quote_plus
 
@@ -64,7 +63,7 @@ async def redacted(conn: Connection, findings: Sequence[Finding], mask: Mask) ->
             sources[row["subject"]].append(row)
     documents = []
     for finding in findings:
-        document = asdict(finding)
+        document = finding.json()
         if rows := sources.get(finding.subject):
             spellings = _spellings(rows, mask)
             document |= {
@@ -76,12 +75,12 @@ async def redacted(conn: Connection, findings: Sequence[Finding], mask: Mask) ->
 
 
 def _spellings(rows: list[Row], mask: Mask) -> list[str]:
-    tags = [dict([tag.partition(":")[::2]]) for row in rows for tag in row["tags"] or ()]
+    """Return the hidden values of these jobs, also as URLs encode them, the longest first."""
+    split_tags = (tag.partition(":") for row in rows for tag in row["tags"] or ())
+    tags = [{name: value} for name, _, value in split_tags]
     plain = mask.spellings([tags, *(row[name] for row in rows for name in ("args", "metadata"))])
-    encoded = [
-        form
-        for text in plain
-        for raw in [text.encode(errors="replace")]
-        for form in (quote(raw), quote(raw, safe=""), quote_plus(raw))
-    ]
+    encoded = []
+    for text in plain:
+        raw = text.encode(errors="replace")
+        encoded += [quote(raw), quote(raw, safe=""), quote_plus(raw)]
     return sorted({*plain, *encoded}, key=len, reverse=True)

@@ -7,7 +7,6 @@ process that held it last is the only one to report.
 import asyncio
 import math
 from collections.abc import Callable
-from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import partial
 from time import monotonic
@@ -130,7 +129,7 @@ class WriteAlarm:
         self._notice["at"] = now
         self._seen_s = now_s
         if not self._is_announced and now_s - self._began_s >= LASTING_S[finding]:
-            self._notice |= {"finding": asdict(finding), "database": self._database}
+            self._notice |= {"finding": finding.json(), "database": self._database}
             self._is_announced = True
             self._post(self._notice, "began")
 
