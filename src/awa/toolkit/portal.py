@@ -68,7 +68,9 @@ class Portal:
     def close(self) -> None:
         """Stop the event loop and wait for its thread."""
         with self._lock:
-            loop, join, self.loop = self.loop, self._join, None
+            loop = self.loop
+            join = self._join
+            self.loop = None
         if loop is not None:
             loop.call_soon_threadsafe(loop.stop)
             join()

@@ -45,7 +45,7 @@ def show(command: Any, context: Any, _formatter: Any) -> None:
         *(_wrapped(text) for text in (command.help or "").split("\n\n")),
         _section("Usage", [" ".join([*usage, "[OPTIONS]"])]),
         *_panels([(child, "Commands", child.name, _summary(child)) for child in subcommands]),
-        _section("Examples" if examples[1:] else "Example", examples),
+        _section("Examples" if len(examples) > 1 else "Example", examples),
         *_panels(parameters),
         *(_closing_lines(line) for line in epilog if not line.startswith("$ ")),
     ]

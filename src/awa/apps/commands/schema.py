@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from awa.core.command import Command
 from awa.core.db.catalog import LANES, Storage
 from awa.core.db.convert import convert_to_lanes
 from awa.core.db.migrate import migrate as apply_pending
@@ -79,13 +80,15 @@ def migrate(
     out = Output(as_json=options.as_json)
     steps = {"--remove": remove, "--drain": drain, "--undrain": undrain}
     fleet_steps = [(flag, name) for flag, name in steps.items() if name is not None]
-    fleet_steps += [("--preview", "")] if preview and not fleet_steps else []
+    if preview and not fleet_steps:
+        fleet_steps.append(("--preview", ""))
     try:
         if fleet_steps:
+            flag, name = fleet_steps[0]
             urls = whole_fleet(options)
-            if not urls or fleet_steps[1:] or sql or only_pending or storage:
-                raise invalid_field(fleet_steps[0][0], "needs a whole fleet, and no other option")
-            asyncio.run(_fleet_step(out, connections(urls), *fleet_steps[0], preview=preview))
+            if not urls or len(fleet_steps) > 1 or sql or only_pending or storage:
+                raise invalid_field(flag, "needs a whole fleet, and no other option")
+            asyncio.run(_fleet_step(out, connections(urls), flag, name, preview=preview))
         elif sql and out.as_json:
             out.json({"sql": render_sql(storage or LANES)})
         elif sql:
@@ -115,7 +118,7 @@ async def _fleet_step(
         warnings = await leaving.drain(databases, name, is_draining=is_draining, preview=preview)
         words = (
             f"The database {name} is draining. When its jobs have ended, run: "
-            f"awa migrate --remove {name}"
+            f"{Command.of('migrate', '--remove', name)}"
             if is_draining
             else f"The database {name} gets new jobs again."
         )

@@ -363,14 +363,15 @@ def _announce(
     running: dict[str, Any] = {"queues": widths, "roles": list(roles)}
     if max_workers is not None:
         running["max_workers"] = max_workers
-    words = _words(queues, roles, max_workers)
+    activity = _activity(queues, roles, max_workers)
+    words = f"{activity[:1].upper()}{activity[1:]}."
+    if config is not None and config.processes > 1:
+        running["processes"] = config.processes
+        words = f"{config.processes} processes, each {activity}."
     if "worker" in roles and (left_out := sorted(_own_queues(session.client) - widths.keys())):
         running["left_out_queues"] = left_out
         words = f"{words} Left out by --queue: {', '.join(left_out)}."
     words = f"{words} Ctrl-C stops."
-    if config is not None and config.processes > 1:
-        running["processes"] = config.processes
-        words = f"{config.processes} processes, each {words[:1].lower()}{words[1:]}"
     if isinstance(session.client, Fleet):
         running["databases"] = list(session.client._served)
         words = f"Databases: {', '.join(running['databases'])}. {words}"
@@ -380,7 +381,7 @@ def _announce(
     session.out.event({"running": running}, words)
 
 
-def _words(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: int | None) -> str:
+def _activity(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: int | None) -> str:
     parts = []
     if "worker" in roles:
         names = ", ".join(
@@ -390,5 +391,4 @@ def _words(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: in
         parts.append(f"working on {names}{limit}")
     if "maintenance" in roles:
         parts.append("running maintenance when elected")
-    words = " and ".join(parts)
-    return f"{words[:1].upper()}{words[1:]}."
+    return " and ".join(parts)

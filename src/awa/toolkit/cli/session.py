@@ -239,7 +239,8 @@ async def _once(session: Session, _: Mapping[str, ClientBase], work: Work) -> No
 async def _in_turn(session: Session, clients: Mapping[str, ClientBase], work: Work) -> None:
     async with _checked(session) as usable:
         for name in usable:
-            session.client, session.out = clients[name], session._out_of(name)
+            session.client = clients[name]
+            session.out = session._out_of(name)
             try:
                 await work(session)
             except AwaError as error:
