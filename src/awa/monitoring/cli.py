@@ -9,7 +9,7 @@ from rich.padding import Padding
 from rich.text import Text
 
 from awa.core.errors import AwaError
-from awa.core.fleet.gather import without_name
+from awa.core.fleet.gather import unnamed
 from awa.core.settings import Settings
 from awa.monitoring.diagnosing.version_findings import about_versions
 from awa.monitoring.doctor import examine
@@ -51,7 +51,7 @@ def doctor(
     if urls := find_fleet(options):
         is_whole = options.member is None
         installed, running, errors = asyncio.run(examine(connections(urls), is_whole=is_whole))
-        installed[:0] = [_problem(error, name).of(name) for name, error in errors.items()]
+        installed[:0] = [_problem(unnamed(name, error)).of(name) for name, error in errors.items()]
     else:
         with database(options) as url:
             try:
@@ -69,9 +69,9 @@ def doctor(
         raise Unhealthy("the installation has problems", hint="follow the steps listed above")
 
 
-def _problem(error: AwaError, name: str = "") -> Finding:
+def _problem(error: AwaError) -> Finding:
     description = describe(error)
-    title = without_name(description.message, name)
+    title = description.message
     return Finding(error.code, Severity.PROBLEM, title, next_step=description.hint or "")
 
 

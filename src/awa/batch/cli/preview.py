@@ -17,6 +17,7 @@ from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
+from awa.toolkit.hints import mentions_command
 
 
 def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
@@ -74,7 +75,7 @@ def _notes(title: str, notes: Sequence[Note], offer: str, style: str) -> list[Re
 
 def _item(bullet: str, text: Text) -> RenderableType:
     """Show a text with a hanging indent, or as a plain line if it has a command to complete."""
-    if "awa " in text.plain:
+    if mentions_command(text.plain):
         return Text(bullet + text.plain, text.style)
     table = Table.grid()
     table.add_column(no_wrap=True, style=text.style)

@@ -6,7 +6,7 @@ from typing import Any, Final
 from rich.console import RenderableType
 
 from awa.core.errors import AwaError, NotFound
-from awa.core.fleet.gather import Gathered, without_name
+from awa.core.fleet.gather import Gathered, unnamed
 from awa.toolkit.cli.errors import ErrorReport, ReportedError, describe
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.hints import for_database, in_document
@@ -101,8 +101,9 @@ def check_all_done(names: Sequence[str], errors: Mapping[str, AwaError]) -> None
     if len(reports) == len(names) and all(report == first for report in reports.values()):
         raise ReportedError(first)
     affected: dict[str, list[str]] = {}
-    for database, report in reports.items():
-        affected.setdefault(without_name(report.message, database), []).append(database)
+    for database, error in failed.items():
+        message = describe(unnamed(database, error)).message
+        affected.setdefault(message, []).append(database)
     lines = [f"{', '.join(databases)}: {message}" for message, databases in affected.items()]
     if succeeded:
         lines.append(f"The result covers only {', '.join(succeeded)}.")
