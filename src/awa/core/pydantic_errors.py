@@ -136,7 +136,10 @@ def _path(location: tuple[int | str, ...]) -> str:
     """Return the path of a field: ids[2] for ('ids', 2)."""
     path = ""
     for step in location:
-        path += f"[{step}]" if isinstance(step, int) else f".{step}" if path else str(step)
+        if isinstance(step, int):
+            path += f"[{step}]"
+        else:
+            path += f".{step}" if path else str(step)
     return path
 
 

@@ -40,7 +40,10 @@ def read_postmaster(cluster: Path) -> Postmaster | None:
     """
     try:
         lines = (cluster / "postmaster.pid").read_text().splitlines()
-        pid, port, socket_dir, listens = int(lines[0]), int(lines[3]), lines[4], lines[5]
+        pid = int(lines[0])
+        port = int(lines[3])
+        socket_dir = lines[4]
+        listens = lines[5]
     except (FileNotFoundError, IndexError, ValueError):
         return None
     status = lines[7].strip() if len(lines) > 7 else ""

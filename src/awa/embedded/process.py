@@ -45,7 +45,8 @@ class ProgressTimeout:
     def is_over(self, progress: object) -> bool:
         """Return whether there was no progress for longer than the limit."""
         if progress != self._seen:
-            self._seen, self._since = progress, self._clock()
+            self._seen = progress
+            self._since = self._clock()
         return self._clock() - self._since > self.limit_s
 
 

@@ -103,7 +103,8 @@ def use_database_sync(client: Client | AsyncClient, url: str) -> Iterator[Client
             yield client
         return
     with elsewhere(client, url), Client(url, settings=client.settings) as blocking:
-        blocking.aio.tasks, client._connector.producer = client.tasks, blocking.aio
+        blocking.aio.tasks = client.tasks
+        client._connector.producer = blocking.aio
         try:
             yield blocking
         finally:

@@ -122,7 +122,8 @@ def copy_client(client: AsyncClient, database: str | Pool) -> AsyncClient:
         The copy. Function tasks enqueue through it until it is closed.
     """
     copy = AsyncClient(database, settings=client.settings)
-    copy.tasks, client._connector.producer = client.tasks, copy
+    copy.tasks = client.tasks
+    client._connector.producer = copy
     return copy
 
 

@@ -83,7 +83,8 @@ def _lines(steps: list[read.Step]) -> Iterator[dict[str, Any]]:
         for depth, name in enumerate(branches):
             if before[: depth + 1] != branches[: depth + 1]:
                 yield {"step": "│ " * depth + name, "state": "", "at": "", "details": ""}
-        before, number = branches, step["key"].rpartition("#")[2]
+        before = branches
+        number = step["key"].rpartition("#")[2]
         label = step["name"] if number == "1" else f"{step['name']}#{number}"
         yield {
             "step": "│ " * len(branches) + label,

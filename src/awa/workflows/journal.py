@@ -173,7 +173,8 @@ class Journal:
         self.results = loaded.results
         self.classes = loaded.classes
         self.signals = loaded.signals
-        self.details, self.size = loaded.details, max(self.size, loaded.size)
+        self.details = loaded.details
+        self.size = max(self.size, loaded.size)
         for key, recorded in loaded.entries.items():
             if recorded.type == "children" and (entry := self.entries.get(key)) is not None:
                 entry.id = recorded.id

@@ -211,7 +211,10 @@ def _masked(mask: Mask, name: str, value: Any) -> Any:
 def _step(row: Row, job_state: str, mask: Mask) -> Step:
     *branches, call = _PART.findall(row["key"])
     kind, state = _ENTRIES[row["type"]]
-    name, value, error, children = call.rpartition("#")[0], row["value"], None, None
+    name = call.rpartition("#")[0]
+    value = row["value"]
+    error = None
+    children = None
     if kind == "children":
         children = _children(row)
         state = "waiting" if children["open"] else "completed"
@@ -229,7 +232,8 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
     elif state == "timed_out":
         value = None
     elif state == "rejected":
-        value, error = None, str(value)
+        error = str(value)
+        value = None
     elif state == "waiting" and job_state in _ENDED and not (kind == "sleep" and row["is_due"]):
         state = "abandoned"
     elif kind == "sleep" and row["is_due"]:

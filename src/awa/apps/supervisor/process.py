@@ -192,7 +192,8 @@ class WorkerProcess:
             while line := await self._reader.readline():
                 self.responded_s = monotonic()
                 message = json.loads(line)
-                name, value = message["name"], message["value"]
+                name = message["name"]
+                value = message["value"]
                 self.received[name] = value
                 if (expected := self._expected.pop(name, None)) is not None:
                     expected.set_result(value)

@@ -98,7 +98,8 @@ class Worker:
         sleepers: Sequence[Sleeper] = (),
     ) -> None:
         self._connections = Connections(pool, settings, len(queues), roles)
-        self.pool, self.lifeline = self._connections.pool, self._connections.lifeline
+        self.pool = self._connections.pool
+        self.lifeline = self._connections.lifeline
         self.tasks = tasks
         self.settings = settings
         self.roles = tuple(roles)
@@ -196,7 +197,8 @@ class Worker:
         """Tell handlers and workflows that they have this much time. Any thread may call it."""
         ledger = self.ledger
         until_s = monotonic() + timeout_s * NEW_STEPS_SHARE
-        ledger.stopping, ledger.steps_until_s = True, min(ledger.steps_until_s, until_s)
+        ledger.steps_until_s = min(ledger.steps_until_s, until_s)
+        ledger.stopping = True
 
     async def shutdown(
         self, timeout_s: float, last: Callable[[], Awaitable[None]] | None = None

@@ -208,7 +208,8 @@ class Handlers:
             **_NO_FIELDS, is_cancelled=job.is_cancelled, should_stop=job.should_stop
         )
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
-        sent.kind, sent.args = KEY, tuple(call)
+        sent.kind = KEY
+        sent.args = tuple(call)
         if "_awa_cron" in job.metadata:  # a periodic task reads its tick from awa.current_job()
             sent.metadata = {"_awa_cron": job.metadata["_awa_cron"]}
         attempt = _attempt_of(job)

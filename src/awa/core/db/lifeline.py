@@ -47,7 +47,8 @@ class Lifeline:
 
     def use(self, session: Connection) -> None:
         """Use this connection of the listener from now on."""
-        self._session, self._server_process = session, silence.session_of(session)
+        self._server_process = silence.session_of(session)
+        self._session = session
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[Connection]:

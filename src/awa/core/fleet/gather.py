@@ -118,7 +118,8 @@ class Gathered(Generic[T]):
         for error in self.errors.values():
             if isinstance(error, UNREACHABLE):
                 error.details = {**(error.details or {}), "unreachable": self.unreachable}
-                error.message, error.hint = "; ".join(self.unreachable.values()), hint or error.hint
+                error.message = "; ".join(self.unreachable.values())
+                error.hint = hint or error.hint
             raise error
         return self
 
@@ -235,7 +236,8 @@ def without_name(message: str, name: str) -> str:
 
 
 def _reworded(error: AwaError, message: str) -> AwaError:
-    error.message, error.args = message, (message, *error.args[1:])
+    error.message = message
+    error.args = (message, *error.args[1:])
     return error
 
 

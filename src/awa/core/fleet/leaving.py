@@ -55,16 +55,15 @@ async def remove(databases: Databases, name: str, *, preview: bool = False) -> R
         removed=name, checked=False, dead_letters=None, schedules=None, pinned_schedules=None
     )
     if name in databases:
-        removal["checked"], removal["pinned_schedules"] = True, await _pinned(databases, name)
+        removal["checked"] = True
+        removal["pinned_schedules"] = await _pinned(databases, name)
         async with responsive(databases[name]) as conn, conn.transaction():
             await _refuse_open_jobs(conn, name)  # before producers are held up
             if not preview:
                 await _close(conn, name)
             (remaining,) = await run.rows(conn, "fleet/left_behind")
-        removal["dead_letters"], removal["schedules"] = (
-            remaining["dead_letters"],
-            remaining["schedules"],
-        )
+        removal["dead_letters"] = remaining["dead_letters"]
+        removal["schedules"] = remaining["schedules"]
     if not preview:
         await _mark(databases, "fleet/mark_removed", {"name": name})
     return removal

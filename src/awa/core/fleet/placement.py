@@ -197,7 +197,8 @@ class Placement:
         if not self._has_waited:
             if probes := self._own_probes().values():
                 await asyncio.wait(probes, timeout=DETECT_WAIT_S)
-            self._has_waited, self._ask_again_s = True, monotonic() + DETECT_AGAIN_S
+            self._has_waited = True
+            self._ask_again_s = monotonic() + DETECT_AGAIN_S
         if self._table is not None and not self._nodes:
             raise invalid_field("citus_table", "the databases don't have the extension citus")
         return bool(self._nodes)

@@ -79,7 +79,9 @@ def read(file: File, text: str) -> list[tuple[int, Any]] | None:
 
 class _Parser:
     def __init__(self, file: File, text: str, line: int) -> None:
-        self._file, self._line, self._tokens = file, line, self._counted(text)
+        self._file = file
+        self._line = line
+        self._tokens = self._counted(text)
 
     def groups(self) -> list[tuple[int, Any]]:
         groups = []

@@ -33,8 +33,10 @@ class _Numbers:
     high: int = 0
 
     def add(self, number: int) -> None:
-        self.count, self.sum = self.count + 1, self.sum + number
-        self.low, self.high = min(self.low, number or self.low), max(self.high, number)
+        self.count = self.count + 1
+        self.sum = self.sum + number
+        self.low = min(self.low, number or self.low)
+        self.high = max(self.high, number)
 
 
 @dataclass(slots=True)
@@ -127,7 +129,9 @@ class Body:
         if is_word and name_of(text) != name_of(self.reading.title):
             if width(above) == 1 and not self._any_has_digits:
                 # The words stay values, so none is lost, but say nothing about the rows below.
-                self._all, self._group, self._has_title = _Numbers(), _Numbers(), True
+                self._all = _Numbers()
+                self._group = _Numbers()
+                self._has_title = True
                 self._all_have_digits = True
                 self._any_has_spaces = False
                 return

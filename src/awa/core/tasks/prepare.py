@@ -288,7 +288,8 @@ def complete_options(
     options: Options, kind: str | None, task: Task[Any] | None, tasks: Tasks | None = None
 ) -> Options:
     """Add the defaults of the job's task or client, and the values that are stored as metadata."""
-    defaults = task.defaults if task is not None else {} if tasks is None else tasks.defaults
+    owner = tasks if task is None else task
+    defaults = {} if owner is None else owner.defaults
     if task is not None and task.is_workflow:
         options = options | {"metadata": options.get("metadata", {}) | {WORKFLOW_KEY: True}}
     job_options = {"kind": kind, "queue": QUEUE_DEFAULT, **defaults, **options}

@@ -28,14 +28,16 @@ _headers: Callable[[], dict[str, str]] | None = None
 
 def use_spans(spans: Producer) -> None:
     """Open a span of OpenTelemetry around each insert."""
-    global producer, _spans
-    producer, _spans = spans if _headers is None else _with_headers, spans
+    global producer, _spans  # noqa: PLW0603
+    _spans = spans
+    producer = spans if _headers is None else _with_headers
 
 
 def use_headers(headers: Callable[[], dict[str, str]]) -> None:
     """Add Sentry's headers to the trace context of each new job."""
-    global producer, _headers
-    producer, _headers = _with_headers, headers
+    global producer, _headers  # noqa: PLW0603
+    _headers = headers
+    producer = _with_headers
 
 
 @contextmanager

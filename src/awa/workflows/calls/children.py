@@ -167,7 +167,9 @@ class _Children(Wait):
 
     def note_left(self, replay: Replay) -> None:
         """Cancel the jobs, or don't start them."""
-        self.has_ended, self.failures, self.ids = True, None, self.entry.child_ids()
+        self.has_ended = True
+        self.failures = None
+        self.ids = self.entry.child_ids()
         if self.key in replay.new and not self.entry.is_kept:
             del replay.new[self.key], replay.journal.entries[self.key]
         else:
@@ -256,7 +258,8 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             entry.notes = as_notes(digests=digests)
         else:
             entry.digest = _digest(replay, first, first.number, len(series))
-        entry.function, entry.compensates = first.task.kind, replay.is_compensating()
+        entry.function = first.task.kind
+        entry.compensates = replay.is_compensating()
         if replay.unreached.entries or replay.unreached.displaced:
             call_digests = replay.digests[first.name][first.number - 1 : series[-1].number]
             candidates = {
@@ -344,7 +347,8 @@ def _waits_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[_Children]:
             replay.children[entry.key] = _Children(entry)
         elif replay.children[entry.key] is None:
             ended = replay.children[entry.key] = _Children(entry)
-            ended.has_ended, ended.ids = True, entry.child_ids()
+            ended.has_ended = True
+            ended.ids = entry.child_ids()
         waits[replay.children[entry.key]] = None
     return list(waits)
 

@@ -343,7 +343,8 @@ class Step(Call[T_co]):
         token = CURRENT_REPLAY.set(None)
         self.threads: set[Future[None]] = set()
         self.followers: list[NewJob] = self.followers if self._has_run else []
-        self._has_run, step_token = True, CURRENT_STEP.set(self)
+        self._has_run = True
+        step_token = CURRENT_STEP.set(self)
         state = state_of(self, replay.workflow) if replay.unreached.displacing else None
         try:
             replay.admit_step()
@@ -465,7 +466,9 @@ class Step(Call[T_co]):
                 message = "job %d (%s) tries step %s again in %g s after %s"
                 job = replay.job
                 log.warning(message, job.id, job.kind, self.key, pause_s, problem.error_kind)
-        entry.type, entry.value, entry.classes = "failed_step", write_error(problem), None
+        entry.value = write_error(problem)
+        entry.type = "failed_step"
+        entry.classes = None
         with suppress(Stopped):
             entry.notes = self._notes(replay, None) if entry.key == self.key else None
         return True

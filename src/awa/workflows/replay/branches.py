@@ -270,7 +270,8 @@ class Branches:
         """Raise CancelledError in a branch. If it has branches, they end in the same way first."""
         if branch.has_ended:
             return
-        branch.throw, awaited = asyncio.CancelledError(), branch.awaited
+        branch.throw = asyncio.CancelledError()
+        awaited = branch.awaited
         if isinstance(awaited, Group):
             awaited.is_race = False
             for inner in awaited.branches:

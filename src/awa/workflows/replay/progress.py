@@ -45,5 +45,7 @@ class Progress:
 
     def catch_up(self) -> dict[str, Any] | None:
         """Note that the workflow goes on, and return the report that has waited for that."""
-        held, self._held, self._has_caught_up = self._held, None, True
+        held = self._held
+        self._held = None
+        self._has_caught_up = True
         return held

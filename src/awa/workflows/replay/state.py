@@ -162,7 +162,8 @@ class Replay:
         self.awaited_signals: dict[str, None] = {}
         self.wake_at_s: float | None = None
         self.replay_at_s = inf  # without a timer
-        self.is_dry_run, self.is_probed = False, is_probed  # see `probe`
+        self.is_dry_run = False  # see `probe`
+        self.is_probed = is_probed  # see `probe`
         self.is_rerun = is_rerun  # the previous replay has run all code up to the first new call
         self._outer_error = sys.exception()
         self._dropped: list[ref[Any]] = []
@@ -370,7 +371,8 @@ class Replay:
         for other in self.originals.names(self.job.id, name):
             series = self.branch.path + other
             number = self.branch.counts.get(other, 0) + 1
-            key, place = f"{series}#{number}", self._fan_out_with(series, number)
+            key = f"{series}#{number}"
+            place = self._fan_out_with(series, number)
             if entry := place[1] if place else entries.get(key) or entries.get(key + OUTCOME):
                 recorded[entry.id] = other
         return recorded[min(recorded)] if recorded else name

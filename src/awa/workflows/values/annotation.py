@@ -88,11 +88,13 @@ class Annotation:
         return are_equal(original, read) or type(read) not in JSON or not self.has_any
 
     def _accepts_mapping(self, original: Mapping[Any, Any], read: Mapping[Any, Any]) -> bool:
+        values: Iterable[bool]
         if all(key in original for key in read):  # a TypedDict drops other keys
             keys = [key for key in original if key in read]
             values = (self.accepts(original[key], read[key]) for key in keys)
         else:
-            keys, values = list(original), map(self.accepts, original.values(), read.values())  # type: ignore[assignment]
+            keys = list(original)
+            values = map(self.accepts, original.values(), read.values())
         return len(keys) == len(read) and self._accepts_members(keys, read) and all(values)
 
     def _accepts_members(self, original: Iterable[Any], read: Iterable[Any]) -> bool:

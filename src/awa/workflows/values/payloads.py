@@ -48,7 +48,8 @@ def change_in_json(value: object) -> str | None:
     if is_model(value) or dataclasses.is_dataclass(value):
         # The receiver reports a value that is invalid, or whose class pydantic can't use.
         with suppress(ValueError, pydantic.PydanticUserError):
-            reader, text = reader_of(type(value)), encode_result(value)
+            reader = reader_of(type(value))
+            text = encode_result(value)
             omitted = reader.omitted_keys(value, text)
             try:
                 reader.describe(value, text, omitted)

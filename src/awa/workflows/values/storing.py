@@ -159,7 +159,8 @@ class Reader:
             if problem.code == "typed-dict-version":  # in a field of another class
                 reason = " before Python 3.12, unless its TypedDict is from typing_extensions"
             raise ValueError(f"the type {self._name} has no JSON form{reason}") from None
-        self.adapter, self.read = self._type.adapter, self._type.read
+        self.adapter = self._type.adapter
+        self.read = self._type.read
         self.omitted_keys = self._type.omitted_keys
         self.annotation = Annotation(self.adapter.core_schema)
 

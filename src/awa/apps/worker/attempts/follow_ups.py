@@ -41,9 +41,9 @@ def follow_ups_from(hook: FollowUps[Any], job: Job[Any], tasks: Tasks) -> list[N
     """Return the jobs that a task's `on_completed` or `on_failed` returns: none, one or a list."""
     with only_exceptions():
         returned = hook(job)
-    calls = (
-        returned if isinstance(returned, list | tuple) else [] if returned is None else [returned]
-    )
+    if returned is None:
+        returned = []
+    calls = returned if isinstance(returned, list | tuple) else [returned]
     # Middleware and the attempt's span have ended, so these jobs get the contexts of the job.
     jobs = [context.call_with(job.context, make_follow_up, call, {}, tasks) for call in calls]
     inherited: dict[str, Any] = {ENQUEUED_BY_KEY: job.id}

@@ -232,7 +232,8 @@ class _Link(Parent):
         with self._sending:
             if self._progress is not None:
                 super().send("progress", self._progress)
-                self._progress, self._reported_s = None, time.monotonic()
+                self._progress = None
+                self._reported_s = time.monotonic()
 
     def _received(self, message: Any) -> None:
         match message:

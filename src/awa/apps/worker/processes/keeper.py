@@ -95,8 +95,11 @@ def _programs(group: int, began_ticks: int) -> set[int]:
     children = defaultdict(list)
     for path in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has just ended
+            # The fields of proc_pid_stat(5) after the command's name, which may contain spaces.
             fields = (path / "stat").read_bytes().rpartition(b")")[2].split()
-            parent, own_group, started_ticks = int(fields[1]), int(fields[2]), int(fields[19])
+            parent = int(fields[1])
+            own_group = int(fields[2])
+            started_ticks = int(fields[19])
             if own_group == group or started_ticks >= began_ticks:
                 children[parent].append(int(path.name))
     pids = [os.getpid()]

@@ -155,7 +155,8 @@ class InKindProcess(Executor):
     _numbers: ClassVar = count()
 
     def __init__(self, attempt: Attempt, run: Callable[[InKindProcess], Awaitable[object]]) -> None:
-        self.attempt, self.number = attempt, next(self._numbers)
+        self.attempt = attempt
+        self.number = next(self._numbers)
         self.process: Child | None = None
         self.end: asyncio.Future[Reply | None] = asyncio.Future()
         self.has_started = False
@@ -199,7 +200,8 @@ class KindProcess(Child):
         """Run the middleware and the handler, and pass on requests to stop."""
         attempt = sent.attempt
         number = sent.number
-        self._sent[number], sent.process = sent, self
+        self._sent[number] = sent
+        sent.process = self
         if len(self._sent) == 1:
             self._restart_timer()
         self.send("run", number, Start(attempt.row, attempt.ledger.runtime_id, attempt.claimed_s))

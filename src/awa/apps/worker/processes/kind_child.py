@@ -120,7 +120,8 @@ class _Server:
     def _attempt(self, number: int, start: Start) -> Attempt:
         worker = _Worker(self, partial(self._call, number))
         ledger = HeldAttempts(start.runtime_id, start.row.claimed_at, worker.flush, worker)
-        ledger.mask, ledger.journals = self._mask, cast("Any", worker)
+        ledger.mask = self._mask
+        ledger.journals = cast("Any", worker)
         attempt = Attempt(start.row, ledger, start.claimed_s)
         attempt.start(self.application.tasks)
         return attempt

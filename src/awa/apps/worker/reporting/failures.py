@@ -153,7 +153,8 @@ class FailureLog:
             repeated.logged += 1
             return True
         repeated.left_out += 1
-        repeated.last, repeated.later_jobs = failure.fields(), failure.later_jobs()
+        repeated.last = failure.fields()
+        repeated.later_jobs = failure.later_jobs()
         return False
 
     def _on_timer(self) -> None:

@@ -102,7 +102,9 @@ class Backend(BaseBackend):
 
     def as_uri(self, include_password: bool = False) -> str:
         url: str = self.url or "awa://"
-        return url if is_ours(url) else f"awa+{url if include_password else without_secrets(url)}"
+        if is_ours(url):
+            return url
+        return f"awa+{url if include_password else without_secrets(url)}"
 
     def exception_safe_to_retry(self, exc: BaseException) -> bool:
         return isinstance(exc, DatabaseError)

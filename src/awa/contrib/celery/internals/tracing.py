@@ -92,7 +92,8 @@ class Tracer:
 
     def _running(self, call: Call) -> Running:
         attempt = self.running(call.job_id, call.queue)
-        attempt.task_id, attempt.retries = call.meta["id"], call.meta.get("retries", 0)
+        attempt.task_id = call.meta["id"]
+        attempt.retries = call.meta.get("retries", 0)
         attempt.group_id = call.meta.get("group")
         attempt.is_probe = call.is_probe
         attempt.claim = call.claim
@@ -372,7 +373,8 @@ class Tracer:
                     self._store_timeout(task, attempt)
                 raise
             except Exception as problem:
-                attempt.cause, attempt.frames = problem, frames_of(problem)
+                attempt.cause = problem
+                attempt.frames = frames_of(problem)
                 if not attempt.is_probe:
                     raise
                 raise Retry(exc=problem) from problem  # so that no hook or errback sees a failure
