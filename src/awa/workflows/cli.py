@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.core.checks import PAGE_MAX_ROWS
+from awa.core.command import Command
 from awa.core.db.reading import omitting_large, snapshot
 from awa.core.query.advising import reruns
 from awa.core.query.hiding.masking import Mask
@@ -69,7 +70,7 @@ def _show(out: Output, workflow: read.WorkflowDetail) -> None:
     for sent in workflow["unreceived_signals"]:
         sentence = f"The signal {sent['name']} from {sent['sent_by']} hasn't been received."
         if sent["was_skipped"]:
-            command = f"awa workflow remove-signal {workflow['id']} {sent['id']}"
+            command = Command.of("workflow", "remove-signal", workflow["id"], sent["id"])
             sentence += f" The workflow's code can't read it. To remove it: {command}"
         elif workflow["state"] in ("completed", "failed", "cancelled"):
             sentence += " The workflow has ended without asking for it."

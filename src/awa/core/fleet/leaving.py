@@ -135,7 +135,7 @@ async def _refuse_open_jobs(conn: Connection, name: str) -> None:
         raise Conflict(
             f"the database {name} still has {quantity(jobs, 'open job')}",
             hint=f"wait for its jobs or cancel them; to stop new ones, run: "
-            f"awa migrate --drain {name}",
+            f"{roster.drain_command(name)}",
         )
 
 

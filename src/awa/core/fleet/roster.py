@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Final, NamedTuple
 
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import AwaError, Conflict, invalid_field
@@ -208,7 +209,7 @@ class Lease:
                 f"the key {str(key)!r} belongs to the database {name}, which this program "
                 "doesn't list",
                 hint=f"add {name} to its databases; if you are removing {name}, run: "
-                f"awa migrate --drain {name}",
+                f"{drain_command(name)}",
                 details={"belongs_to": name},
             )
         return Place(name)
@@ -241,3 +242,8 @@ async def database_for(databases: Databases, key: Key) -> str:
             hint="check whether the URLs are swapped",
         )
     return name
+
+
+def drain_command(name: str) -> Command:
+    """Return the command that gives the keys of a member to the others."""
+    return Command.of("migrate", "--drain", name)

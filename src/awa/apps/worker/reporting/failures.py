@@ -17,6 +17,7 @@ from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
 from awa.apps.worker.attempts.crash_records import WORKER_KILLED
 from awa.apps.worker.support.exceptions import NO_TRACEBACK, RemoteTraceback
 from awa.apps.worker.support.workflow_parts import WaitFailed
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.observing.metrics import about_later_jobs
@@ -199,7 +200,7 @@ def _log(failure: Failure, step: _NextStep | None) -> None:
         result = "and is now a dead letter" if is_dead_letter else "(permanently)"
         result += _why_no_retry(failure)
         if not (isinstance(problem, WaitFailed) and problem.is_final):
-            command = f"awa job retry {fields['job_id']}"
+            command = Command.of("job", "retry", fields["job_id"])
     elif failure.state == _UNRECORDED:
         result = "with an error that wasn't stored"
     elif step is None:

@@ -10,6 +10,7 @@ from time import monotonic
 from typing import Any, Final
 from uuid import UUID
 
+from awa.core.command import Command
 from awa.core.db.errors import is_lost_connection, is_read_only
 from awa.core.engine.observing.outage import MEMBER_OUTAGE, Outage, retry_reason
 from awa.core.logs import Log
@@ -278,7 +279,8 @@ def about_later_jobs(job_id: int, sequential: object, state: str) -> str:
     if not sequential or (state == "failed" and sequential is not True):
         return ""
     until = "you retry or cancel it" if state == "failed" else "it succeeds or you cancel it"
-    return f"; later jobs of its key wait until {until} (awa job cancel {job_id})"
+    cancel = Command.of("job", "cancel", job_id)
+    return f"; later jobs of its key wait until {until} ({cancel})"
 
 
 def rescued_jobs(named: Iterable[Mapping[str, Any]], counts: Iterable[Mapping[str, Any]]) -> None:
