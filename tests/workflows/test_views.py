@@ -254,3 +254,26 @@ async def test_step_whose_job_is_held_is_marked(client, console):
     await drain(client)
     await client.create_rule("hold", {}, {"kind": "charge"})
     assert (await console.get(f"/jobs/{job.id}")).says("scheduled held by a rule")
+
+
+@pytest.mark.parametrize(
+    ("error", "shown"),
+    [
+        (ConnectionError("refused"), "Attempt 1: ConnectionError: refused"),
+        (awa.TerminalError("refused"), "TerminalError: refused"),
+    ],
+)
+async def test_error_of_a_step_does_not_repeat_its_name(client, conn, error, shown):
+    @client.workflow
+    async def flow():
+        await awa.step.options(max_attempts=1)(pay)
+
+    def pay():
+        raise error
+
+    job = await flow.enqueue()
+    await client.start(["default"])
+    with pytest.raises(awa.JobFailed):
+        await client.result(job, timeout=60)
+
+    assert [step["error"] for step in (await read.get(conn, job.id))["steps"]] == [shown]

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from awa.core.errors import AwaError
 from awa.core.outcome import TerminalError
 from awa.core.tasks.prepare import NewJob
+
+ERROR_MAX_CHARS: Final = 4_000  # of the message of a failed step
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Annotated, Any, Final, TypedDict
 
+from awa.core import json
 from awa.core.checks import check_page
 from awa.core.db import run
 from awa.core.db.arrays import int8_array
@@ -23,6 +24,7 @@ from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target
 from awa.workflows.blockers import Blocker, blockers_of
 from awa.workflows.definition import AWAITS_KEY, CONTINUED_KEY, PARENT_KEY
+from awa.workflows.errors import ERROR_MAX_CHARS, StepFailed
 from awa.workflows.hidden import hidden_steps
 from awa.workflows.journal import FIRST, ON_CANCEL, PATCHED
 from awa.workflows.values.storing import untagged
@@ -33,8 +35,8 @@ NAMED_MAX_SIGNALS: Final = 3
 # With more unsuccessful children in a step, the shares of failed and cancelled ones are estimated.
 SAMPLE_JOBS: Final = 10_000
 
+# A branch or the call in a key: "ship#1/pay#2!1" has the parts "ship#1" and "pay#2".
 _PART: Final = re.compile(r"(.+?#\d+)(?:/|(?:!\d*)?$)")
-_ATTEMPT: Final = re.compile(r"^StepFailed: step .+? failed in attempt ")
 _ENDED: Final = {JobState.COMPLETED, JobState.FAILED, JobState.CANCELLED}
 # The type and the state of a step, by the type of its entry.
 _ENTRIES: Final = {
@@ -166,12 +168,7 @@ async def of_job(
     continued = job["metadata"].get(CONTINUED_KEY)
     rows, following = BY_JOB.page(rows, limit, lambda row: row["id"])
     steps = [_step(row, job["state"], mask) for row in reversed(rows)]
-    awaits = job["metadata"].get(AWAITS_KEY)
-    lost = awaits.get("lost") if isinstance(awaits, dict) else None
-    for step in steps:
-        is_lost = isinstance(lost, list) and step["key"] in lost
-        if is_lost and step["type"] in ("sleep", "signal") and not step["sent_by"]:
-            step["state"] = "abandoned"
+    _abandon_lost_waits(steps, job["metadata"].get(AWAITS_KEY))
     named = ({row["key"].rpartition("/")[2]: row["value"]} for row in rows)
     sources = [stored["args"], *on_any_page, *named] if stored else []
     values = mask.without_copies([step["value"] for step in steps], sources)
@@ -203,6 +200,16 @@ def parent_of(job: Mapping[str, Any]) -> int | None:
     return parent if type(parent) is int and parent > 0 else None
 
 
+def _abandon_lost_waits(steps: list[Step], awaits: object) -> None:
+    """Mark the sleeps and signals that have lost a race. Any program can write `awaits`."""
+    lost = awaits.get("lost") if isinstance(awaits, dict) else None
+    if not isinstance(lost, list):
+        return
+    for step in steps:
+        if step["key"] in lost and step["type"] in ("sleep", "signal") and not step["sent_by"]:
+            step["state"] = "abandoned"
+
+
 def _masked(mask: Mask, name: str, value: Any) -> Any:
     """Hide secrets in a value. The name of its step or signal is treated like a field name."""
     return MASKED if value is not None and mask.hides(name) else mask.value(value)[0]
@@ -224,8 +231,7 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
         if children["total"] == 1 and has_error:
             error = ": ".join(filter(None, (row["error_kind"], row["error"])))
     elif state == "failed":
-        error = ": ".join(value[key] for key in ("kind", "error") if key in value) or None
-        error = error and _ATTEMPT.sub("Attempt ", error)
+        error = _step_error(value)
         value = None
     elif kind == "inline":
         value = untagged(value)
@@ -255,6 +261,18 @@ def _step(row: Row, job_state: str, mask: Mask) -> Step:
         "note": _note(row),
     }
     return _as_marker(step, row, job_state) if row["function"] in _MARKERS else step
+
+
+def _step_error(stored: Mapping[str, Any]) -> str | None:
+    """Describe an error that `write_error` has stored. None if it was too large to read."""
+    match stored:
+        case {
+            "kind": StepFailed.__name__,
+            "attributes": {"attempts": attempt, "error_kind": kind, "error": message},
+        }:
+            # Its own message would repeat the name of the step.
+            return json.bounded(f"Attempt {attempt}: {kind}: {message}", ERROR_MAX_CHARS)
+    return ": ".join(stored[key] for key in ("kind", "error") if key in stored) or None
 
 
 def _as_marker(step: Step, row: Row, job_state: str) -> Step:
@@ -309,12 +327,13 @@ def _children(row: Row) -> Children:
 
 def _by_branch(steps: list[Step]) -> list[Step]:
     """Move the steps of each branch up to its first one."""
-    first: dict[tuple[str, ...], int] = {}
-    places = []
-    for n, step in enumerate(steps):
+    branch_starts: dict[tuple[str, ...], int] = {}
+    sort_keys = []  # for each step: where each branch around it starts, and then its own index
+    for index, step in enumerate(steps):
         paths = [tuple(step["branches"][: depth + 1]) for depth in range(len(step["branches"]))]
-        places.append([*(first.setdefault(path, n) for path in paths), n])
-    return [steps[place[-1]] for place in sorted(places)]
+        starts = [branch_starts.setdefault(path, index) for path in paths]
+        sort_keys.append([*starts, index])
+    return [steps[index] for *_, index in sorted(sort_keys)]
 
 
 async def waits(conn: Connection, job_ids: Sequence[int]) -> dict[int, Wait]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 from pydantic_core import from_json, to_json
 
@@ -14,13 +14,11 @@ from awa.core.engine.working.results import encode_result
 from awa.core.errors import text_of
 from awa.core.json import bounded
 from awa.core.outcome import TerminalError
-from awa.workflows.errors import WorkflowError
+from awa.workflows.errors import ERROR_MAX_CHARS, WorkflowError
 from awa.workflows.replay.state import RETRY_HINT
 from awa.workflows.values.exact import is_same
 from awa.workflows.values.typed import typed_if_exact, untyped
 from awa.workflows.values.unavailable import Unavailable
-
-ERROR_MAX_CHARS: Final = 4_000
 
 
 def write_error(error: TerminalError) -> bytes:
