@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypedDict
 
 import orjson
 from pydantic_core import from_json, to_json
@@ -81,6 +81,7 @@ class Entry:
 
     def child_ids(self) -> list[int]:
         """Return the ids of the children, in the order of their calls."""
+        # A multirange looks like "{[3,5),[8,9)}", and excludes each upper bound.
         if self.child_count == 1 and self.children:  # each replay of a chain reads many of these
             return [int(self.children[2 : self.children.index(",")])]
         bounds = map(int, _NUMBER.findall(self.children or ""))
@@ -118,6 +119,14 @@ class Signal(NamedTuple):
     was_skipped: bool = False
 
 
+class ChildError(TypedDict, total=False):
+    """The state and the last error of a child that hasn't completed."""
+
+    state: str
+    kind: str | None
+    error: str | None
+
+
 @dataclass(slots=True)
 class Journal:
     """All that has happened in a workflow. Steps and children are identified by their ids."""
@@ -128,7 +137,7 @@ class Journal:
     results: dict[int, str | bytes] = field(default_factory=dict)  # by child
     classes: dict[int, str] = field(default_factory=dict)  # by child; see `exact`
     details: dict[int, Any] = field(default_factory=dict)  # by child; see `arguments.details`
-    failures: dict[int, dict[int, dict[str, Any]]] = field(default_factory=dict)  # by step, child
+    failures: dict[int, dict[int, ChildError]] = field(default_factory=dict)  # by step, child
     signals: list[Signal] = field(default_factory=list)  # in the order in which they were sent
     size: int = 0  # of all values, including results that weren't read
     rounds: int = 0
@@ -137,7 +146,7 @@ class Journal:
     def add(self, entry: Entry) -> None:
         """Add a recorded entry. Rounds have to come in order."""
         if entry.is_round:
-            self.rounds = int(entry.key[1:-1])
+            self.rounds = int(entry.key[1:-1])  # such as "#3!"
             self.order += from_json(entry.value or "[]")
         else:
             self.entries[entry.key] = entry
@@ -162,7 +171,9 @@ class Journal:
 
     def forget_unawaited(self) -> None:
         """Stop waiting for the children that a race with `wait=False` has given up."""
-        for key, entry in self.entries.items() if self.stopping_steps else ():
+        if not self.stopping_steps:
+            return
+        for key, entry in self.entries.items():
             if entry.cancels_children and not entry.waits_for_children:
                 self.stopping_steps.discard(self.entries[key.rpartition(OUTCOME)[0]].id)
 
@@ -194,11 +205,12 @@ async def load_journals(
     rounds: list[tuple[Journal, Entry]] = []
     rows = await run.frequent_tuples(conn, "awa.journal_rows", params)
     for row in rows:
+        # The columns are those of an entry. Other kinds of rows reuse them; see awa.journal_rows.
         workflow_id, kind, row_id, key, number, time_s, value, count, children = row[:9]
         journal = journals[workflow_id]
-        more = row[9:]
+        function, classes, compensates, notes = row[9:13]
         if kind == "result":
-            journal.add_result(number, value, more[1], more[3])
+            journal.add_result(number, value, classes, notes)
         elif kind == "open":
             journal.open_steps.add(row_id)
         elif kind == "stopping":
@@ -206,11 +218,25 @@ async def load_journals(
         elif kind == "failure":
             journal.failures.setdefault(row_id, {})[number] = from_json(value)
         elif kind == "pending":
-            journal.signals.append(Signal(row_id, key, value, time_s, more[1], more[2]))
+            signal = Signal(row_id, key, value, time_s, classes, was_skipped=compensates)
+            journal.signals.append(signal)
         elif kind == "too_large":
             journal.size += number
         else:
-            entry = Entry(key, kind, number, value, time_s, count, children, row_id, *more)
+            entry = Entry(
+                key,
+                kind,
+                number,
+                value,
+                time_s,
+                count,
+                children,
+                row_id,
+                function,
+                classes,
+                compensates,
+                notes,
+            )
             if kind == "handled" and entry.is_round:
                 rounds.append((journal, entry))
             else:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 from time import monotonic
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple, NotRequired, TypedDict
 
 from awa.apps.supervisor.process import WorkerProcess
 
@@ -19,8 +19,17 @@ REPORT_TIMEOUT_S: Final = 10.0
 REPORT_MAX_S: Final = 120.0
 
 
+class CrashReport(TypedDict):
+    """A crash, as the supervisor sends it to the process that stores it."""
+
+    exit_reason: str
+    started: dict[str, list[int]]  # the lane_seqs of the running attempts, by runtime id
+    started_in_process: int  # their total, including the runtimes that are stored already
+    ago_s: NotRequired[float]  # added when it is sent
+
+
 class _Crash(NamedTuple):
-    report: dict[str, Any]
+    report: CrashReport
     ended_s: float
 
 
@@ -35,7 +44,7 @@ class CrashReports:
     def add(self, process: WorkerProcess, exit_reason: str) -> None:
         """Report a process that has ended, if it has left runtimes behind."""
         if process.starts:
-            report = {
+            report: CrashReport = {
                 "exit_reason": exit_reason,
                 "started": {str(runtime): seqs for runtime, seqs in process.starts.items()},
                 "started_in_process": process.started_jobs,
@@ -70,10 +79,11 @@ class CrashReports:
 
     async def send(self, process: WorkerProcess) -> bool:
         """Return whether the process has stored all reports."""
-        reports = [
+        reports: list[CrashReport] = [
             {**crash.report, "ago_s": monotonic() - crash.ended_s} for crash in self._pending
         ]
         stored = await process.request("crashes", REPORT_TIMEOUT_S, reports) or ()
+        # The copies share `started` with the pending crashes, so those shrink too.
         for report in reports:
             for runtime in stored:
                 report["started"].pop(runtime, None)

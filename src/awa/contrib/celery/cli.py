@@ -38,14 +38,14 @@ def check(
     out = Output(as_json=options_of(context).as_json)
     tasks = quantity(report["tasks"], "task")
     out.result(report, f"{report['app']}: Celery {report['celery']}, {tasks}.")
-    for key, title, style in (
-        ("obstacles", "Would fail", "bold red"),
-        ("differences", "Would differ for this application", "yellow"),
-        ("general", "Differs for every application", None),
+    for sentences, title, style in (
+        (report["obstacles"], "Would fail", "bold red"),
+        (report["differences"], "Would differ for this application", "yellow"),
+        (report["general"], "Differs for every application", None),
     ):
-        if report[key]:
+        if sentences:
             out.say(f"\n{title}:", style=style)
-            for sentence in report[key]:
+            for sentence in sentences:
                 out.say(f"- {sentence}")
     if report["obstacles"]:
         raise AwaError("parts of the application would fail on Awa", hint="change them first")

@@ -224,7 +224,9 @@ async def pending(conn: Connection, storage: Storage | None = None) -> list[str]
     return await _pending(conn, storage, await migration_rights.of_other_role(conn))
 
 
-async def _pending(conn: Connection, storage: Storage | None, rights: Row | None) -> list[str]:
+async def _pending(
+    conn: Connection, storage: Storage | None, rights: migration_rights.RoleRights | None
+) -> list[str]:
     if not await run.value(conn, "db/schema_exists"):
         await schema_name.check_not_foreign(conn)
         return _in_order(list(_checksums(storage or LANES)), storage or LANES)

@@ -5,21 +5,32 @@ Each database stores its own controls. A new database gets the members' controls
 
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final, TypedDict, cast
 
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.errors import Conflict, ValidationError
 from awa.core.fleet.gather import Databases, gather, named_errors, responsive
 
 _COPIES: Final = {name: f"fleet/copy_{name}" for name in ("rule", "schedule", "hold", "policy")}
 
 
+class Control(TypedDict):
+    """A row of `fleet/controls`. Databases agree on it if its kind, key and value are equal."""
+
+    kind: str  # rule, schedule, hold, policy, or a setting of a queue
+    key: str  # tells controls of one kind apart, such as the queue's name
+    value: Any  # JSON, whose shape depends on the kind
+    label: str  # such as "the pause of the queue mail"
+    source: str  # the stored row as JSON, from which it is copied
+    is_for_all: bool  # it was made for the whole fleet
+
+
 @dataclass(frozen=True, slots=True)
 class Status:
     """The controls of one database by kind and key, and what it knows about its fleet."""
 
-    controls: Mapping[tuple[str, str], Row]
+    controls: Mapping[tuple[str, str], Control]
     is_member: bool
     is_used: bool
     members: list[str]
@@ -35,7 +46,7 @@ Statuses = Mapping[str, Status]
 async def read(conn: Connection) -> Status:
     """Return the controls and the membership of a database."""
     (membership,) = await run.rows(conn, "fleet/membership")
-    rows = await run.rows(conn, "fleet/controls")
+    rows = cast("list[Control]", await run.rows(conn, "fleet/controls"))
     return Status({(row["kind"], row["key"]): row for row in rows}, **membership)
 
 
@@ -46,7 +57,7 @@ def members_among(statuses: Statuses) -> Statuses:
     }
 
 
-def lacking(statuses: Statuses, name: str) -> list[Row]:
+def lacking(statuses: Statuses, name: str) -> list[Control]:
     """Return the controls that a database needs before it joins.
 
     These are whatever all members agree on, and holds and limits that were made for all of them.
@@ -61,6 +72,7 @@ def lacking(statuses: Statuses, name: str) -> list[Row]:
         if status.has(key) and not statuses[name].has(key)
         if control["is_for_all"] or _all_have(members, key, control["value"])
     }
+    # The policy comes last, because it may refuse rules that are older than itself.
     return sorted(missing.values(), key=lambda control: control["kind"] == "policy")
 
 
@@ -82,10 +94,10 @@ async def hand_over(databases: Databases) -> dict[str, list[str]]:
     return {name: [control["label"] for control in rows] for name, rows in needed.items()}
 
 
-async def _copy(conn: Connection, control: Row, names: list[str]) -> None:
+async def _copy(conn: Connection, control: Control, names: list[str]) -> None:
     statement = _COPIES.get(control["kind"], "fleet/copy_queue")
     try:
-        await run.count(conn, statement, control | {"databases": names})
+        await run.count(conn, statement, {**control, "databases": names})
     except (Conflict, ValidationError) as error:
         raise Conflict(
             f"{control['label']} can't be copied: {error.message}",

@@ -114,7 +114,7 @@ def created_effects(rows: Sequence[Row]) -> Iterator[Effect]:
         )
 
 
-def _shared(members: controls.Statuses, kind: str) -> list[Row]:
+def _shared(members: controls.Statuses, kind: str) -> list[controls.Control]:
     """Return the controls of a kind that all members have. A new database gets only those."""
     first, *others = (status.controls for status in members.values())
     return [

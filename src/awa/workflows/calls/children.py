@@ -17,7 +17,7 @@ from awa.core.telemetry import tracing
 from awa.workflows.calls.child_results import result_reader_of, value_of
 from awa.workflows.definition import CHILDREN_MAX_JOBS, COMPENSATES_KEY, PARENT_KEY
 from awa.workflows.errors import ChildFailed, ChildFailure
-from awa.workflows.journal import FIRST, OUTCOME, Entry, as_notes
+from awa.workflows.journal import FIRST, OUTCOME, ChildError, Entry, as_notes
 from awa.workflows.replay.state import Host, Replay, current_replay
 from awa.workflows.replay.unreached import (
     NEW_ARGUMENTS,
@@ -39,7 +39,11 @@ TRACED_MAX_CHILDREN: Final = 100
 TIMED_MAX_CHILDREN: Final = 1_000
 # After this many calls, a fan-out lets the event loop run.
 CHUNK_CALLS: Final = 1_000
-_GIVEN_UP: Final = {"state": "cancelled", "kind": "Cancelled", "error": "it is no longer awaited"}
+_GIVEN_UP: Final[ChildError] = {
+    "state": "cancelled",
+    "kind": "Cancelled",
+    "error": "it is no longer awaited",
+}
 NOT_DETERMINISTIC: Final = (
     "get times, random values and outside data with awa.step; if the code has changed, deploy "
     "code that passes the same arguments"
@@ -131,7 +135,7 @@ class _Children(Wait):
         self.entry = entry
         self.ids: list[int] = []
         self.ended_s: float | None = None
-        self.failures: Mapping[int, dict[str, Any]] | None = {}  # None: all were given up
+        self.failures: Mapping[int, ChildError] | None = {}  # None: all were given up
         self.handled: Entry | None = None  # to add if the workflow continues after a failure
 
     def due_s(self, replay: Replay) -> float | None:
@@ -160,7 +164,7 @@ class _Children(Wait):
             stored = {failure["job_id"]: failure for failure in from_json(handled.value or "[]")}
             self.failures = None if handled.function == FIRST else stored
         elif failures := replay.journal.failures.get(self.entry.id):
-            value = to_json([failure | {"job_id": job_id} for job_id, failure in failures.items()])
+            value = to_json([{**failure, "job_id": job_id} for job_id, failure in failures.items()])
             self.failures = failures
             self.handled = Entry(self.key + OUTCOME, "handled", value=value)
         return self._event(replay)
@@ -401,8 +405,10 @@ def _results_of(replay: Replay, calls: Sequence[Child[Any]]) -> list[Any]:
         job_id = ended.ids[call.number - first] if ended.ids else 0
         failure = _GIVEN_UP if ended.failures is None else ended.failures.get(job_id)
         if failure is not None:
-            state, kind, error = map(failure.get, ("state", "kind", "error"))
-            child_failure = ChildFailure(call.key, job_id, state or "failed", kind, error)
+            state = failure.get("state") or "failed"
+            child_failure = ChildFailure(
+                call.key, job_id, state, failure.get("kind"), failure.get("error")
+            )
             results.append(ChildFailed([child_failure]))
             unhandled[entry.key] = ended.handled
         else:

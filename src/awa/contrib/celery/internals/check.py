@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import redirect_stdout
 from importlib.util import find_spec
-from typing import Any
+from typing import Any, TypedDict
 
 from celery import __version__
 from celery.app.utils import find_app
@@ -22,7 +22,18 @@ from awa.core.errors import AwaError, ValidationError
 from awa.monitoring.diagnosing.celery_findings import DIFFERENCES, SMALL_DIFFERENCES
 
 
-def examine(name: str) -> dict[str, Any]:
+class CheckReport(TypedDict):
+    """The result of `awa celery check`. The lists contain sentences."""
+
+    app: str
+    celery: str  # the installed version
+    tasks: int
+    obstacles: list[str]  # what would fail
+    differences: list[str]  # what would differ for this application
+    general: list[str]  # what differs for every application
+
+
+def examine(name: str) -> CheckReport:
     """Return the report about the application that `celery -A` finds under this name."""
     app = _load(name)
     everywhere = list(differences(app, is_hosted=False))
