@@ -1,7 +1,6 @@
 """Upload or paste a list for a new operation, and see the values that matched nothing."""
 
 import asyncio
-import re
 from datetime import UTC, datetime
 from typing import Final
 
@@ -33,9 +32,16 @@ from awa.toolkit.http.shares import Use
 # Shorter lists are written out in the search, which needs no right to change anything.
 WRITTEN_MAX_CHARS: Final = 200
 _LIST_WORDS: Final = ("id", "in", "list")
-_OPTION: Final = re.compile(r"--(column|sheet|totals)(?: (\w+))?")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
+
+
+class _UploadedFile(File):
+    """A list from the form, whose options are fields instead of flags."""
+
+    def option(self, name: str, value: str | int | None = None) -> str:
+        field = f"the field “{name.capitalize()}”"
+        return field if value is None else f"{field} set to {value}"
 
 
 @router.post("/operations/new/list")
@@ -49,8 +55,7 @@ async def use_list(request: Request) -> Response:
         job_filter, listed = await asyncio.to_thread(_read, form, operation.filter)
         term = await _term(request, job_filter)
     except ValidationError as error:
-        hint = _OPTION.sub(_as_field, error.hint or "")
-        problem = "; ".join(filter(None, [error.message, hint]))
+        problem = "; ".join(filter(None, [error.message, error.hint]))
         return await show_form(request, operation, list_form=form, list_problem=problem)
     fields = {"q": " ".join([*_other_terms(operation), term]), "op_kind": operation.op_kind or ""}
     operation = read_operation(fields | operation.spec_texts, datetime.now(UTC))
@@ -59,10 +64,6 @@ async def use_list(request: Request) -> Response:
     response.status_code = 200
     last_list.remember(request, response, term, listed.sentence)
     return response
-
-
-def _as_field(option: re.Match[str]) -> str:
-    return f"the field “{option[1].capitalize()}”" + (f" set to {option[2]}" if option[2] else "")
 
 
 def _other_terms(operation: OperationForm) -> list[str]:
@@ -81,7 +82,7 @@ def _read(form: Form, searched: JobFilter | None) -> tuple[JobFilter, Reading]:
     if path is not None:
         path = JobFilter.parse({"args_in": {"path": path, "values": []}}).args_in["path"]
     choices.append(searched.near_matches if searched else None)
-    listed = ListReader(File("", "file", name=name, data=data), path, *choices).read()
+    listed = ListReader(_UploadedFile("", "file", name=name, data=data), path, *choices).read()
     return JobFilter.parse(listed.filter(path)), listed
 
 

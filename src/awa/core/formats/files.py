@@ -125,6 +125,10 @@ class File:
         message = f"{self._place(line)}: {problem}"
         return ValidationError(message, hint=hint, fields=(FieldProblem(self.field, message),))
 
+    def option(self, name: str, value: str | int | None = None) -> str:
+        """Return how a hint refers to an option for reading the file, such as "--column 3"."""
+        return f"--{name}" if value is None else f"--{name} {value}"
+
     def blamed(self, error: ValidationError, line: int | None = None) -> ValidationError:
         """Return an error about a value of the file, with the name of the file."""
         message = f"{self._place(line)}: {error.message}"

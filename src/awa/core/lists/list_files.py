@@ -117,7 +117,7 @@ class ListReader:
         heads = {name: _head(rows()) for name, rows in sheets.items() if self.sheet in (None, name)}
         used = [name for name, head in heads.items() if head]
         if len(names := [name for name in used if self._headers(heads[name])] or used) != 1:
-            hint = f"choose one with --sheet: {', '.join(map(repr, sheets))}"
+            hint = f"choose one with {self.file.option('sheet')}: {', '.join(map(repr, sheets))}"
             raise self.file.error(f"{len(names)} of its sheets could be the list", hint=hint)
         reading.sheet = names[0]
         return sheets[reading.sheet]()
@@ -183,21 +183,21 @@ class ListReader:
 
     def _check_title(self, reading: Reading, header: Row, at: int) -> None:
         """Refuse rows above the header that may be values, unless the column was chosen."""
+        this_column = self.file.option("column", at + 1)
         line = header[0]
         rows = dict(reading.head)
         numbers = [n for n, row in reading.head if n < line and number_of(text_at(row, at))]
         is_preamble = at > 0 and reading.head[0][0] in numbers  # such as "Year,2026"
         if len(numbers) > 1 and not is_preamble and not number_of(self.column or ""):
-            hint = (
-                f"keep only one table, or skip the lines above this header with --column {at + 1}"
-            )
+            hint = f"keep only one table, or skip the lines above this header with {this_column}"
             raise self.file.error("it is the header of another table", line=line, hint=hint)
         below = next((text_at(row, at) for n, row in reading.head if n > line), "")
         are_words = " " in below or not _VALUE.search(below)
         while self.column is None and (above := rows.get(line := line - 1)):
             is_alike = _VALUE.search(text := text_at(above, at)) or are_words
             if is_alike and width(above) >= width(header[1]) and len(text.split()) == 1:
-                hint = f"skip it with --column {at + 1}, or read every cell with --column all"
+                all_columns = self.file.option("column", "all")
+                hint = f"skip it with {this_column}, or read every cell with {all_columns}"
                 raise self.file.error("it can be a title or a value", line=line, hint=hint)
 
     def _of_table(self, reading: Reading, rows: Iterator[Row]) -> Cells:
@@ -257,7 +257,7 @@ class ListReader:
             return str(job_id)
         near = _ID_WITH_PUNCTUATION.fullmatch(text)
         if not (near and 0 < (job_id := number_of(re.sub(r"\W", "", near[1]))) <= JOB_ID_MAX):
-            hint = "if this line is the header, pass its name with --column"
+            hint = f"if this line is the header, pass its name with {self.file.option('column')}"
             raise self.file.error("expected a job id, which is a number", line=line, hint=hint)
         if self.near_matches != "accept":
             problem = f"{text[:40]!r} is not a job id, but would be {job_id} without punctuation"
@@ -268,7 +268,8 @@ class ListReader:
     def _column_error(self, problem: str, names: list[str]) -> ValidationError:
         choices = "".join(f"{name[:40]!r}, " for name in names[:12])
         hint = f"{choices}a number from 1, 'all' for every cell, or 'line' for whole lines"
-        return self.file.error(problem, hint=f"choose the column with --column: {hint}")
+        option = self.file.option("column")
+        return self.file.error(problem, hint=f"choose the column with {option}: {hint}")
 
 
 def _filled(rows: Iterator[Row], reading: Reading) -> Iterator[Row]:

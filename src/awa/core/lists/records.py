@@ -47,7 +47,8 @@ def items_of(file: File, parsed: Items, has_key: Callable[[Items], bool]) -> Ite
                 inside.setdefault(key, []).extend((line, item) for item in content)
     keys = [key for key, content in inside.items() if has_key(content)]
     if len(keys) > 1:
-        hint = f"choose one with --column, such as --column {keys[0][:40]}.NAME"
+        example = file.option("column", f"{keys[0][:40]}.NAME")
+        hint = f"choose one with {file.option('column')}, such as {example}"
         raise file.error(f"{len(keys)} of its lists have the expected key", hint=hint)
     return inside.get(keys[0] if keys else "items", items)
 

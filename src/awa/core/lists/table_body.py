@@ -135,7 +135,10 @@ class Body:
                 self._all_have_digits = True
                 self._any_has_spaces = False
                 return
-            hint = "for a header, pass its name with --column; for a value, pass --column line"
+            hint = (
+                f"for a header, pass its name with {self.file.option('column')}; "
+                f"for a value, pass {self.file.option('column', 'line')}"
+            )
             raise self.file.error("it can be a header or a value", line=line, hint=hint)
 
     def _note(self, text: str, number: int) -> None:
@@ -154,7 +157,10 @@ class Body:
         if not self._looks_like_total(number, row, row if len(row) > 1 else above):
             return False
         if self.totals != "skip":
-            hint = "choose with --totals skip or --totals keep"
+            hint = (
+                f"choose with {self.file.option('totals', 'skip')} "
+                f"or {self.file.option('totals', 'keep')}"
+            )
             raise self.file.error("it can be a total or a value", line=line, hint=hint)
         return True
 
@@ -174,5 +180,5 @@ class Body:
     def _second_table(self, line: int) -> ValidationError:
         hint = "keep only the table that you need, without headings or empty lines in it"
         if self.reading.width < 2:
-            hint += "; if this line is a value, pass --column line"
+            hint += f"; if this line is a value, pass {self.file.option('column', 'line')}"
         return self.file.error("another table seems to begin here", line=line, hint=hint)
