@@ -156,11 +156,13 @@ async def rosters_of(databases: Databases) -> dict[str, Roster]:
 
 def agreed(rosters: Mapping[str, Roster]) -> dict[int, Entry]:
     """Return the latest entry of each node. Rosters differ after an interrupted change."""
-    ranked = [
-        ((e.generation or 0, stored.is_current or e.is_self, e.is_removed, e.is_draining), e)
-        for stored in rosters.values()
-        for e in stored.entries
-    ]
+    ranked = []
+    for stored in rosters.values():
+        for entry in stored.entries:
+            is_reliable = stored.is_current or entry.is_self
+            rank = (entry.generation or 0, is_reliable, entry.is_removed, entry.is_draining)
+            ranked.append((rank, entry))
+    # The entry with the highest rank comes last, and so replaces the others of its node.
     return {entry.node: entry for _, entry in sorted(ranked, key=lambda pair: pair[0])}
 
 
@@ -267,7 +269,9 @@ def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
         if number is None and len(numbers) > 1
     ]
     errors = [misnamed(name, identity["joined_as"], names) for name, identity in identities.items()]
-    texts = map(str, filter(None, [error] if (error := duplicate(numbers)) else errors))
+    if (collision := duplicate(numbers)) is not None:
+        errors = [collision]
+    texts = [str(error) for error in errors if error is not None]
     return [*problems, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
 

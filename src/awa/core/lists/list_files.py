@@ -53,11 +53,13 @@ class ListReader:
         return reading
 
     def _cells(self, reading: Reading) -> Cells:
+        """Recognise the format, the most distinctive first, and return the cells with values."""
         if (data := self.file.zip_data(FILE_MAX_CHARS)) is not None:
             return self._of_table(reading, self._sheet(reading, data))
         text = printouts.without_markup(self.file.table_text(FILE_MAX_CHARS).rstrip("\x1a"))
         if (parsed := self._bracketed(text)) is not None:
             return self._of_brackets(reading, parsed)
+        # Excel reads the separator from a first line such as "sep=;".
         if declared := re.match(r'(?i)"?sep=([^"\n])"?(?=\n)', text):
             rows = printouts.split(self.file, text[declared.end() :], declared[1])
             return self._of_table(reading, rows)
@@ -134,7 +136,8 @@ class ListReader:
         if has_digit(first) or width(names := first.split(separator)) < 2 or not self._named(names):
             return False
         head = _head(printouts.split(self.file, text, separator, strict=False))
-        return len(head) > len(self._headers(head)) == len({len(row) for _, row in head}) == 1
+        is_even = len({len(row) for _, row in head}) == 1
+        return len(head) > 1 and is_even and len(self._headers(head)) == 1
 
     def _headers(self, rows: list[Row]) -> list[tuple[Row, int]]:
         """Return the cells that name the column, in the widest rows that have one."""
@@ -143,6 +146,7 @@ class ListReader:
         return [(row, at) for row, at in named if width(row[1]) == widest]
 
     def _named(self, row: list[str]) -> list[int]:
+        """Return the indexes of the cells that have the best of the column's expected names."""
         names = list(map(name_of, row))
         number = number_of(self.column or "")
         if self.column and not number and self.column != "line":

@@ -12,6 +12,7 @@ from awa.core.lists.cells import Row, has_digit, name_of, number_of, text_at, wi
 from awa.core.lists.list_reading import Reading
 
 NEAR: Final = 100  # a number this close to the others isn't a total, like the 3 in 1, 2, 3
+FAR_BELOW: Final = 4  # a number this many times smaller than all others may be their count
 
 _TOTAL: Final = (
     r"(?:sub|ins|gesamt|zwischen)?"
@@ -33,8 +34,9 @@ class _Numbers:
     high: int = 0
 
     def add(self, number: int) -> None:
-        self.count = self.count + 1
-        self.sum = self.sum + number
+        """Count a row. `number` is 0 for a cell that isn't a number."""
+        self.count += 1
+        self.sum += number
         self.low = min(self.low, number or self.low)
         self.high = max(self.high, number)
 
@@ -46,6 +48,7 @@ class Body:
     file: File
     reading: Reading
     at: int
+    """The index of the column with the values."""
     column: str | None
     totals: str | None
     _all: _Numbers = field(default_factory=_Numbers)
@@ -58,37 +61,45 @@ class Body:
     """True if words stand above the first number of a single column."""
 
     def cells(self, rows: Iterator[Row]) -> Iterator[tuple[int, str]]:
-        """Yield the column's cell of each row that is a value. Raises ValidationError."""
+        """Yield the column's cell of each row that is a value. Raises ValidationError.
+
+        Each row is a repeated header, a total, a possible heading, a value or empty. A heading
+        with values below it begins a second table, unless all rows are set apart in the same way.
+        """
         above_line, above = self.reading.header or (0, [])
-        heading = 0
-        is_spaced = True
-        above_step = 0
+        heading_line = 0  # of a possible heading that no value has followed yet
+        is_double_spaced = True  # an empty line has followed each row
+        above_distance = 0
         title = name_of(self.reading.title)
         names = set(map(name_of, above))
-        is_narrow = self.reading.width < 2 and not re.fullmatch(r"line|\d+", self.column or "")
+        is_single_column = self.reading.width < 2 and not re.fullmatch(
+            r"line|\d+", self.column or ""
+        )
         is_jobs = self.reading.is_jobs  # whose kinds and queues can have any name
         for line, row in rows:
-            has_gap = (step := line - "".join(row).count("\n") - above_line) > 1
-            is_spaced &= has_gap or not self._all.count  # an empty line follows each row
+            first_line = line - "".join(row).count("\n")  # quoted cells can span lines
+            distance = first_line - above_line
+            has_gap = distance > 1
+            is_double_spaced &= has_gap or not self._all.count
             text = text_at(row, self.at)
             number = number_of(text)
             name = name_of(text)
             if name and (name == title or (name in names and names == set(map(name_of, row)))):
-                if heading or has_gap or not self._continues(above, row):
+                if heading_line or has_gap or not self._continues(above, row):
                     raise self._second_table(line)
                 self.reading.skip("a repeated header", line)
             elif not is_jobs and self._is_total(line, number, row, above):
                 self.reading.skip("a total", line)
                 self._group = _Numbers()
-            elif not (heading or number or is_jobs) and self._is_heading(row, has_gap):
-                heading = line
-                is_spaced = is_spaced and (bool(text) or step == above_step)
+            elif not (heading_line or number or is_jobs) and self._is_heading(row, has_gap):
+                heading_line = line
+                is_double_spaced = is_double_spaced and (bool(text) or distance == above_distance)
                 yield line, row[self.at] if text else ""
             elif text:
-                if heading and not is_spaced:
-                    raise self._second_table(heading)
-                heading = 0
-                if number and is_narrow:
+                if heading_line and not is_double_spaced:
+                    raise self._second_table(heading_line)
+                heading_line = 0
+                if number and is_single_column:
                     self._check_above(above_line, above)
                 self._note(text, number)
                 yield line, row[self.at]
@@ -96,7 +107,7 @@ class Body:
                 yield line, ""
             above_line = line
             above = row
-            above_step = step
+            above_distance = distance
 
     def _continues(self, above: list[str], row: list[str]) -> bool:
         """Return whether a repeated header is all that divides two tables, as `cat` joins them."""
@@ -172,8 +183,8 @@ class Body:
         if _TOTAL_WORD.search("\0".join(labels)):
             first, *others = filter(str.strip, labels)
             is_bare = _TOTAL_LABEL.fullmatch(first) and not any(map(_WORD.search, others))
-            return bool(is_bare) or adds_up or (table.high > 0 and number < table.low / 4)
-        is_far = not table.low / 4 <= number <= table.high + NEAR
+            return bool(is_bare) or adds_up or (table.high > 0 and number < table.low / FAR_BELOW)
+        is_far = not table.low / FAR_BELOW <= number <= table.high + NEAR
         has_column = bool(self.reading.header or self.column or self._has_title)
         return adds_up and table.count > 1 and ((has_column and is_far) or not row[0].strip())
 

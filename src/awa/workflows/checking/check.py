@@ -42,6 +42,7 @@ SEVERITIES: Final = {
     "would_fail": "note",
     "would_start": "note",
 }
+# The numbers in a key: without them, "ship#2/pay#1!" is "ship/pay".
 _NUMBERS: Final = re.compile(r"#\d+(!\d*)?(?=/|$)")
 
 
@@ -71,12 +72,14 @@ class Report:
         self.unfit += "problem" in severities
         self.doubtful += "warning" in severities and "problem" not in severities
         self.undecided += any(remark.type == "undecided" for remark in remarks)
+        # A workflow counts once in each group. In reverse order, its first remark wins.
         keyed = {
             (job["kind"], remark.type, _NUMBERS.sub("", remark.step)): remark
             for remark in remarks[::-1]
         }
         for key, remark in keyed.items():
-            about = {"kind": key[0], "severity": SEVERITIES[remark.type], "step": key[2]}
+            kind, _, step = key
+            about = {"kind": kind, "severity": SEVERITIES[remark.type], "step": step}
             new = remark._asdict() | about | {"workflows": 0, "ids": []}
             group = self.groups.setdefault(key, new)
             group["workflows"] += 1
