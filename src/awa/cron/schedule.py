@@ -151,8 +151,11 @@ def explain(cron_expr: str) -> str:
     unchanged.
     """
     if (every_s := interval_s(cron_expr)) is not None:
-        words = " ".join(quantity(count, unit) for count, unit in interval_parts(every_s))
-        return f"Every {words.removeprefix('1 ') if words.count(' ') == 1 else words}"
+        match interval_parts(every_s):
+            case [(1, unit)]:
+                return f"Every {unit}"
+            case parts:
+                return f"Every {' '.join(quantity(count, unit) for count, unit in parts)}"
     try:
         words = CronSim(cron_expr.replace(BOTH_DAYS, " "), datetime.now(UTC)).explain()
         return (

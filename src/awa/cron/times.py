@@ -64,7 +64,8 @@ def pause_time(value: object, zone: tzinfo | None = UTC) -> datetime | None:
 
 def local_time(moment: datetime, timezone: str) -> str:
     """Format a time so that `past_time` can read it: "2026-03-29 03:00:00+02:00"."""
-    return moment.astimezone(_zone(timezone)).isoformat(" ", "seconds").replace("+00:00", " UTC")
+    local = moment.astimezone(_zone(timezone)).replace(microsecond=0)
+    return str(local) if local.utcoffset() else f"{local.replace(tzinfo=None)} UTC"
 
 
 def _zone(name: str) -> tzinfo:

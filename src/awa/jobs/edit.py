@@ -13,6 +13,7 @@ from awa.core.engine.change import check_job_id, get_job, record_change
 from awa.core.errors import Conflict, UniqueConflict
 from awa.core.job import Job
 from awa.core.query.advising import remarks
+from awa.core.query.recorded_changes import EDITED, RecordedChange
 from awa.jobs.change import wait_for_lock
 
 
@@ -38,7 +39,8 @@ async def edit_job_args(
         async with conn.transaction():
             edited = await run.row(conn, "jobs/edit_args", params) or {"outcome": "locked"}
             if edited["outcome"] == "moved":
-                await record_change(conn, job_id, spec.result(), actor)
+                recorded = RecordedChange(EDITED, spec.target())
+                await record_change(conn, job_id, recorded.encode(), actor)
         job = await get_job(conn, job_id)
         if edited["outcome"] in ("moved", "noop"):
             warn(preview["warnings"])

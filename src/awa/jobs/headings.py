@@ -1,6 +1,5 @@
 """The parts above the console's list of jobs: the summary, the tabs and the conditions."""
 
-import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
@@ -14,8 +13,6 @@ from awa.core.units.formatting import STATES, Count, total
 from awa.toolkit.console import render as console
 from awa.toolkit.console.context import jobs_url
 
-# A time computed from an age has microseconds, which the description omits.
-_FRACTION: Final = re.compile(r"\.\d+ UTC")
 _COMMON: Final = (
     *("retry", "cancel", "move_queue", "rerun", "discard"),
     *("reschedule", "set_priority", "add_tags", "edit_args"),
@@ -25,13 +22,14 @@ _COMMON: Final = (
 def summary(query: search.Search, matching: Count | None, error: str | None) -> str:
     """Describe the listed jobs: "3,000 jobs in the queue email, created before …"."""
     singular = matching is not None and matching.jobs == 1
-    conditions = search_text.phrases(query.filter, error, singular=singular)
-    phrases = _FRACTION.sub(" UTC", ", ".join(conditions))
+    # A time computed from an age has microseconds, which nobody has typed.
+    conditions = search_text.phrases(query.filter, error, singular=singular, whole_seconds=True)
+    phrases = ", ".join(conditions)
     many = formatting.counted(matching, "job") if matching else "jobs"
     if matching and not matching.jobs:
         many = "jobs" if matching.bound == "at_least" else "no jobs"
-    if not phrases:
-        many += " in total" if matching else ""
+    if matching and not phrases:
+        many += " in total"
     return console.sentence(f"{many} {phrases}".strip())
 
 

@@ -23,6 +23,7 @@ from awa.core.query.finding.walk import NARROW_HINT, Walk
 from awa.core.query.hiding import copies
 from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
 from awa.core.query.hiding.shown import shown
+from awa.core.query.recorded_changes import EDITED, RecordedChange
 from awa.core.rows import StoredJob
 from awa.jobs import change, timeline
 from awa.jobs.origin import Origin, origin_of
@@ -122,7 +123,7 @@ async def detail(
     repeats_step = result != job["result"]
     job, masked = mask.row(job | {"result": result})
     related = {"operations": operations, "callbacks": responses, "concurrency": concurrency}
-    was_edited = any(change["change"].startswith("edited") for change in changes)
+    was_edited = any(RecordedChange.decode(row["change"]).code == EDITED for row in changes)
     document: dict[str, Any] = shown(job | related | {"was_edited": was_edited}, mask)
     return {
         "job": job,

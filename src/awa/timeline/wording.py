@@ -6,11 +6,18 @@ from typing import Any, Final
 from awa import batch
 from awa.core.errors import ValidationError
 from awa.core.query.fields import FIELDS
+from awa.core.query.recorded_changes import RecordedChange
 from awa.core.query.rule_values import value_event_words
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import format_span, limit_words, quantity, with_login
 from awa.timeline.changes import change_words, setting_words
 
+_MANY_SCHEDULES_VERBS: Final = {
+    "schedule.many_paused": "Paused",
+    "schedule.many_resumed": "Resumed",
+    "schedule.many_changed": "Changed",
+    "schedule.many_removed": "Removed",
+}
 # A sentence follows the actor's name. `{}` is the subject, and `_details` may add to it.
 ACTIONS: Final = {
     "queue.paused": "Paused the queue {}",
@@ -61,10 +68,7 @@ ACTIONS: Final = {
     "schedule.retired": "Retired the schedule {}",
     "schedule.restored": "Restored the schedule {}",
     "schedule.removed": "Removed the schedule {}",
-    "schedule.many_paused": "Paused schedules",
-    "schedule.many_resumed": "Resumed schedules",
-    "schedule.many_changed": "Changed schedules",
-    "schedule.many_removed": "Removed schedules",
+    **{action: f"{verb} schedules" for action, verb in _MANY_SCHEDULES_VERBS.items()},
     "job.cancelled": "Cancelled the job {}",
     "job.retried": "Retried the job {}",
     "job.moved": "Moved the job {}",
@@ -94,8 +98,8 @@ def describe(action: str, subject: str, details: Mapping[str, Any]) -> str:
         return value_event_words(action, details)
     if action not in ACTIONS:
         return f"{action}: {subject}"
-    if action.startswith("schedule.many_"):
-        return _of_many_schedules(ACTIONS[action].split()[0], subject, details)
+    if action in _MANY_SCHEDULES_VERBS:
+        return _of_many_schedules(_MANY_SCHEDULES_VERBS[action], subject, details)
     return ": ".join(filter(None, (ACTIONS[action].format(subject), _details(action, details))))
 
 
@@ -134,7 +138,7 @@ def _details(action: str, details: Mapping[str, Any]) -> str:
         case ["schedule", "created" | "changed"]:
             return f"{details['cron_expr']} ({details['timezone']})"
         case ["job", "moved" | "reprioritised" | "rescheduled" | "signalled"]:
-            return str(details["change"]).partition(" ")[2]
+            return RecordedChange.decode(str(details["change"])).details
     return ""
 
 

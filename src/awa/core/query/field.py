@@ -79,6 +79,8 @@ class FilterField:
     _: KW_ONLY
     singular: str = ""
     """The phrase after "1 job", if it differs."""
+    is_free_text: bool = False
+    """True if the value goes into the phrase as it is. A name with spaces gets quotation marks."""
     hint: str | None = None
     """If `sql` is slow: a cheap condition that all of its matches meet, for prefilters."""
     rule_type: str | None = None

@@ -211,6 +211,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         refusal=_ENDED,
         topic="reason of the dead letter",
         index="reads the failed jobs",
+        is_free_text=True,
     ),
     "error_contains": _error(
         "EXISTS (SELECT FROM jsonb_array_elements(j.errors) e"
@@ -218,6 +219,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "with an error that contains “{}”",
         Word("error", "text", 'error:"timed out"', "with an error that contains this text"),
         Trait.PERSONAL | Trait.RAW | Trait.OWN_MATCH | Trait.IN_URL,
+        is_free_text=True,
     ),
     # A dead letter also matches the fingerprint that an earlier version stored with it.
     "error_fingerprint": _error(
@@ -236,6 +238,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         Word("match", "text", 'match:"$.amount > 100"', "whose arguments satisfy this JSON path"),
         traits=_ARGS | Trait.IN_URL,
         rule_type="jsonpath",
+        is_free_text=True,
     ),
     # Unlike an array, an object is searched quickly in every plan.
     "args_in": _args(
@@ -367,6 +370,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         refusal="reads every value of a job, which would slow down each claim",
         topic="a value",
         scan="reads the arguments, result and errors of each job that matches the other fields",
+        is_free_text=True,
     ),
     "text": FilterField(
         "array_to_string(ARRAY[j.kind, j.queue] || j.tags, ' ') ILIKE ALL ($value::text[])",
@@ -377,6 +381,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         rule_type="text",
         topic="a search text",
         parameter=_patterns,
+        is_free_text=True,
     ),
     # `sql.py` negates the conditions of the fields inside.
     "exclude": FilterField("true", traits=Trait.EXCLUDES | Trait.OWN_MATCH, topic="exclusions"),

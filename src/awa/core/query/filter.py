@@ -52,6 +52,7 @@ LARGE_ARGS_WARNING: Final = (
     "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check them, add "
     'large:include to the search, or "large_args": "include" to the filter.'
 )
+REVERSED_BOUNDS: Final = "the bounds are reversed: {low} must be below {high}"
 NOT_IN_EXCLUSIONS: Final = {
     "exclude": "exclusions can't be nested",
     "tag": "to exclude tags, use tags_none",
@@ -312,8 +313,8 @@ class JobFilter(BaseModel):
             if low is not None and high is not None and low >= high:
                 raise PydanticCustomError(
                     "awa_bounds",
-                    "the bounds are reversed: {name}_gte must be below {name}_lt",
-                    {"name": name, "field": f"{name}_gte"},
+                    REVERSED_BOUNDS,
+                    {"field": f"{name}_gte", "low": f"{name}_gte", "high": f"{name}_lt"},
                 )
         return self
 

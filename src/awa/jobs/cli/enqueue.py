@@ -66,7 +66,8 @@ def _parameter(name: str, hint: Any, option: Option) -> inspect.Parameter:
     metavar = "TAG" if is_list else _METAVARS.get(get_origin(kind) or kind)
     default = "" if option.default is None else f" Default: the task's, or {option.default}."
     declared = typer.Option(_flag(name), help=option.help + default, metavar=metavar)
-    value_type: Any = int if kind is int else list[str] if is_list else str
+    item_type = int if kind is int else str
+    value_type: Any = list[str] if is_list else item_type
     return inspect.Parameter(
         name,
         inspect.Parameter.KEYWORD_ONLY,
@@ -243,7 +244,7 @@ async def _enqueue_one(session: Session, job: JobByName) -> None:
         try:
             inserted = await enqueue_one(conn, new)
         except UniqueConflict as conflict:
-            raise of_the_input(conflict) from None
+            raise of_the_input(conflict, [new]) from None
     queue = new.options["queue"]
     result = {"id": inserted.job_id, "state": inserted.state, "queue": queue, "enqueued": 1}
     result = remarks.added(result, warnings)
@@ -308,4 +309,4 @@ async def _insert(conn: Connection, chunk: list[NewJob], before: int) -> list[In
     try:
         return await enqueue_many(conn, chunk)
     except UniqueConflict as conflict:
-        raise of_the_input(conflict, before) from None
+        raise of_the_input(conflict, chunk, before) from None

@@ -3,12 +3,14 @@
 `--unique-by args.order --unique-by queue --on-conflict ignore`.
 """
 
+from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 import typer
 
 from awa.core.errors import UniqueConflict
 from awa.core.options import UniqueOpts
+from awa.core.tasks.prepare import NewJob
 from awa.core.units.times import duration
 from awa.toolkit.cli.values import wrong
 
@@ -61,9 +63,15 @@ def unique_opts(
     return opts  # type: ignore[return-value]  # checked with the job's other options
 
 
-def of_the_input(conflict: UniqueConflict, before: int | None = None) -> UniqueConflict:
-    """Reword a conflict for the command line. `before` is the number of jobs in earlier batches."""
+def of_the_input(
+    conflict: UniqueConflict, jobs: Sequence[NewJob], before: int | None = None
+) -> UniqueConflict:
+    """Return the error of the command line for a conflict that inserting `jobs` has raised.
+
+    `before` is the number of jobs in earlier batches of a file.
+    """
     conflicts = (conflict.details or {})["conflicts"]
+    rejected = jobs[conflicts[0]["place"]]
     message = conflict.message
     hint = conflict.hint
     if before is not None:
@@ -72,7 +80,7 @@ def of_the_input(conflict: UniqueConflict, before: int | None = None) -> UniqueC
         message = (
             f"job number {conflicts[0]['place'] + 1} of the input: {holder} holds its unique key"
         )
-    if hint is not None and "on_conflict" in hint:
+    if rejected.options["unique_opts"].get("on_conflict") != "replace":
         hint = "to allow this, add --on-conflict ignore or --on-conflict replace"
     return UniqueConflict(
         message, hint=hint, details={"conflicts": conflicts}, job_id=conflict.job_id

@@ -17,9 +17,13 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Any, Final
 
+from pydantic import ValidationError as PydanticError
+from pydantic_core import ErrorDetails
+
 from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
+from awa.core.pydantic_errors import field_problems
 from awa.core.query.field import Word
-from awa.core.query.filter import TIMES, JobFilter
+from awa.core.query.filter import REVERSED_BOUNDS, TIMES, JobFilter
 from awa.core.query.listed import doubt_about
 from awa.core.query.searching.search_reader import (
     NO_WILDCARDS,
@@ -45,6 +49,10 @@ _LIST_ADVICE: Final = (
     "or paste it under “Select by a list” in a new operation"
 )
 _BARE_TIME: Final = re.compile(r'[^:]+:[<>=]+"?\d\d?:[\d:.,]+"?')
+_TERM_OF_LOWER_BOUND: Final = {
+    "attempt_gte": "attempt",
+    **{f"{column}_gte": term for term, column in TIMES.items()},
+}
 _DAYS: Final = {-1: " yesterday", 1: " tomorrow"}
 _WHOLE: Final = re.compile(r"-?\d{1,19}", re.ASCII)
 
@@ -179,7 +187,7 @@ class _Meaning:
         elif name == "text" and name in self.fields:
             self.fields[name] += f" {value}"
         elif name in self.fields:
-            raise _Wrong(_twice(term, self.origin[name]))
+            raise _Wrong(_repetition_message(term, self.origin[name]))
         else:
             self.fields[name] = value
             self.origin[name] = term
@@ -193,12 +201,24 @@ class _Meaning:
             self.fields["tag"] = self.fields.pop("tags_all")[0]
             self.origin["tag"] = self.origin["tags_all"]
         try:
-            return JobFilter.parse(self.fields)
-        except ValidationError as refused:
-            for problem in refused.fields:
-                term = self.origin[re.split(r"[.\[]", problem.field)[0]]
-                self._add_problem(term, f"{term.word.name}: {_in_words(problem.message)}")
+            return JobFilter.model_validate(self.fields)
+        except PydanticError as refused:
+            for error in refused.errors()[:PROBLEMS_MAX_COUNT]:
+                self._add_field_error(error)
             return None
+
+    def _add_field_error(self, error: ErrorDetails) -> None:
+        """Report an invalid field of the filter at the term that has set it."""
+        if error["type"] == "awa_bounds":
+            field_name = error["ctx"]["field"]
+            name = _TERM_OF_LOWER_BOUND[field_name]
+            message = REVERSED_BOUNDS.format(low=f"{name}:>=…", high=f"{name}:<…")
+        else:
+            field_name = error["loc"][0]
+            (problem,) = field_problems([error])
+            message = problem.message
+        term = self.origin[field_name]
+        self._add_problem(term, f"{term.word.name}: {message}")
 
     def chip(self, term: SearchTerm) -> Chip:
         """Return the term with the meaning of its fields."""
@@ -209,13 +229,13 @@ class _Meaning:
         text = ", ".join(phrases(JobFilter.model_construct(**fields)))
         name = f"-{term.word.name}" if term.is_negated else term.word.name
         is_age = not term.is_negated and name != "run"
-        if frozen != term.text and is_age and duration(_only(term)) is not None:
+        if frozen != term.text and is_age and duration(_value_of(term)) is not None:
             side = "more" if term.operator.startswith(">") else "less"
             ago = "" if term.word.name == "running" else " ago"
-            text = f"{side} than {_only(term)}{ago} ({text})"
+            text = f"{side} than {_value_of(term)}{ago} ({text})"
         bare_time = None
         if term.word.takes == "moment" and _BARE_TIME.fullmatch(term.text):
-            bare_time = time_of_day(_only(term), self.now, past=term.word.name != "run")
+            bare_time = time_of_day(_value_of(term), self.now, past=term.word.name != "run")
         return Chip(term.start, term.end, term.text, name, text, frozen, bare_time)
 
     def _add_problem(self, term: SearchTerm, message: str, instead: str | None = None) -> None:
@@ -240,37 +260,39 @@ def _matching(term: SearchTerm, now: datetime) -> dict[str, Any]:  # noqa: C901 
         case "ids":
             return {"ids": _ids(term)}
         case "list":
-            path, equals, name = _only(term).rpartition("=")
+            path, equals, name = _value_of(term).rpartition("=")
             return {"args_in": {"path": path, "list": name}} if equals else {"ids_in": name}
         case "values":
             return _values(term)
         case "state":
             return _state(term)
         case "number":
-            return {FIELD_OF[term.word.name]: _whole(term, _only(term))}
+            return {FIELD_OF[term.word.name]: _whole_number(term, _value_of(term))}
         case "count":
-            return _count(term)
+            return _attempts(term)
         case "moment":
             return _moment(term, now)
         case "age":
             return _age(term, now)
         case "text":
-            return {FIELD_OF[term.word.name]: _only(term)}
+            return {FIELD_OF[term.word.name]: _value_of(term)}
         case "json":
             return {"args_contains": term.json}
         case "workflow":
-            return _workflow(term)
+            return _workflow_or_tie(term)
 
 
-def _workflow(term: SearchTerm) -> dict[str, Any]:
+def _workflow_or_tie(term: SearchTerm) -> dict[str, Any]:
     name = term.word.name
-    value = _only(term).lower()
+    value = _value_of(term).lower()
     if value == "workflow":
         return {"is_workflow": name == "is"}
     if value in TIES:
         return {"ties" if name == "is" else "ties_none": [value]}
-    meant = f"{name}:{nearest(value, TIES) or 'workflow'}"
-    meant = f"state:{value}" if name == "is" and value in list(JobState) else meant
+    if name == "is" and value in list(JobState):
+        meant = f"state:{value}"
+    else:
+        meant = f"{name}:{nearest(value, TIES) or 'workflow'}"
     raise _Wrong(f"{name}: unknown value {value!r}; write {meant}", meant)
 
 
@@ -289,9 +311,8 @@ def _names(term: SearchTerm) -> dict[str, Any]:
     listed = [value.text for value in term.values]
     if len(listed) > 1:
         listed = [value.text for value in term.values if value.text or value.quoted]
-        return {"-tag": {"tags_none": listed}, "tag": {"tags_any": listed}}.get(
-            name, {f"{stem}s": listed}
-        )
+        list_field = {"-tag": "tags_none", "tag": "tags_any"}.get(name, f"{stem}s")
+        return {list_field: listed}
     return {"tags_none": listed} if name == "-tag" else {stem: listed[0]}
 
 
@@ -309,11 +330,11 @@ def _ids(term: SearchTerm) -> list[int]:
         raise _Wrong(f"id: {NO_WILDCARDS}")
     if term.values == (Value(NO_IDS),):
         return []
-    return [_whole(term, value.text) for value in term.values if value.text]
+    return [_whole_number(term, value.text) for value in term.values if value.text]
 
 
 def _values(term: SearchTerm) -> dict[str, Any]:
-    path, equals, first = _only(term).partition("=")
+    path, equals, first = _value_of(term).partition("=")
     if not equals or any(value.starred for value in term.values):
         name = term.text.partition(":")[0]
         raise _Wrong(
@@ -328,13 +349,14 @@ def _values(term: SearchTerm) -> dict[str, Any]:
 
 
 def _refuse_thousands(term: SearchTerm) -> None:
-    if re.search(r"[:=,][1-9]\d{0,2},0\d\d(?:,|$)", re.sub(r'"(?:[^"\\]|\\.)*"', "_", term.text)):
+    outside_quotes = re.sub(r'"(?:[^"\\]|\\.)*"', "_", term.text)
+    if re.search(r"[:=,][1-9]\d{0,2},0\d\d(?:,|$)", outside_quotes):
         both = "a value like 17,000 can be one number or two values; write 17000"
         raise _Wrong(f'{term.word.name}: {both}, or 17,"000"')
 
 
 def _state(term: SearchTerm) -> dict[str, Any]:
-    value = _only(term).lower()
+    value = _value_of(term).lower()
     if value in list(JobState):
         return {"state": value}
     if "," in value:
@@ -352,15 +374,15 @@ def _state(term: SearchTerm) -> dict[str, Any]:
     )
 
 
-def _count(term: SearchTerm) -> dict[str, Any]:
-    number = _whole(term, _only(term))
+def _attempts(term: SearchTerm) -> dict[str, Any]:
+    number = _whole_number(term, _value_of(term))
     if term.operator:
         return _bound("attempt", term.operator, number, 1)
     return {"attempt_gte": number, "attempt_lt": number + 1}
 
 
 def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
-    value = _only(term)
+    value = _value_of(term)
     name = TIMES[term.word.name]
     _needs_operator(term, value)
     is_past = term.word.name != "run"
@@ -382,7 +404,7 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
 
 
 def _age(term: SearchTerm, now: datetime) -> dict[str, Any]:
-    value = _only(term)
+    value = _value_of(term)
     _needs_operator(term, value)
     age = duration(value)
     if age is None:
@@ -406,17 +428,17 @@ def _needs_operator(term: SearchTerm, value: str) -> None:
         raise _Wrong(f"{word}: specify before or after: {word}:>{value} or {word}:<{value}")
 
 
-def _only(term: SearchTerm) -> str:
+def _value_of(term: SearchTerm) -> str:
     return term.values[0].text
 
 
-def _whole(term: SearchTerm, text: str) -> int:
+def _whole_number(term: SearchTerm, text: str) -> int:
     if not _WHOLE.fullmatch(text):
         raise _Wrong(f"{term.word.name}: expected a whole number, got {text!r}")
     return int(text)
 
 
-def _twice(term: SearchTerm, before: SearchTerm) -> str:
+def _repetition_message(term: SearchTerm, before: SearchTerm) -> str:
     word: Word = term.word
     message = f"{term.text} repeats {before.text}"
     if word.takes == "names" and word.name not in {"tag", "-tag"}:
@@ -425,14 +447,6 @@ def _twice(term: SearchTerm, before: SearchTerm) -> str:
     if word.takes == "values":
         return f'{message}; to compare several arguments, write args:{{"a":1,"b":"x"}}'
     return f"{message}; keep one of them"
-
-
-def _in_words(message: str) -> str:
-    """Replace field names in a filter's error by the names of terms."""
-    for name, field_name in TIMES.items():
-        message = message.replace(f"{field_name}_gte", f"{name}:>=…")
-        message = message.replace(f"{field_name}_lt", f"{name}:<…")
-    return message.replace("attempt_gte", "attempt:>=…").replace("attempt_lt", "attempt:<…")
 
 
 def _refused(text: str, problems: list[Problem]) -> ValidationError:

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from awa.core.errors import shortened
@@ -26,14 +26,22 @@ def sentence(job_filter: JobFilter | Mapping[str, Any], error: str | None = None
 
 
 def phrases(
-    job_filter: JobFilter | Mapping[str, Any], error: str | None = None, *, singular: bool = False
+    job_filter: JobFilter | Mapping[str, Any],
+    error: str | None = None,
+    *,
+    singular: bool = False,
+    whole_seconds: bool = False,
 ) -> tuple[str, ...]:
     """Return each field in words, to follow "jobs", or "1 job" if `singular`.
 
-    `error` is a message to show instead of a fingerprint.
+    `error` is a message to show instead of a fingerprint. With `whole_seconds`, times have no
+    fractions of a second.
     """
     fields = JobFilter.parse(job_filter).given()
-    by_field = {name: _phrase(name, value, singular=singular) for name, value in fields.items()}
+    by_field = {
+        name: _phrase(name, value, singular=singular, whole_seconds=whole_seconds)
+        for name, value in fields.items()
+    }
     if error:
         by_field["error_fingerprint"] = (
             f"whose last error is like “{shortened(error, SHOWN_MAX_CHARS)}”"
@@ -41,7 +49,7 @@ def phrases(
     return tuple(by_field.values())
 
 
-def _phrase(name: str, value: Any, *, singular: bool) -> str:
+def _phrase(name: str, value: Any, *, singular: bool, whole_seconds: bool) -> str:
     that_is = "that is" if singular else "that are"
     template = (singular and FIELDS[name].singular) or FIELDS[name].phrase
     match name:
@@ -49,7 +57,8 @@ def _phrase(name: str, value: Any, *, singular: bool) -> str:
             return _of_list(name, value)
         case "exclude":
             without = "other than" if singular else "except"
-            return ", ".join(f"{without} those {' and '.join(phrases(part))}" for part in value)
+            exclusions = [phrases(part, whole_seconds=whole_seconds) for part in value]
+            return ", ".join(f"{without} those {' and '.join(part)}" for part in exclusions)
         case "is_workflow":
             noun = "a workflow" if singular else "workflows"
             return f"{that_is} {noun}" if value else f"{that_is}n't {noun}"
@@ -69,11 +78,10 @@ def _phrase(name: str, value: Any, *, singular: bool) -> str:
             text = json.dumps(value, ensure_ascii=False)
             return f"whose arguments contain {shortened(text, SHOWN_MAX_CHARS)}"
         case _ if isinstance(value, datetime):
-            return template.format(_time_bound(value, is_lower=name.endswith("_gte")))
+            bound = _time_bound(value, is_lower=name.endswith("_gte"), whole_seconds=whole_seconds)
+            return template.format(bound)
         case _:
-            return template.format(
-                _in_words(value, is_name="“" not in template and name != "args_match")
-            )
+            return template.format(_in_words(value, is_name=not FIELDS[name].is_free_text))
 
 
 def _of_ties(names: list[str], *, singular: bool) -> list[str]:
@@ -90,16 +98,19 @@ def _in_words(value: object, *, is_name: bool) -> str:
     return _names(values) if is_name else _list_text(values)
 
 
-def _time_bound(value: datetime, *, is_lower: bool) -> str:
+def _time_bound(value: datetime, *, is_lower: bool, whole_seconds: bool) -> str:
     if value.microsecond == 1:  # a filter has only >= and <, so this is how it stores > and <=
         moment = _moment(value.replace(microsecond=0))
         return f"after {moment}" if is_lower else f"at {moment} or earlier"
-    return f"at {_moment(value)} or later" if is_lower else f"before {_moment(value)}"
+    moment = _moment(value.replace(microsecond=0) if whole_seconds else value)
+    return f"at {moment} or later" if is_lower else f"before {moment}"
 
 
 def _moment(value: datetime) -> str:
-    label = instant(value)
-    return label.removesuffix("Z").replace("T", " ") + " UTC" if label.endswith("Z") else label
+    try:
+        return f"{value.astimezone(UTC).replace(tzinfo=None)} UTC"
+    except OverflowError:  # near the years 1 and 9999, the time may not exist in UTC
+        return value.isoformat()
 
 
 def _ids(value: list[int]) -> str:
