@@ -25,7 +25,7 @@ from awa.core import json
 from awa.core.callback import Action, check_action, check_callback_id, check_timeout
 from awa.core.checks import check_actor
 from awa.core.db import run
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.engine.working.documents import documents
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.logs import Log
@@ -68,6 +68,17 @@ class Resolved(NamedTuple):
     resolved_at: datetime | None
     resolved_by: str | None
     expires_at: datetime | None
+
+
+class AwaitedCallback(TypedDict):
+    """A callback as its waiting handler reads it. `lane_seq` and `claim_no` name the attempt."""
+
+    lane_seq: int
+    claim_no: int
+    resolution: Annotated[str | None, "None until there is a response"]
+    payload: Any
+    error: Any
+    left_s: Annotated[float, "the time until it expires"]
 
 
 class JobCallback(TypedDict):
@@ -200,12 +211,12 @@ async def time_out(
     return int(await run.value(conn, "awa.time_out_callbacks", params))
 
 
-async def read_response(conn: Connection, callback_id: UUID) -> Row:
-    """Return resolution (None without a response), payload, error and left_s. Raises NotFound."""
+async def read_response(conn: Connection, callback_id: UUID) -> AwaitedCallback:
+    """Return a callback with its response, if it has one. Raises NotFound."""
     row = await run.row(conn, "callbacks/callback_response", {"callback_id": callback_id})
     if row is None:
         raise _unknown(callback_id)
-    return row
+    return cast("AwaitedCallback", row)
 
 
 async def keep_follow_ups(

@@ -176,8 +176,8 @@ class Listing(NamedTuple):
     wait_reasons: dict[int, list[str]]
     """For the ids of waiting jobs, why they can't start."""
     advice: list[str]
-    reach: list[str]
-    """If nothing was found, how far back the search could look, and then the retention."""
+    reach: history.Reach
+    """If nothing was found, how far back the search could look."""
 
 
 @takes_target()
@@ -206,7 +206,7 @@ async def jobs_for_reader(
             [*await history.other_states(conn, job_filter), *history.advice(job_filter)]
             if is_empty
             else [],
-            await history.reach(conn, job_filter) if is_empty else [],
+            await history.reach_of(conn, job_filter) if is_empty else history.Reach(),
         )
 
 

@@ -1,7 +1,7 @@
 """The parts above the console's list of jobs: the summary, the tabs and the conditions."""
 
 from collections.abc import Collection, Mapping
-from typing import Any, Final
+from typing import Final, TypedDict
 
 from fastapi import Request
 
@@ -17,6 +17,15 @@ _COMMON: Final = (
     *("retry", "cancel", "move_queue", "rerun", "discard"),
     *("reschedule", "set_priority", "add_tags", "edit_args"),
 )
+
+
+class StateTab(TypedDict):
+    """A link to the matching jobs in one state, or in all. `count` is None if it is unknown."""
+
+    label: str
+    href: str
+    count: Count | None
+    current: bool
 
 
 def summary(query: search.Search, matching: Count | None, error: str | None) -> str:
@@ -62,9 +71,7 @@ def applying(
     return words
 
 
-def tabs(
-    request: Request, query: search.Search, counts: dict[str, Count] | None
-) -> list[dict[str, Any]]:
+def tabs(request: Request, query: search.Search, counts: dict[str, Count] | None) -> list[StateTab]:
     """Return a tab for all jobs, and one for each state."""
     every = None if counts is None else total(counts.values())
     return [

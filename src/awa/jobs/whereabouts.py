@@ -1,6 +1,7 @@
 """The reasons why a job waits, and the stack of a running one."""
 
-from typing import Final, TypedDict
+from datetime import datetime
+from typing import Final, TypedDict, cast
 
 from awa import queues
 from awa.core.db import run
@@ -26,6 +27,22 @@ class Wait(TypedDict):
     overtakes: bool
     is_overtaken: bool
     holders: list[int]
+
+
+class StackFrame(TypedDict):
+    """A call in a stack: its place, its source code, and whether it is outside the application."""
+
+    line: str
+    code: str
+    library: bool
+
+
+class HandlerStack(TypedDict):
+    """The stack of a running handler. Until the worker responds, only `requested_at` is set."""
+
+    requested_at: datetime
+    taken_at: datetime | None
+    frames: list[StackFrame] | None
 
 
 async def wait_of(conn: Connection, job: Row) -> Wait | None:
@@ -81,8 +98,9 @@ async def request_stack(conn: Connection, job_id: int) -> None:
     await run.rows(conn, "jobs/request_stack", {"id": job_id, "runtime_id": job["runtime_id"]})
 
 
-async def stack_of(conn: Connection, job: Row) -> Row | None:
-    """Return the requested stack of a running job. `frames` is None until the worker responds."""
+async def stack_of(conn: Connection, job: Row) -> HandlerStack | None:
+    """Return the requested stack of a running job, if there is one."""
     if job["state"] != "running":
         return None
-    return await run.row(conn, "jobs/stack", {"id": job["id"], "attempted_at": job["attempted_at"]})
+    params = {"id": job["id"], "attempted_at": job["attempted_at"]}
+    return cast("HandlerStack | None", await run.row(conn, "jobs/stack", params))

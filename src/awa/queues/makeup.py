@@ -1,10 +1,10 @@
 """The kinds and tags that make up the backlog and the arrivals of a queue."""
 
-from typing import Final
+from typing import Final, TypedDict
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
-from awa.core.db.run import Connection, Row
+from awa.core.db.run import Connection
 from awa.core.query.hiding import copies
 
 SAMPLE_JOBS: Final = 2_000
@@ -12,7 +12,21 @@ ARRIVALS_WINDOW_S: Final = 300.0
 SHOWN_MAX_NAMES: Final = 5
 
 
-async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]]:
+class NameShare(TypedDict):
+    """A kind or a tag, and the share of the sampled jobs that have it."""
+
+    name: str
+    share: float
+
+
+class TagShare(TypedDict):
+    """A tag, and the share of the backlog that has it."""
+
+    tag: str
+    share: float
+
+
+async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[NameShare]]]:
     """Return the most common names with their `share`, by "backlog" or "arrivals" and by "kind" or
     "tag". Raises TooSlow.
     """
@@ -30,14 +44,18 @@ async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[Row]]
         row["name"] = secrets.hide(row["job_id"], row["name"])
     return {
         part: {
-            by: [row for row in rows if (row["part"], row["by"]) == (part, by)]
+            by: [
+                NameShare(name=row["name"], share=row["share"])
+                for row in rows
+                if (row["part"], row["by"]) == (part, by)
+            ]
             for by in ("kind", "tag")
         }
         for part in ("backlog", "arrivals")
     }
 
 
-async def dominating_tag(conn: Connection, queue: str, share: float) -> Row | None:
+async def dominating_tag(conn: Connection, queue: str, share: float) -> TagShare | None:
     """Return the `tag` with at least this `share` of the backlog, if other tenants have jobs."""
     params = {"queue": queue, "sample": SAMPLE_JOBS, "share": share}
     row = await run.row(conn, "queues/dominating_tag", params)

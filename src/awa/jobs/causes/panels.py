@@ -12,6 +12,7 @@ from awa.core.query.advising import near_matches
 from awa.core.query.hiding.masking import Mask
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search import Search
+from awa.core.units.formatting import Count
 from awa.jobs.causes import groups, hints, why
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.context import actor_of
@@ -23,13 +24,33 @@ from awa.toolkit.http.tokens import Role
 SHOWN_MAX_GROUPS: Final = 10
 
 
+@dataclass(frozen=True, slots=True)
+class GroupLine:
+    """The jobs that share a value, and the search for them, if one can be written."""
+
+    label: str
+    jobs: Count
+    search: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class GroupsPanel:
+    """The largest groups of a count. `more` is the number of groups that aren't shown."""
+
+    lines: list[GroupLine]
+    total: Count
+    more: int
+    warnings: list[str]
+    note: str | None
+
+
 @dataclass(slots=True)
 class Panels:
     """The values that the jobs can be counted by, and the panel that is open, if any."""
 
     choices: list[str] = field(default_factory=list)
     by: str = ""
-    groups: Row | None = None
+    groups: GroupsPanel | None = None
     explains: bool = False
     since: str = ""
     explanation: why.Explanation | None = None
@@ -59,7 +80,8 @@ async def panels_of(request: Request, search: Search, jobs: Sequence[Row]) -> Pa
             settled = await near_matches.settle(target, search.filter)
             search = replace(search, filter=settled.filter)
             if panels.by:
-                exact, mask = bool(query.get("exact")), counting_mask(request)
+                exact = bool(query.get("exact"))
+                mask = counting_mask(request)
                 panels.groups = await _groups(target, search, panels.by, mask, exact=exact)
             else:
                 since = why.read_since(panels.since or None)
@@ -71,7 +93,9 @@ async def panels_of(request: Request, search: Search, jobs: Sequence[Row]) -> Pa
     return panels
 
 
-async def _groups(target: Target, search: Search, by: str, mask: Mask, *, exact: bool) -> Row:
+async def _groups(
+    target: Target, search: Search, by: str, mask: Mask, *, exact: bool
+) -> GroupsPanel:
     counts = await groups.count_by(
         target, search.filter, by, mask=mask, limit=SHOWN_MAX_GROUPS, exact=exact
     )
@@ -79,17 +103,17 @@ async def _groups(target: Target, search: Search, by: str, mask: Mask, *, exact:
     if counts["items"]:  # otherwise the list has the same ones
         warnings = await hints.about_groups(target, search.filter, counts, mask=mask, without=())
     lines = [
-        {
-            "label": group.get("error") or groups.label(group["value"]),
-            "jobs": groups.count_of(counts, group),
-            "search": None if "is_partial" in group else narrowed(search.text, by, group["value"]),
-        }
+        GroupLine(
+            label=group.get("error") or groups.label(group["value"]),
+            jobs=groups.count_of(counts, group),
+            search=None if "is_partial" in group else narrowed(search.text, by, group["value"]),
+        )
         for group in counts["items"]
     ]
-    return {
-        "lines": lines,
-        "total": groups.count_of(counts),
-        "more": counts["values"] - len(lines),
-        "warnings": warnings,
-        "note": groups.estimate_note(counts),
-    }
+    return GroupsPanel(
+        lines=lines,
+        total=groups.count_of(counts),
+        more=counts["values"] - len(lines),
+        warnings=warnings,
+        note=groups.estimate_note(counts),
+    )

@@ -1,14 +1,13 @@
 """`awa job causes`: why jobs fail."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from awa.core.db.run import Row
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.causes import merged
+from awa.core.query.finding.causes import Cause, merged
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import counted
 from awa.jobs import fleet
@@ -59,12 +58,14 @@ def list_causes(
     run(context, work)
 
 
-def _show(out: Output, cause: Row, terms: dict[str, Any], *, has_copies: bool) -> None:
+def _show(out: Output, cause: Cause, terms: dict[str, str], *, has_copies: bool) -> None:
     error = f"{cause['error_kind'] or 'Error'}: {cause['error'] or 'no message'}"
     out.stored(f"{counted(cause['jobs'], 'job')}: {error}", style="bold")
-    states = ", ".join(f"{counted(n)} {_STATES.get(s, s)}" for s, n in cause["states"].items())
+    states = ", ".join(
+        f"{counted(jobs)} {_STATES.get(state, state)}" for state, jobs in cause["states"].items()
+    )
     out.say(f"  {states}; {', '.join(cause['kinds'][:3])} in {', '.join(cause['queues'][:3])}")
-    if cause["last_at"]:
+    if cause["since"] and cause["last_at"]:
         out.say(f"  first seen {short_time(cause['since'])}, last {short_time(cause['last_at'])}")
     search = " ".join(word(*term) for term in (terms | {"cause": cause["fingerprint"]}).items())
     if has_copies:
@@ -86,7 +87,7 @@ def _show(out: Output, cause: Row, terms: dict[str, Any], *, has_copies: bool) -
     out.say("")
 
 
-def _retries(cause: Row, search: str) -> Iterator[list[str]]:
+def _retries(cause: Cause, search: str) -> Iterator[list[str]]:
     """Yield the commands that retry the counted jobs, but none that was cancelled on purpose."""
     letters = ["--dead-letters", "include"] if "dead" in cause["states"] else []
     if "available" in cause["states"]:

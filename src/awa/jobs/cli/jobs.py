@@ -213,8 +213,8 @@ def _list(
 ) -> None:
     jobs = listing.jobs
     warnings = listing.warnings
-    reach = listing.reach
-    hints = [*listing.advice, *remarks.by_database({out.database or "": reach[:1]}), *reach[1:]]
+    reach = remarks.by_database({out.database or "": listing.reach.oldest})
+    hints = [*listing.advice, *reach, *listing.reach.retention]
     more = jobs[-1].id if len(jobs) == limit else None
     if out.as_json:
         page = {"items": [job_document(job) for job in jobs], "next_before_id": more}
@@ -255,15 +255,15 @@ async def show(
         key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
         rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
     async with session.connection() as conn:
-        place = await whereabouts.read(conn, job_id, with_stack=stack)
+        situation = await whereabouts.read(conn, job_id, with_stack=stack)
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
-        more = {"unique": key, "result": _result(job), "origin": place.pop("origin")}
-        more["whereabouts"] = place
+        more = {"unique": key, "result": _result(job), "origin": situation["origin"]}
+        more["whereabouts"] = {name: part for name, part in situation.items() if name != "origin"}
         session.out.json({**where, **job_document(job), **more})
     else:
         session.out.show(job_page(job, key, **where))
-        whereabouts.show(session.out, job_id, job.state, place)
+        whereabouts.show(session.out, job_id, job.state, situation)
         if WORKFLOW_KEY in job.metadata:
             session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
     if rule is not None and not session.out.as_json:

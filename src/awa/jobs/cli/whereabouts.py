@@ -2,7 +2,8 @@
 
 import asyncio
 from time import monotonic
-from typing import Final
+from typing import Final, NotRequired, TypedDict, cast
+from uuid import UUID
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
@@ -17,8 +18,29 @@ STACK_WAIT_S: Final = 10.0
 STACK_POLL_S: Final = 0.1
 
 
-async def read(conn: Connection, job_id: int, *, with_stack: bool) -> Row:
-    """Return the job's `worker`, its `wait` and its `stack`, each None if there is none."""
+class KeyObstacles(TypedDict):
+    """The jobs and the operation that the concurrency key of a sequential job waits for."""
+
+    halted_by: int | None
+    is_dead_letter: bool
+    retried: int | None
+    handler_of: int | None
+    operation_id: UUID | None
+
+
+class JobSituation(TypedDict):
+    """Where a job came from, and where it waits or runs. A part that doesn't apply is None."""
+
+    worker: Row | None
+    wait: whereabouts.Wait | None
+    stack: whereabouts.HandlerStack | None
+    origin: origin.Origin
+    line: NotRequired[KeyObstacles]
+    """Only for a sequential job."""
+
+
+async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituation:
+    """Return the situation of a job. `with_stack` asks its worker for the stack, and waits."""
     if with_stack:
         await whereabouts.request_stack(conn, job_id)
     job = await engine.read_job(conn, job_id)
@@ -35,23 +57,24 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> Row:
         await asyncio.sleep(STACK_POLL_S)
     wait = await whereabouts.wait_of(conn, job) if job["state"] == "available" else None
     came_from = await origin.origin_of(conn, job, Settings.from_env().logs_url)
-    where: Row = {"worker": worker, "wait": wait, "stack": stack, "origin": came_from}
+    situation: JobSituation = {"worker": worker, "wait": wait, "stack": stack, "origin": came_from}
     if SEQUENTIAL_KEY in job["metadata"]:
-        where["line"] = await run.row(conn, "jobs/line_obstacles", {"id": job_id})
-    return where
+        (obstacles,) = await run.rows(conn, "jobs/line_obstacles", {"id": job_id})
+        situation["line"] = cast("KeyObstacles", obstacles)
+    return situation
 
 
-def show(out: Output, job_id: int, state: str, where: Row) -> None:
+def show(out: Output, job_id: int, state: str, situation: JobSituation) -> None:
     """Write the result of `read`."""
-    worker = where["worker"]
-    wait = where["wait"]
-    stack = where["stack"]
+    worker = situation["worker"]
+    wait = situation["wait"]
+    stack = situation["stack"]
     if worker:
         runs = "runs" if state == "running" else "ran"
         out.say(f"It {runs} on {worker['host']}, process {worker['pid']}.")
-    for sentence in origin.describe(where["origin"]):
+    for sentence in origin.describe(situation["origin"]):
         out.literally(sentence)
-    if obstacle := about_line(job_id, where):
+    if obstacle := about_line(job_id, situation):
         out.literally(obstacle)
     elif wait:
         out.say(_wait(wait))
@@ -69,19 +92,21 @@ def show(out: Output, job_id: int, state: str, where: Row) -> None:
             out.literally(f"  {frame['line']}\n    {frame['code']}", style=style)
 
 
-def about_line(job_id: int, where: Row) -> str | None:
+def about_line(job_id: int, situation: JobSituation) -> str | None:
     """Return what stops the key of a sequential job, and the next step."""
-    line = where.get("line", {})
-    if failed := line.get("halted_by"):
+    line = situation.get("line")
+    if line is None:
+        return None
+    if failed := line["halted_by"]:
         subject = "It" if failed == job_id else f"Job {failed}"
         return (
             f"{subject} has failed and halted this concurrency key, so no later job starts.\n"
             f"After fixing the cause: awa job retry {failed}\n"
             f"To go on without it: awa job cancel {failed}"
         )
-    if stopping := line.get("handler_of"):
+    if stopping := line["handler_of"]:
         return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
-    if retried := line.get("retried"):
+    if retried := line["retried"]:
         subject = "it" if retried == job_id else f"job {retried}"
         return (
             f"Later jobs of this concurrency key wait until {subject} has been retried "
@@ -89,12 +114,12 @@ def about_line(job_id: int, where: Row) -> str | None:
             f"To try it now: awa job retry {retried}\n"
             f"To go on without it: awa job cancel {retried}"
         )
-    if operation := line.get("operation_id"):
+    if operation := line["operation_id"]:
         return f"Its key waits for an operation to remove jobs: awa bulk show {operation}"
     return None
 
 
-def _wait(wait: Row) -> str:
+def _wait(wait: whereabouts.Wait) -> str:
     queue = wait["queue"]
     if queue["paused"]:
         return f"The queue {queue['queue']} is paused."

@@ -2,7 +2,8 @@
 
 import shlex
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from datetime import UTC
 from typing import Final
 
@@ -25,6 +26,16 @@ _RETENTION: Final = (
     "Completed jobs are deleted after AWA_COMPLETED_RETENTION_HOURS (24 hours by default), "
     "unless their task has the option keep."
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Reach:
+    """How far back a search could look, in sentences."""
+
+    oldest: Sequence[str] = ()
+    """About the oldest jobs of each database."""
+    retention: Sequence[str] = ()
+    """About the deletion of older jobs, which is the same for all databases."""
 
 
 async def hints(
@@ -74,6 +85,14 @@ def field(sentences: list[str]) -> dict[str, list[str]]:
 async def reach(
     target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
 ) -> list[str]:
+    """Return all sentences of `reach_of`."""
+    sentences = await reach_of(target, job_filter, without=without)
+    return [*sentences.oldest, *sentences.retention]
+
+
+async def reach_of(
+    target: Connection | Databases, job_filter: JobFilter, *, without: Collection[str] = ()
+) -> Reach:
     """Return how far back a search could look. Nothing if it is only for unfinished jobs."""
     states = (
         {job_filter.implied_state}
@@ -81,16 +100,14 @@ async def reach(
         else set(job_filter.states or JobState)
     )
     if job_filter.is_empty() or job_filter.matches_nothing() or not states & TERMINAL_STATES:
-        return []
+        return Reach()
     reachable = {
         name: borrow for name, borrow in as_databases(target).items() if name not in without
     }
     gathered = await gather(reachable, lambda _, conn: run.rows(conn, "advising/history"))
     oldest = {name: [_oldest(row, states)] for name, (row,) in gathered.results.items()}
-    sentences = remarks.by_database(oldest)
-    if JobState.COMPLETED in states:
-        sentences.append(_RETENTION)
-    return sentences
+    retention = [_RETENTION] if JobState.COMPLETED in states else []
+    return Reach(remarks.by_database(oldest), retention)
 
 
 def _oldest(row: Row, states: set[JobState]) -> str:

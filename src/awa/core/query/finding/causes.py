@@ -2,8 +2,9 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from itertools import chain, zip_longest
-from typing import Final
+from typing import Final, TypedDict
 
 from awa.core.db import run
 from awa.core.db.reading import bounded
@@ -12,7 +13,8 @@ from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.count import fit_to_totals
 from awa.core.query.finding.sample import count_of
-from awa.core.query.finding.variants import variants, warning
+from awa.core.query.finding.variants import Variant, variants, warning
+from awa.core.units.formatting import Count
 
 SAMPLE_JOBS: Final = 10_000
 ERRORS_MAX_ROWS: Final = 3_000
@@ -21,9 +23,28 @@ ONGOING_S: Final = 15 * 60
 STATES: Final = ("retryable", "available", "failed", "dead")
 
 
+class Cause(TypedDict):
+    """The jobs whose last errors have one fingerprint. `error` is the newest of their messages."""
+
+    fingerprint: str
+    error_kind: str | None
+    error: str | None
+    last_at: datetime | None
+    since: datetime | None
+    ongoing: bool
+    jobs: Count
+    states: dict[str, Count]
+    """The jobs in each of `STATES` that has any."""
+    variants: list[Variant]
+    """Empty if all messages are alike."""
+    queues: list[str]
+    """The most affected first, as in `kinds`."""
+    kinds: list[str]
+
+
 async def causes(
     conn: Connection, *, queue: str | None = None, kind: str | None = None
-) -> list[Row]:
+) -> list[Cause]:
     """Return the causes of retryable, failed and dead jobs, with their variants.
 
     The largest ongoing causes take turns with the largest of all, so neither can hide the other.
@@ -46,7 +67,7 @@ async def groups(conn: Connection, *, queue: str | None, kind: str | None) -> li
     return rows
 
 
-def merged(rows: Iterable[Row]) -> list[Row]:
+def merged(rows: Iterable[Row]) -> list[Cause]:
     """Return the causes of the `groups` of one database, or of several."""
     by_cause: dict[str, list[Row]] = defaultdict(list)
     for row in rows:
@@ -54,11 +75,12 @@ def merged(rows: Iterable[Row]) -> list[Row]:
     return ranked(map(_cause, by_cause.values()))
 
 
-def ranked(unordered: Iterable[Row]) -> list[Row]:
+def ranked(unordered: Iterable[Cause]) -> list[Cause]:
     """Sort causes by size, alternating between the largest ongoing cause and the largest of all."""
     by_size = sorted(unordered, key=lambda cause: (-cause["jobs"].jobs, cause["fingerprint"]))
     ongoing = [cause for cause in by_size if cause["ongoing"]]
     turns = chain.from_iterable(zip_longest(ongoing, by_size))
+    # An ongoing cause is in both lists, and keeps its earlier turn.
     return list({id(cause): cause for cause in turns if cause is not None}.values())
 
 
@@ -84,8 +106,8 @@ async def example(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int
     params = {"ids": list(job_ids), "fingerprint": job_filter.error_fingerprint}
     try:
         async with bounded(conn, "reading the errors", "try again in a moment"):
-            errors = await run.rows(conn, "finding/example_error", params)
-        errors = errors or await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
+            of_jobs = await run.rows(conn, "finding/example_error", params)
+        errors = of_jobs or await causes(conn, queue=job_filter.queue, kind=job_filter.kind)
     except TooSlow:
         return None  # the caller shows the fingerprint
     for error in errors:
@@ -94,12 +116,15 @@ async def example(conn: Connection, job_filter: JobFilter, job_ids: Sequence[int
     return None
 
 
-def _cause(rows: list[Row]) -> Row:
+def _cause(rows: list[Row]) -> Cause:
     dated = [row for row in rows if row["last_at"]]
     newest = max(dated, key=lambda row: row["last_at"], default=rows[0])
     states = {state: count_of(row for row in rows if row["state"] == state) for state in STATES}
     return {
-        **{name: newest[name] for name in ("fingerprint", "error_kind", "error", "last_at")},
+        "fingerprint": newest["fingerprint"],
+        "error_kind": newest["error_kind"],
+        "error": newest["error"],
+        "last_at": newest["last_at"],
         "since": min((row["since"] for row in dated), default=None),
         "ongoing": any(row["quiet_s"] < ONGOING_S for row in dated),
         "jobs": count_of(rows),

@@ -27,6 +27,12 @@ class Variant(TypedDict):
     jobs: Count
 
 
+class CauseVariant(Variant):
+    """A variant with the fingerprint of its cause."""
+
+    fingerprint: str
+
+
 def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list[Variant]:
     """Group messages, each with its weight, the largest group first. Empty if all are alike.
 
@@ -55,17 +61,18 @@ def variants(messages: Iterable[tuple[str | None, float]], total: Count) -> list
     return listed
 
 
-def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[CauseVariant]:
     """Return the variants of each cause, or the cause itself if it has none, the largest first.
 
     A cause has a `fingerprint`, a Count of `jobs`, and `messages`: a sample, with their weights.
     """
-    errors = []
+    errors: list[CauseVariant] = []
     for cause in causes:
         messages = cause["messages"]
         jobs = cause["jobs"]
         is_sample = round(sum(weight for _, weight in messages)) < jobs.jobs
-        only_variant: Variant = {"error": messages[0][0] or "", "contains": None, "jobs": jobs}
+        first_message, _ = messages[0]
+        only_variant: Variant = {"error": first_message or "", "contains": None, "jobs": jobs}
         of_cause = variants(messages, Count(jobs.jobs, "about") if is_sample else jobs)
         errors += [
             {"fingerprint": cause["fingerprint"], **variant}
@@ -74,7 +81,7 @@ def errors_of(causes: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     return sorted(errors, key=lambda variant: -variant["jobs"].jobs)
 
 
-def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> list[dict[str, Any]]:
+def errors_in(jobs: Iterable[Mapping[str, Any]], total: int | None = None) -> list[CauseVariant]:
     """Group jobs by `fingerprint` and `error`, as `errors_of` does. They may be part of `total`."""
     messages = defaultdict(list)
     for job in jobs:
