@@ -454,13 +454,22 @@ def _document(row: Row) -> CronJob:
         offset = timedelta(seconds=row["offset_s"])
         row["next_fire_at"] = row["next_fire_at"].astimezone(UTC) + offset
         upcoming = [tick.astimezone(UTC) + offset for tick in upcoming]
-    state = "retired" if row["retired_at"] else "paused" if row["paused_at"] else "active"
-    row |= {"state": state, "description": explain(row["cron_expr"]), "next_fires": upcoming}
+    row |= {
+        "state": _state_of(row),
+        "description": explain(row["cron_expr"]),
+        "next_fires": upcoming,
+    }
     options = SCHEDULE_OPTIONS | row.pop("options")
     if isinstance(metadata := options["metadata"], dict):
         options["expires"] = metadata.get(EXPIRES_KEY)
         options["sequential"] = metadata.get(SEQUENTIAL_KEY)
     return cast("CronJob", options | row)
+
+
+def _state_of(row: Row) -> str:
+    if row["retired_at"]:
+        return "retired"
+    return "paused" if row["paused_at"] else "active"
 
 
 def _no_such(name: str) -> NotFound:

@@ -44,7 +44,8 @@ def tick_note(tick: Tick) -> str:
     if tick["state"] == "skipped":
         notes.append("this job held the unique key")
     elif tick["job_id"] is None:
-        notes += ["not enqueued yet"] if tick["state"] == "pending" else []
+        if tick["state"] == "pending":
+            notes.append("not enqueued yet")
     elif tick["job_state"] is None:
         notes.append("the job has been deleted")
     elif tick["state"] == "pending":
@@ -58,9 +59,8 @@ def preview_words(plan: Backfill) -> str:
     """Describe the range of a backfill as it was read, and what it contains."""
     count = len(plan["ticks"])
     others = plan["recorded"]
-    since, until = (
-        local_time(moment, plan["timezone"]) for moment in (plan["since"], plan["until"])
-    )
+    since = local_time(plan["since"], plan["timezone"])
+    until = local_time(plan["until"], plan["timezone"])
     if not count + others:
         return f"From {since} to {until}, the schedule {plan['name']} has no known ticks."
     missed = f"{count:,}" if count else "none"

@@ -452,7 +452,8 @@ def _search_of(request: Request) -> str:
     """Return the search that found a job. A form's search comes from the page that sent it."""
     if request.method == "GET":
         return request.query_params.get("q", "")
-    return parse_qs(request.headers.get("referer", "").partition("?")[2]).get("q", [""])[0]
+    _, _, query = request.headers.get("referer", "").partition("?")
+    return parse_qs(query).get("q", [""])[0]
 
 
 def _payload(form: Form) -> Any:

@@ -1,6 +1,6 @@
 """The table of jobs in the console: its columns for each state, and sorting by them."""
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from psycopg import sql
 
@@ -15,45 +15,60 @@ from awa.core.query.hiding.masking import Mask
 from awa.core.query.sql import Split, compile_filter
 from awa.jobs.read import Page
 
-# The label of each column, and the SQL that sorts by it.
+
+class _Column(NamedTuple):
+    label: str
+    sort_sql: str
+
+
+class _Layout(NamedTuple):
+    """The table for the jobs in one state."""
+
+    source: str
+    """The narrowest view or function that has these jobs."""
+    columns: str
+    """The names of the columns after the first, separated by spaces."""
+
+
 COLUMNS: Final = {
-    "kind": ("Job", "j.kind"),
-    "state": ("State", "j.state"),
-    "queue": ("Queue", "j.queue"),
-    "priority": ("Priority", "j.priority"),
-    "attempt": ("Attempt", "j.attempt"),
-    "when": ("When", "coalesce(j.finalized_at, j.attempted_at, greatest(j.run_at, j.ready_at))"),
-    "tags": ("Tags", "j.tags"),
-    "ready": ("Waiting since", "j.ready_at"),
-    "due": ("Due", "j.run_at"),
-    "next": ("Next attempt", "j.run_at"),
-    "timeout": ("Times out", "j.run_at"),
-    "worker": ("Worker", "j.runtime_id"),
-    "started": ("Running since", "j.attempted_at"),
-    "progress": ("Progress", "j.progress -> 'percent'"),
-    "error": ("Error", "(j.errors -> -1 ->> 'kind', j.errors -> -1 ->> 'error')"),
-    "ended": ("Ended", "j.finalized_at"),
-    "duration": ("Duration", "j.finalized_at - j.attempted_at"),
+    "kind": _Column("Job", "j.kind"),
+    "state": _Column("State", "j.state"),
+    "queue": _Column("Queue", "j.queue"),
+    "priority": _Column("Priority", "j.priority"),
+    "attempt": _Column("Attempt", "j.attempt"),
+    "when": _Column(
+        "When", "coalesce(j.finalized_at, j.attempted_at, greatest(j.run_at, j.ready_at))"
+    ),
+    "tags": _Column("Tags", "j.tags"),
+    "ready": _Column("Waiting since", "j.ready_at"),
+    "due": _Column("Due", "j.run_at"),
+    "next": _Column("Next attempt", "j.run_at"),
+    "timeout": _Column("Times out", "j.run_at"),
+    "worker": _Column("Worker", "j.runtime_id"),
+    "started": _Column("Running since", "j.attempted_at"),
+    "progress": _Column("Progress", "j.progress -> 'percent'"),
+    "error": _Column("Error", "(j.errors -> -1 ->> 'kind', j.errors -> -1 ->> 'error')"),
+    "ended": _Column("Ended", "j.finalized_at"),
+    "duration": _Column("Duration", "j.finalized_at - j.attempted_at"),
 }
 _IF_SLOW: Final = "choose a state, search for fewer jobs, or search again without sorting"
 _BACKLOG: Final = "awa.available_backlog_of(%(lane_queues)b::text[], %(lane_priority)s::smallint)"
-# For each state, the narrowest source of its jobs, and the columns after the first.
-_STATES: Final = {
-    None: ("awa.jobs", "state queue priority attempt when tags"),
-    "available": (_BACKLOG, "queue priority attempt ready tags"),
-    "scheduled": ("awa.deferred_places", "queue priority due tags"),
-    "retryable": ("awa.deferred_places", "queue error attempt next"),
-    "running": ("awa.running_jobs", "queue worker started progress attempt"),
-    "waiting_external": ("awa.deferred_places", "queue ready timeout tags"),
-    "completed": ("awa.jobs", "queue attempt ended duration tags"),
-    "failed": ("awa.finished_places", "queue error attempt ended"),
-    "cancelled": ("awa.finished_places", "queue attempt ended tags"),
+_LAYOUTS: Final = {
+    None: _Layout("awa.jobs", "state queue priority attempt when tags"),
+    "available": _Layout(_BACKLOG, "queue priority attempt ready tags"),
+    "scheduled": _Layout("awa.deferred_places", "queue priority due tags"),
+    "retryable": _Layout("awa.deferred_places", "queue error attempt next"),
+    "running": _Layout("awa.running_jobs", "queue worker started progress attempt"),
+    "waiting_external": _Layout("awa.deferred_places", "queue ready timeout tags"),
+    "completed": _Layout("awa.jobs", "queue attempt ended duration tags"),
+    "failed": _Layout("awa.finished_places", "queue error attempt ended"),
+    "cancelled": _Layout("awa.finished_places", "queue attempt ended tags"),
 }
 
 
 def columns(state: str | None) -> list[tuple[str, str]]:
     """Return the labels and names of the columns for jobs in a state (None: any)."""
-    return [(COLUMNS[name][0], name) for name in ("kind", *_STATES[state][1].split())]
+    return [(COLUMNS[name].label, name) for name in ("kind", *_LAYOUTS[state].columns.split())]
 
 
 async def sorted_page(
@@ -69,9 +84,9 @@ async def sorted_page(
 
     No index has these orders, so the cursor is simply the number of jobs on earlier pages.
     """
-    source = _STATES[job_filter.state][0]
+    source = _LAYOUTS[job_filter.state].source
     skipped = BY_JOB.decode(cursor) or 0
-    order = COLUMNS[sort.removeprefix("-")][1] + (" DESC" if sort.startswith("-") else "")
+    order = COLUMNS[sort.removeprefix("-")].sort_sql + (" DESC" if sort.startswith("-") else "")
     params = {**Split.of(job_filter).lanes, "skipped": skipped, "max_rows": limit + 1}
     async with bounded(conn, "sorting these jobs", _IF_SLOW):
         if source == "awa.jobs" or job_filter.operation_id:

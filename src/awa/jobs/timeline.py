@@ -101,13 +101,13 @@ def events(
             if before is not None:  # a workflow replays after each wait, which its steps show
                 happened.clear()
         history += happened
-    history += _old_errors(job, errors, listed_attempts)
+    history += _old_errors(errors, listed_attempts)
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
     history += map(_of_change, changes)
     history += _end(job, history)
     history.sort(key=lambda event: event["at"])
-    return history + list(_ahead(job))
+    return history + list(_planned(job))
 
 
 def is_of_unknown_kind(error: object) -> bool:
@@ -164,30 +164,37 @@ def _of_lane_entry(
     yield _event(entry["claimed_at"], "claimed", f"Attempt {attempt} claimed by {worker}", **by)
     if entry["outcome"] is not None:
         listed_attempts.add(attempt)
-        event_type, text = _ENDS[entry["outcome"]]
-        failed = entry["outcome"] in {"retried", "failed", "cancelled"}
-        if entry["outcome"] == "snoozed" and errors.get(attempt, {}).get("counts") is False:
-            event_type = "attempt_failed"
-            text = "Attempt {attempt} lost its worker"
-            failed = True
-        elif entry["outcome"] == "snoozed" and _ended_with(entry, errors.get(attempt, {})):
-            event_type = "attempt_failed"
-            failed = True
-            text = "Failed under a circuit breaker, which uses no attempt"
-        elif entry["outcome"] == "snoozed" and _suspicion(errors.get(attempt - 1)):
-            text = "Snoozed, or put off until its turn among the suspects of a crash"
-        error = _error(errors.get(attempt)) if failed else {}
-        if entry["outcome"] == "snoozed" and is_of_unknown_kind(errors.get(attempt)):
-            event_type = "returned"
-            text = _why_returned(errors[attempt])
-        took_s = (entry["closed_at"] - entry["claimed_at"]).total_seconds()
-        text = text.format(attempt=attempt)
+        event_type, text, error = _attempt_end(entry, attempt, errors)
+        took_s = max(0.0, (entry["closed_at"] - entry["claimed_at"]).total_seconds())
         yield _event(
-            entry["closed_at"], event_type, text, duration_s=max(0.0, took_s), **by, **error
+            entry["closed_at"], event_type, text, duration_s=took_s, **by, **_error_fields(error)
         )
 
 
-def _old_errors(job: Row, errors: Mapping[Any, Any], listed_attempts: set[Any]) -> Iterator[Event]:
+def _attempt_end(
+    entry: Row, attempt: int, errors: Mapping[Any, Row]
+) -> tuple[str, str, Row | None]:
+    """Return the type and the text of the event that ends an attempt, and the error to show."""
+    outcome = entry["outcome"]
+    error = errors.get(attempt, {})
+    # Several ends that use no attempt are stored as a snooze. The errors tell them apart.
+    if outcome == "snoozed":
+        is_uncounted = error.get("counts") is False
+        if is_of_unknown_kind(error):
+            return "returned", _why_returned(error), error if is_uncounted else None
+        if is_uncounted:
+            return "attempt_failed", f"Attempt {attempt} lost its worker", error
+        if _moment(error.get("at")) == entry["closed_at"]:
+            return "attempt_failed", "Failed under a circuit breaker, which uses no attempt", error
+        if _suspicion(errors.get(attempt - 1)):
+            text = "Snoozed, or put off until its turn among the suspects of a crash"
+            return "snoozed", text, None
+    event_type, template = _ENDS[outcome]
+    has_error = outcome in {"retried", "failed", "cancelled"}
+    return event_type, template.format(attempt=attempt), error if has_error else None
+
+
+def _old_errors(errors: Mapping[Any, Any], listed_attempts: set[Any]) -> Iterator[Event]:
     """Return failed attempts whose lane entry was deleted, from the job's errors."""
     for attempt, error in errors.items():
         at = _moment(error.get("at"))
@@ -198,7 +205,7 @@ def _old_errors(job: Row, errors: Mapping[Any, Any], listed_attempts: set[Any]) 
         if is_of_unknown_kind(error):
             event_type = "returned"
             text = _why_returned(error)
-        yield _event(at, event_type, text, attempt=attempt, **_error(error))
+        yield _event(at, event_type, text, attempt=attempt, **_error_fields(error))
 
 
 def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:
@@ -241,13 +248,8 @@ def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
     if job["finalized_at"] is None or any(event["what"] == state for event in history):
         return
     last = job["errors"][-1] if job["errors"] else None
-    error = _error(last) if state != "completed" else {}
+    error = _error_fields(last) if state != "completed" else {}
     yield _event(job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error)
-
-
-def _ended_with(entry: Row, error: Mapping[str, Any]) -> bool:
-    """Return whether an attempt has ended with this error of its handler."""
-    return not is_of_unknown_kind(error) and _moment(error.get("at")) == entry["closed_at"]
 
 
 def _suspicion(error: object) -> str:
@@ -258,7 +260,7 @@ def _suspicion(error: object) -> str:
     return f". It was running in {crashes} crashes, so it takes turns with other suspects"
 
 
-def _ahead(job: Row) -> Iterator[Event]:
+def _planned(job: Row) -> Iterator[Event]:
     suspicion = _suspicion(job["errors"][-1] if job["errors"] else None)
     if job["state"] == "scheduled":
         is_woken = job["metadata"].get(workflows.AWAITS_KEY)
@@ -276,7 +278,7 @@ def _ahead(job: Row) -> Iterator[Event]:
         )
 
 
-def _error(error: Any) -> dict[str, Any]:
+def _error_fields(error: Any) -> dict[str, Any]:
     if not isinstance(error, dict):
         return {}
     return {

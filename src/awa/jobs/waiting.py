@@ -223,7 +223,8 @@ class Waiters:
 
     def _use(self, listener: Listener | None) -> None:
         """Change the listener. The locks are lost with the old one."""
-        self._listener, self._locked = listener, set()
+        self._listener = listener
+        self._locked = set()
         for watch in self._watches.values():
             watch.marked_by = None
             watch.announced = False

@@ -206,7 +206,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
                 sorted(self.tasks.queues()) or [QUEUE_DEFAULT],
             )
         await self.open()
-        self._node, self._connector.worker_loop = node, asyncio.get_running_loop()
+        self._node = node
+        self._connector.worker_loop = asyncio.get_running_loop()
         try:
             await node.start()
         except BaseException:
@@ -230,7 +231,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
         if self._request_stop is not None:
             self._request_stop()
             return 0
-        node, self._node = self._node, None
+        node = self._node
+        self._node = None
         if node is None:
             if timeout == 0 and self._stopping_node is not None:
                 self._stopping_node.hurry()

@@ -195,7 +195,8 @@ class MemberSlots(Slots):
             self._expiry.cancel()
         if not self._responds:
             self.wants = False
-        asked, self.asked = self.asked, 0
+        asked = self.asked
+        self.asked = 0
         self._queue.reserve(-asked)
 
     def claim_took(self, seconds: float) -> None:

@@ -127,7 +127,8 @@ def subject_of(spec: Mapping[str, Any], filter: Mapping[str, Any], value: str | 
         hide = partial(_without_secrets, mask=DEFAULT_MASK)
         shown = "(none)" if value is None else one_line(hide_with_prefix(per, value, hide))
         return f"{name}={shown}" if name else shown
-    if kinds := [filter["kind"]] if filter.get("kind") else filter.get("kinds"):
+    kinds = [filter["kind"]] if filter.get("kind") else filter.get("kinds")
+    if kinds:
         return ", ".join(kinds)
     return f"the queue {filter['queue']}" if filter.get("queue") else "the matching jobs"
 
@@ -159,7 +160,8 @@ def outage_words(details: Mapping[str, Any], subject: str) -> str:
         datetime.fromisoformat(details[name]).astimezone(UTC) for name in ("opened_at", "closed_at")
     )
     form = "%H:%M" if began.date() == ended.date() else "%Y-%m-%d %H:%M"
-    form += ":%S" if f"{began:{form}}" == f"{ended:{form}}" else ""
+    if f"{began:{form}}" == f"{ended:{form}}":  # within one minute
+        form += ":%S"
     period = f"from {began:{form}} UTC to {ended:{form}} UTC"
     failed = f"{details['failed']:,} failed" if details["failed"] else "none failed"
     if details["spec"].get("observe"):

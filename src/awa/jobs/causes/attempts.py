@@ -109,7 +109,8 @@ async def successes(
     params = _params(period, SUCCESSES_MAX_ROWS // share, share)
     params |= {"block_ids": BLOCK_IDS, "are_successes": True}
     pairs = Counter((row["kind"], row["queue"]) for row in failed)
-    kinds, queues = ([pair[at] for pair in pairs] for at in (0, 1))
+    kinds = [kind for kind, _ in pairs]
+    queues = [queue for _, queue in pairs]
 
     def completed(fields: Row, more: Row, **limits: Any) -> Matches:
         return Matches(
@@ -179,7 +180,8 @@ def attempts_of(
     }
     for row, traits in of_failures:
         yield attempt(row, [trait for trait in traits if trait in visible], has_failed=True)
-    alike_ids, other_ids = ({row["id"] for row in rows} for rows in (comparable, others))
+    alike_ids = {row["id"] for row in comparable}
+    other_ids = {row["id"] for row in others}
     for job_id, row in {row["id"]: row for row in (*others, *comparable)}.items():
         is_alike = job_id in alike_ids
         is_any = job_id in other_ids
@@ -208,7 +210,7 @@ def _arguments(args: dict[str, Any], mask: Mask) -> tuple[list[Trait], bool]:
     traits: list[Trait] = []
     has_more = False
     parts: list[tuple[str, Any]] = [("arg:", args)]
-    for prefix, part in parts:
+    for prefix, part in parts:  # breadth first: the loop appends the nested objects and lists
         is_list = isinstance(part, list)
         has_more |= is_list and len(part) > LIST_MAX_ITEMS
         for key, value in zip(_INDEXES, part, strict=False) if is_list else part.items():

@@ -76,7 +76,10 @@ class Contrast:
 
 
 class _Table(NamedTuple):
-    """The attempts of one stratum, by outcome and by whether they have a trait."""
+    """The attempts of one stratum, by outcome and by whether they have a trait.
+
+    Formulas call the four counts a, b, c and d, as is usual for a contingency table.
+    """
 
     failed_with: int
     failed_without: int
@@ -96,19 +99,23 @@ def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
     sample = _Sample(sorted(attempts, key=lambda attempt: attempt.at_s))
     findings: list[Contrast] = []
     unexplained = sample.everything
+    # Kinds and queues come last, for the failures that no tag, argument or release explains.
     for are_places in (False, True):
         candidates = [trait for trait in sample.having if (trait.sort in PLACES) is are_places]
         while len(findings) < FINDINGS_MAX_COUNT:
             first = sample.strongest(candidates, unexplained, sample.failures_min)
             if first is None:
                 break
-            traits, p_value = sample.refined(first, unexplained)
+            trait, p_value = first
+            traits = sample.refined(trait, unexplained)
             findings.append(sample.described(traits, p_value, unexplained))
             unexplained &= ~sample.with_all(traits)
     return sorted(findings, key=lambda finding: -finding.failure_share)
 
 
 class _Sample:
+    """The attempts as sets of bits: `everything`, the `failed`, and those `having` each trait."""
+
     def __init__(self, attempts: Sequence[Attempt]) -> None:
         self.everything = (1 << len(attempts)) - 1
         self.failed = _bits(i for i, attempt in enumerate(attempts) if attempt.has_failed)
@@ -163,22 +170,22 @@ class _Sample:
                 return trait, p_value
         return None
 
-    def refined(self, first: tuple[Trait, float], among: int) -> tuple[list[Trait], float]:
+    def refined(self, first: Trait, among: int) -> list[Trait]:
         """Add the traits that stand out among the attempts that have the earlier ones."""
-        traits = [first[0]]
-        p_value = first[1]
+        traits = [first]
         failures = (self.with_all(traits) & self.failed & among).bit_count()
         failures_min = max(self.failures_min, KEPT_MIN_SHARE * failures)
         while len(traits) < TRAITS_MAX_COUNT:
             more = self.strongest(self.having, self.with_all(traits) & among, failures_min)
             if more is None:
                 break
-            traits.append(more[0])
+            next_trait, _ = more
+            traits.append(next_trait)
         for trait in list(traits):  # drop a trait that others imply, such as a tenant's region
             others = [other for other in traits if other != trait]
             if others and self.with_all(others) == self.with_all(traits):
                 traits = others
-        return sorted(traits, key=lambda trait: _SORTS.index(trait.sort)), p_value
+        return sorted(traits, key=lambda trait: _SORTS.index(trait.sort))
 
     def described(self, traits: list[Trait], p_value: float, among: int) -> Contrast:
         """Return a finding. The successes of a stratum weigh as much as its failures."""
@@ -186,7 +193,8 @@ class _Sample:
         weighted = weights = 0.0
         for table in self._tables(traits, self.everything):
             weight = table.failed_with + table.failed_without
-            weighted += weight * table.succeeded_with / (table[2] + table[3])
+            successes = table.succeeded_with + table.succeeded_without
+            weighted += weight * table.succeeded_with / successes
             weights += weight
         return Contrast(
             tuple(traits),
@@ -228,6 +236,7 @@ def _bits(positions: Iterable[int]) -> int:
 
 
 def _design(attempts: Sequence[Attempt], keys: Sequence[Hashable | None]) -> _Design:
+    """Group attempts by their keys. An attempt whose key is None is left out."""
     strata: dict[Hashable, list[int]] = defaultdict(list)
     for i, key in enumerate(keys):
         if key is not None:

@@ -1,7 +1,7 @@
 """Count the jobs of a search by a value: their kind, a tag, an argument, their release or cause."""
 
-from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Any, Final, NotRequired
 
@@ -150,50 +150,75 @@ def _matches(job_filter: JobFilter, by: str) -> Matches:
     )
 
 
+@dataclass(slots=True)
+class _Tally:
+    """The jobs with one value in all databases. Of a long value, only the start may be known."""
+
+    value: Any
+    is_cut: bool
+    jobs: int
+    example_error: str | None
+    example_job: tuple[str, int]
+    """The database and the id of one of the jobs."""
+
+
 def _merged(
     parts: Mapping[str, tuple[list[Row], bool]], by: str, limit: int | None, *, is_whole: bool
 ) -> tuple[Groups, list[tuple[str, int]]]:
-    """Return the groups of all databases, and the database and id of one job of each group."""
+    """Return the groups of all databases, and the database and id of one job of each group.
+
+    Each part has the rows of a database, and whether they are exact. `is_whole` is false if a
+    database is missing.
+    """
     is_sample = not all(exact for _, exact in parts.values())
     is_exact = is_whole and not is_sample
-    job_ids: dict[Any, tuple[str, int]] = {}
-    jobs: Counter[Any] = Counter()
-    examples: dict[Any, str | None] = {}
-    starts: dict[Any, tuple[str, bool]] = {}  # of long values, and whether they are cut off
-    for database, row in ((name, row) for name, (rows, _) in parts.items() for row in rows):
-        key: Any = row["value"]
-        if isinstance(key, list):
-            digest, start, is_cut = key
-            key = (digest,)
-            starts[key] = max((start, is_cut), starts.get(key, ("", True)))
-        jobs[key] += row["jobs"]
-        examples[key] = row["example"] or None
-        job_ids[key] = database, row["job_id"]
-
-    def group(key: Any) -> Group:
-        value, is_cut = starts.get(key, (key, False))
-        item = Group(value=value, jobs=jobs[key], exact=is_exact)
-        if is_cut:
-            item["value"] = f"{without_open_password(value)}…"
-            item["is_partial"] = True
-        if by == "cause":
-            item["error"] = examples[key]
-        return item
-
-    values = sorted(jobs, key=lambda key: (-jobs[key], key is None, str(starts.get(key, [key])[0])))
-    items = [group(key) for key in values[:limit]]
+    tallies = _tallies({database: rows for database, (rows, _) in parts.items()})
+    tallies.sort(key=lambda tally: (-tally.jobs, tally.value is None, str(tally.value)))
+    listed = tallies[:limit]
+    # Every row repeats the totals of its database.
     totals = [rows[0] for rows, _ in parts.values() if rows]
+    estimate_bound: Bound = "about" if is_whole and totals else "at_least"
     groups: Groups = {
         "by": by,
-        "items": items,
-        "values": len(values),
+        "items": [_group(tally, by, is_exact=is_exact) for tally in listed],
+        "values": len(tallies),
         "jobs": sum(row["population"] for row in totals),
         "exact": is_exact,
-        "bound": "exact" if is_exact else "about" if is_whole and totals else "at_least",
+        "bound": "exact" if is_exact else estimate_bound,
         "is_sample": is_sample,
         "sampled": sum(row["sampled"] for row in totals),
     }
-    return groups, [job_ids[key] for key in values[:limit]]
+    return groups, [tally.example_job for tally in listed]
+
+
+def _tallies(rows_by_database: Mapping[str, list[Row]]) -> list[_Tally]:
+    """Add up the rows that have the same value."""
+    tallies: dict[object, _Tally] = {}
+    for database, rows in rows_by_database.items():
+        for row in rows:
+            key = value = row["value"]
+            is_cut = False
+            if isinstance(value, list):  # a long value, which its digest identifies
+                digest, value, is_cut = value
+                key = (digest,)  # a tuple can't be taken for a short value
+            jobs = row["jobs"]
+            if earlier := tallies.get(key):
+                jobs += earlier.jobs
+                # Databases may cut a value at different lengths. Keep the longest start.
+                value, is_cut = max((value, is_cut), (earlier.value, earlier.is_cut))
+            error = row["example"] or None
+            tallies[key] = _Tally(value, is_cut, jobs, error, (database, row["job_id"]))
+    return list(tallies.values())
+
+
+def _group(tally: _Tally, by: str, *, is_exact: bool) -> Group:
+    group = Group(value=tally.value, jobs=tally.jobs, exact=is_exact)
+    if tally.is_cut:
+        group["value"] = f"{without_open_password(tally.value)}…"
+        group["is_partial"] = True
+    if by == "cause":
+        group["error"] = tally.example_error
+    return group
 
 
 async def _hide_secrets(

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import Annotated, Final, NotRequired
 
@@ -96,6 +97,18 @@ class Explanation(Remedy):
     unreachable: NotRequired[dict[str, str]]
 
 
+@dataclass(frozen=True, slots=True)
+class _Baseline:
+    """What is needed from a database to compare its failures."""
+
+    comparable: list[Row]
+    """Successes of the kinds and queues that have failures."""
+    others: list[Row]
+    """Successes of all kinds and queues."""
+    secrets: copies.Secrets
+    """The hidden values of the failed jobs."""
+
+
 def read_since(since: Since, zone: tzinfo | None = UTC) -> datetime | None:
     """Read a time, or a duration before now. Raises ValidationError."""
     try:
@@ -118,29 +131,27 @@ async def explain(
     period, failed = await _recent_failures(target, job_filter, since)
     drawn = failed.results
 
-    async def read(name: str, conn: Connection) -> tuple[list[Row], list[Row], copies.Secrets]:
+    failing = {
+        name: borrow for name, borrow in as_databases(target).items() if _has_rows(drawn, name)
+    }
+
+    async def read(name: str, conn: Connection) -> _Baseline:
         rows = drawn[name].rows
         comparable, others = await attempts.successes(
             conn, job_filter, period, rows, share=len(failing)
         )
         hidden = NO_MASK if mask.shows_positional else mask
-        return (
-            comparable,
-            others,
-            await copies.secrets_of(conn, (row["id"] for row in rows), hidden),
-        )
+        secrets = await copies.secrets_of(conn, (row["id"] for row in rows), hidden)
+        return _Baseline(comparable, others, secrets)
 
-    failing = {
-        name: borrow for name, borrow in as_databases(target).items() if _has_rows(drawn, name)
-    }
     succeeded = (await gather(failing, read)).check() if failing else Gathered({}, {})
 
     def compare() -> tuple[list[Attempt], list[Contrast]]:
         sample = [
             attempt
-            for name, (comparable, others, secrets) in succeeded.results.items()
+            for name, part in succeeded.results.items()
             for attempt in attempts.attempts_of(
-                name, drawn[name].rows, comparable, others, mask, secrets=secrets
+                name, drawn[name].rows, part.comparable, part.others, mask, secrets=part.secrets
             )
         ]
         return sample, contrasts(sample)
@@ -150,7 +161,8 @@ async def explain(
     if failing and await reruns.should_exclude(failing, job_filter):
         remedies: list[Remedy] = [explanation, *explanation["findings"]]
         for remedy in remedies:
-            remedy["retry"] = remedy["retry"] and f"{remedy['retry']} {reruns.NOT_COPIED}"
+            if remedy["retry"]:
+                remedy["retry"] = f"{remedy['retry']} {reruns.NOT_COPIED}"
     if is_fleet(drawn):
         explanation["unreachable"] = failed.unreachable | succeeded.unreachable
     return explanation
@@ -266,10 +278,8 @@ def _verdict(sample: Sequence[Attempt], failures: int) -> str:
 def _finding(job_filter: JobFilter, since: datetime, contrast: Contrast, mask: Mask) -> Finding:
     *first, last = map(_words, contrast.traits)
     traits = f"{', '.join(first)} and {last}" if first else last
-    failures, successes = (
-        " ".join(share(part, 1).split())
-        for part in (contrast.failure_share, contrast.success_share)
-    )
+    failures = _percent(contrast.failure_share)
+    successes = _percent(contrast.success_share)
     caveat = "Few other jobs ran at the same time, so an outage could look the same."
     return {
         "sentence": (
@@ -283,6 +293,11 @@ def _finding(job_filter: JobFilter, since: datetime, contrast: Contrast, mask: M
         "search": _search(job_filter, contrast.traits, mask),
         **_remedy(job_filter, since, contrast.traits, mask),
     }
+
+
+def _percent(fraction: float) -> str:
+    """Format a percentage with an ordinary space, for a sentence that is also part of JSON."""
+    return share(fraction, 1).replace("\N{NO-BREAK SPACE}", " ")
 
 
 def _words(trait: Trait) -> str:

@@ -255,7 +255,8 @@ class NewNames:
             new = sorted({job[noun] for job in options if noun in job} - good)
             if len(good) < self._max_count and (names := new[:CHECKED_MAX_COUNT]):
                 new_remarks = await _about_new_jobs(conn, noun, names)
-                good.update(() if new_remarks else names)
+                if not new_remarks:
+                    good.update(names)
                 remarks += new_remarks
         return remarks
 
@@ -315,6 +316,7 @@ def logged(row: R) -> R:
 def in_all(rows: Collection[Mapping[str, Any]]) -> list[str]:
     """Return the `warnings` of a setting in a fleet. A queue is new if no database knew it."""
     warnings: list[list[str]] = [row.get("warnings", []) for row in rows]
+    # The longest version is from a database that also knows a similar name to suggest.
     return max(warnings, key=lambda texts: len("".join(texts))) if all(warnings) else []
 
 
@@ -378,7 +380,9 @@ async def known_arguments(conn: Connection) -> set[str]:
 
 
 def _paths(args: object, depth: int = 3) -> Iterator[str]:
-    for name, value in args.items() if isinstance(args, dict) and depth else ():
+    if depth == 0 or not isinstance(args, dict):
+        return
+    for name, value in args.items():
         if not isinstance(value, dict):
             yield name
         yield from (f"{name}.{rest}" for rest in _paths(value, depth - 1))

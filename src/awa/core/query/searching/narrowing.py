@@ -50,16 +50,20 @@ def _candidates(search: Search, by: str, value: Value) -> Iterator[str]:
 
 def _predicate(path: str, value: Value) -> str:
     """Return a JSON path that compares an argument as `in:` does: 17 also matches "17"."""
-    steps = "".join(
-        f"[{key}]"
-        if key.isascii() and key.isdecimal()
-        else f".{key if key.isascii() and key.isidentifier() else json.dumps(key)}"
-        for key in path.split(".")
-    )
+    steps = "".join(map(_path_step, path.split(".")))
     forms = [json.dumps(value, ensure_ascii=False)]
     if isinstance(value, str) and re.fullmatch(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?", value):
         forms.append(value)
     return " || ".join(f"${steps} == {form}" for form in forms)
+
+
+def _path_step(key: str) -> str:
+    """Return one step of a JSON path: `[0]`, `.name` or `."first name"`."""
+    if key.isascii() and key.isdecimal():
+        return f"[{key}]"
+    if key.isascii() and key.isidentifier():
+        return f".{key}"
+    return f".{json.dumps(key)}"
 
 
 def _visible(character: str) -> str:
