@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from awa.core.command import Command
 from awa.core.errors import AwaError, ValidationError
 from awa.core.json import with_long_integers
 from awa.core.query.searching.search_words import instant
@@ -22,7 +23,6 @@ from awa.toolkit.cli.flags import Limit, OnlyPreview, Yes
 from awa.toolkit.cli.output import Column, Output, confirm
 from awa.toolkit.cli.session import Session, in_session, require_choice, run, run_in_turn
 from awa.toolkit.cli.values import json_object, wrong
-from awa.toolkit.hints import command
 
 app = typer.Typer(help="List, pause, trigger and backfill schedules.", no_args_is_help=True)
 
@@ -448,12 +448,12 @@ def _offer_resume(out: Output, change: Change, result: CronChange) -> None:
     """Print the command that ends this pause and later ones, but no earlier pause."""
     if "paused_since" not in result:
         return
-    words = ["cron", "resume"]
+    resume = Command.of("cron", "resume")
     for option, value in ("--kind", change.kind), ("--search", change.search):
         if value is not None:
-            words += [option, value]
+            resume = resume.plus(option, value)
     out.say("To resume them, and any matching schedules that are paused later:")
-    out.literally(f"  {command(*words, '--paused-since', instant(result['paused_since']))}")
+    out.suggest("  ", resume.plus("--paused-since", instant(result["paused_since"])))
 
 
 def _offer_backfill(out: Output, row: CronHistory) -> None:
@@ -461,7 +461,7 @@ def _offer_backfill(out: Output, row: CronHistory) -> None:
         return
     out.say(f"{wording.missed_words(row)} To enqueue what it has missed:", style="yellow")
     since = local_time(first, row["timezone"])
-    out.literally(f"  {command('cron', 'backfill', row['name'], '--from', since)}")
+    out.suggest("  ", Command.of("cron", "backfill", row["name"], "--from", since))
 
 
 @contextmanager

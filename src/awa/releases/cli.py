@@ -5,12 +5,12 @@ from typing import Annotated, Any, Final
 import typer
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_release
+from awa.core.command import Command
 from awa.core.query.searching.search_words import word
 from awa.releases import service
 from awa.releases.service import Release
 from awa.toolkit.cli.output import Column, short_time
 from awa.toolkit.cli.session import Session, in_session, run
-from awa.toolkit.hints import command
 
 app = typer.Typer(help="List releases, and pause or resume their workers.", no_args_is_help=True)
 
@@ -72,7 +72,7 @@ def pause(
         words = f"The workers of the release {release} claim no more jobs. Running jobs finish."
         session.out.result(row, words)
         if row["deployed_at"] is not None:
-            count = command("job", "count", word("release", release), "--by", "kind")
+            count = Command.of("job", "count", word("release", release), "--by", "kind")
             session.out.literally(f"To see what they have run: {count}", style="dim")
 
     run(context, work)

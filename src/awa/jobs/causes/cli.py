@@ -5,6 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
+from awa.core.command import Command
 from awa.core.query.advising import remarks
 from awa.core.query.hiding.masking import Mask, hidden_in_output
 from awa.core.query.rule_values import one_line
@@ -17,7 +18,6 @@ from awa.toolkit.cli.activity import activity
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.hints import command
 
 SHOWN_GROUPS: Final = 20
 
@@ -123,9 +123,9 @@ def why(
 
 def _show_explanation(context: typer.Context, out: Output, explanation: Explanation) -> None:
     def offer(remedy: Remedy) -> None:
-        for title, words in _steps(remedy):
+        for title, command in _steps(remedy):
             out.say(f"  {title}")
-            out.literally(f"    {command(*words)}", style="cyan")
+            out.suggest("    ", command, style="cyan")
 
     out.say(explanation["summary"])
     if explanation["verdict"]:
@@ -142,11 +142,12 @@ def _show_explanation(context: typer.Context, out: Output, explanation: Explanat
         offer(finding)
 
 
-def _steps(remedy: Remedy) -> Iterator[tuple[str, list[str]]]:
+def _steps(remedy: Remedy) -> Iterator[tuple[str, Command]]:
     if remedy["hold"]:
-        yield "Hold these jobs:", ["rule", "hold", remedy["hold"]]
+        yield "Hold these jobs:", Command.of("rule", "hold", remedy["hold"])
     if (release := remedy["release"]) and not release.startswith("-"):
-        yield "Stop the workers of this release from claiming:", ["release", "pause", release]
+        pause = Command.of("release", "pause", release)
+        yield "Stop the workers of this release from claiming:", pause
     if remedy["retry"]:
-        retry = ["bulk", "retry", remedy["retry"], "--dead-letters", "include"]
+        retry = Command.of("bulk", "retry", remedy["retry"], "--dead-letters", "include")
         yield "Retry the failed jobs after the fix:", retry

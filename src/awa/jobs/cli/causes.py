@@ -1,10 +1,10 @@
 """`awa job causes`: why jobs fail."""
 
-from collections.abc import Iterator
 from typing import Annotated
 
 import typer
 
+from awa.core.command import Command
 from awa.core.query.advising import remarks, reruns
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.causes import Cause, merged
@@ -14,7 +14,6 @@ from awa.jobs import fleet
 from awa.toolkit.cli.output import Output, short_time
 from awa.toolkit.cli.search import complete_kind, complete_queue
 from awa.toolkit.cli.session import Session, run
-from awa.toolkit.hints import command
 
 OnlyKind = Annotated[
     str | None, typer.Option(help="Only of this kind.", autocompletion=complete_kind)
@@ -76,21 +75,20 @@ def _show(out: Output, cause: Cause, terms: dict[str, str], *, has_copies: bool)
         out.stored(f"  {counted(variant['jobs'], 'job')}: {variant['error']}")
         if variant["contains"]:
             narrowed = f"{search} {word('error', variant['contains'])}"
-            for words in _retries(cause, narrowed):
-                out.literally(f"    {command('bulk', *words)}", style="dim")
+            out.suggest("    ", _retry_command(cause, narrowed), style="dim")
     has_rest = any(variant["contains"] is None for variant in cause["variants"])
     if has_rest:
         out.say("  To retry all jobs with this cause, whatever their message:")
     if has_rest or not cause["variants"]:
-        for words in _retries(cause, search):
-            out.literally(f"  {command('bulk', *words)}", style="dim")
+        out.suggest("  ", _retry_command(cause, search), style="dim")
     out.say("")
 
 
-def _retries(cause: Cause, search: str) -> Iterator[list[str]]:
-    """Yield the commands that retry the counted jobs, but none that was cancelled on purpose."""
-    letters = ["--dead-letters", "include"] if "dead" in cause["states"] else []
+def _retry_command(cause: Cause, search: str) -> Command:
+    """Return the command that retries the counted jobs, but none that was cancelled on purpose."""
+    retry = Command.of("bulk", "retry")
     if "available" in cause["states"]:
-        yield ["retry", f"{search} state:failed,retryable,available", "--available", *letters]
+        retry = retry.plus(f"{search} state:failed,retryable,available", "--available")
     else:
-        yield ["retry", f"{search} state:failed,retryable", *letters]
+        retry = retry.plus(f"{search} state:failed,retryable")
+    return retry.plus("--dead-letters", "include") if "dead" in cause["states"] else retry

@@ -5,6 +5,7 @@ from time import monotonic
 from typing import Final, NotRequired, TypedDict, cast
 from uuid import UUID
 
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine import change as engine
@@ -101,8 +102,8 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
         subject = "It" if failed == job_id else f"Job {failed}"
         return (
             f"{subject} has failed and halted this concurrency key, so no later job starts.\n"
-            f"After fixing the cause: awa job retry {failed}\n"
-            f"To go on without it: awa job cancel {failed}"
+            f"After fixing the cause: {Command.of('job', 'retry', failed)}\n"
+            f"To go on without it: {Command.of('job', 'cancel', failed)}"
         )
     if stopping := line["handler_of"]:
         return f"Its key waits for the handler of job {stopping}, which outlives its attempt."
@@ -111,8 +112,8 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
         return (
             f"Later jobs of this concurrency key wait until {subject} has been retried "
             "successfully.\n"
-            f"To try it now: awa job retry {retried}\n"
-            f"To go on without it: awa job cancel {retried}"
+            f"To try it now: {Command.of('job', 'retry', retried)}\n"
+            f"To go on without it: {Command.of('job', 'cancel', retried)}"
         )
     if operation := line["operation_id"]:
         return f"Its key waits for an operation to remove jobs: awa bulk show {operation}"

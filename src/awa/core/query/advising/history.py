@@ -1,12 +1,12 @@
 """Explain an empty search: how far back it could look, and what to search for instead."""
 
-import shlex
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import UTC
 from typing import Final
 
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
@@ -53,7 +53,7 @@ async def other_states(
     wider = job_filter.model_copy(update={"state": None, "states": None})
     if wider == job_filter or wider.is_empty() or wider.has_list:
         return []
-    command = shlex.join(["awa", "job", "list", write(wider)])
+    command = Command.of("job", "list", write(wider))
 
     async def count(_: str, conn: Connection) -> list[Row]:
         async with bounded(conn, "counting other states", "try again", max_ms=STATES_MAX_MS):
