@@ -36,6 +36,7 @@ from awa.core.job import Job
 from awa.core.json import with_long_integers
 from awa.core.options import SEQUENTIAL_KEY, JobOptions, check_options, check_run_at
 from awa.core.query.advising import remarks
+from awa.core.query.recorded_changes import RecordedChange
 from awa.core.states import JobState
 from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, prepare_many, task_of
 from awa.core.tasks.task import Tasks
@@ -125,7 +126,14 @@ async def cancel_job(
     # Programs cancel their own jobs as a matter of course, so only operators are warned.
     async with _warning(conn, job_id, "cancel", {}, warn) if warn else nullcontext():
         job = await _change(
-            conn, job_id, "cancelled", actor, waiting, claimed=claimed, ended=ended, reason=reason
+            conn,
+            job_id,
+            RecordedChange("cancelled"),
+            actor,
+            waiting,
+            claimed=claimed,
+            ended=ended,
+            reason=reason,
         )
     if warn and released:
         warn([f"This releases {quantity(released)}, which will run without the cancelled job."])
@@ -150,7 +158,8 @@ async def set_job_priority(
         return _relocated(await engine.relocate(conn, locked, priority=priority))
 
     async with _warning(conn, job_id, "set_priority", {"priority": priority}, warn):
-        return await _change(conn, job_id, f"given priority {priority}", actor, waiting)
+        change = RecordedChange("given", f"priority {priority}")
+        return await _change(conn, job_id, change, actor, waiting)
 
 
 async def move_job(
@@ -172,10 +181,11 @@ async def move_job(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.relocate(conn, locked, queue=queue, priority=priority))
 
-    description = f"moved to {queue}" + (f" with priority {priority}" if priority else "")
+    with_priority = f" with priority {priority}" if priority else ""
+    change = RecordedChange("moved", f"to {queue}{with_priority}")
     warnings = await remarks.about_target(conn, queue)
     async with _warning(conn, job_id, "move_queue", {"queue": queue, "priority": priority}, warn):
-        job = await _change(conn, job_id, description, actor, waiting)
+        job = await _change(conn, job_id, change, actor, waiting)
     warn(warnings)
     return job
 
@@ -194,9 +204,9 @@ async def reschedule_job(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.reschedule(conn, locked, due))
 
-    description = f"rescheduled to {due:%Y-%m-%d %H:%M} UTC"
+    change = RecordedChange("rescheduled", f"to {due:%Y-%m-%d %H:%M} UTC")
     async with _warning(conn, job_id, "reschedule", {"run_at": due}, warn):
-        return await _change(conn, job_id, description, actor, waiting)
+        return await _change(conn, job_id, change, actor, waiting)
 
 
 async def retry_job(
@@ -228,7 +238,7 @@ async def _warning(
 async def _change(
     conn: Connection,
     job_id: int,
-    description: str,
+    change: RecordedChange,
     actor: str | None,
     waiting: Callable[[list[engine.Waiting]], Awaitable[bool]],
     *,
@@ -241,7 +251,7 @@ async def _change(
     async def record() -> None:
         if reason is not None:
             await run.value(conn, "awa.set_reason", {"reason": reason})
-        await engine.record_change(conn, job_id, description, actor)
+        await engine.record_change(conn, job_id, change.encode(), actor)
 
     check_job_id(job_id)
     began_s = monotonic()
@@ -258,7 +268,7 @@ async def _change(
                     await record()
                     break
         if obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
-            raise _conflict(await get_job(conn, job_id), description)
+            raise _conflict(await get_job(conn, job_id), change.encode())
         await wait_for_lock(conn, job_id, began_s)
     return await get_job(conn, job_id)
 

@@ -16,7 +16,7 @@ class RecordedChange:
     """The code of a change, such as "moved", and its details for people."""
 
     code: str
-    details: str
+    details: str = ""
 
     @classmethod
     def decode(cls, stored: str) -> Self:
