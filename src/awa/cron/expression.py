@@ -36,7 +36,7 @@ EVERY: Final = "@every "
 BOTH_DAYS: Final = " +"
 _UNITS: Final = {"day": 86400, "hour": 3600, "minute": 60, "second": 1}
 _ZONE_PREFIX: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) ?", re.I)
-_RANGE: Final = re.compile(r"(\w+)-(\w+)(?:/([0-9]+))?")
+_RANGE: Final = re.compile(r"(?P<start>\w+)-(?P<end>\w+)(?:/(?P<step>[0-9]+))?")
 _EXPECTED_FIELDS: Final = "five fields (minute hour day month weekday) or six with seconds first"
 
 
@@ -198,9 +198,9 @@ def _unwrapped(field: Field, term: str) -> str:
     parsed = _RANGE.fullmatch(term)
     if parsed is None:
         return term
-    start = field.number(parsed[1])
-    end = field.number(parsed[2])
-    step = int(parsed[3] or 1)
+    start = field.number(parsed["start"])
+    end = field.number(parsed["end"])
+    step = int(parsed["step"] or 1)
     if start is None or end is None or start <= end or not step:
         return term
     offsets = range(start - field.first, end - field.first + field.size + 1, step)

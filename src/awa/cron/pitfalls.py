@@ -6,7 +6,7 @@ from typing import Final
 
 from awa.cron.expression import Field, fields_of, interval_s
 
-_STEP: Final = re.compile(r"(\*|\w+)(?:-(\w+))?/([0-9]+)")
+_STEP: Final = re.compile(r"(?P<start>\*|\w+)(?:-(?P<end>\w+))?/(?P<step>[0-9]+)")
 _WEEKS: Final = ("1-7", "8-14", "15-21", "22-28")
 
 
@@ -20,11 +20,10 @@ def pitfalls(expression: str) -> Iterator[str]:
         moved = " ".join([parts[-1], *parts[:-1]])
         yield f"the last of six fields is the weekday; if it is meant as seconds, write {moved!r}"
         return
-    day = parts[-3]
-    weekday = parts[-1]
+    *_, day, _month, weekday = parts
     if not {day, weekday} & {"*", "*/1"} and not weekday.startswith("+"):
         yield from _about_days(day, weekday)
-        fields = [pair for pair in fields if pair[0].unit not in ("day", "weekday")]
+        fields = [(field, part) for field, part in fields if field.unit not in ("day", "weekday")]
     for field, part in fields:
         for term in part.split(","):
             if (step := _STEP.fullmatch(term)) and (sentence := _about_step(field, step)):
@@ -52,16 +51,17 @@ def _about_days(day: str, weekday: str) -> Iterator[str]:
 
 
 def _about_step(field: Field, term: re.Match[str]) -> str | None:
-    step = int(term[3])
+    """Return a sentence if a step gives uneven gaps: minute */45 starts again at each hour."""
+    step = int(term["step"])
     last = field.first + field.size - 1
-    start = field.first if term[1] == "*" else field.number(term[1])
-    end = field.number(term[2]) if term[2] else last
+    start = field.first if term["start"] == "*" else field.number(term["start"])
+    end = field.number(term["end"]) if term["end"] else last
     if start is None or end is None or (step == field.size and field.unit != "day"):
         return None
     values = range(start, end + 1, step)
-    too_large = step >= field.size or (term[2] and start < end and len(values) == 1)
+    too_large = step >= field.size or (term["end"] and start < end and len(values) == 1)
     uneven = (
-        (field.unit != "weekday" or term[1] == "*")
+        (field.unit != "weekday" or term["start"] == "*")
         and start - field.first < step
         and end == last
         and field.size % step

@@ -268,8 +268,9 @@ def _fitting_rows(rows: int, page: Row) -> float:
 def _parsed(text: bytes) -> Row:
     job: Row = load_json(text)
     if not isinstance(job, dict):
+        job_id, _, _ = text.removeprefix(b'{"id":').partition(b",")  # the first field of each line
         raise AwaError(
-            f"job {text[6:30].partition(b',')[0].decode()} is nested too deeply for this export",
+            f"job {job_id.decode()} is nested too deeply for this export",
             hint="export it as JSON lines with the command line",
         )
     exact: Row = with_stored_digits(text, job)

@@ -73,7 +73,7 @@ def pause(
         session.out.result(row, words)
         if row["deployed_at"] is not None:
             count = Command.of("job", "count", word("release", release), "--by", "kind")
-            session.out.literally(f"To see what they have run: {count}", style="dim")
+            session.out.suggest("To see what they have run: ", count, style="dim")
 
     run(context, work)
 

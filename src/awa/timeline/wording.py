@@ -167,11 +167,19 @@ def _of_workers(action: str, details: Mapping[str, Any]) -> str:
 
 
 def _outcome(details: Mapping[str, Any]) -> str:
-    kind = batch.KINDS.get(details["op_kind"])
-    verb = {"undo": "restored"}.get(details["op_kind"], kind.verb[2] if kind else "changed")
-    verb = "changed" if verb == "given" else verb
+    verb = _participle(details["op_kind"])
     others = [f"{details[name]:,} {name}" for name in ("skipped", "errored") if details.get(name)]
     return ", ".join([f"{quantity(details.get('processed', 0))} {verb}", *others])
+
+
+def _participle(op_kind: str) -> str:
+    """Return the word that follows a number of jobs, as in "3 jobs moved"."""
+    if op_kind == "undo":
+        return "restored"
+    if op_kind not in batch.KINDS:  # of a newer release
+        return "changed"
+    _, _, participle = batch.KINDS[op_kind].verb
+    return "changed" if participle == "given" else participle  # "given" needs an object
 
 
 def _selection(details: Mapping[str, Any]) -> str:

@@ -227,7 +227,8 @@ async def _compare(
         gathered.check_all("near matches can be accepted only when all databases are reachable")
     parts = list(gathered.results.values())
     comparisons = (compared for _, compared in parts)
-    return parts[0][0], listed_jobs.merged(comparisons, is_complete=not gathered.errors)
+    values, _ = parts[0]  # every database has the same list
+    return values, listed_jobs.merged(comparisons, is_complete=not gathered.errors)
 
 
 def _near(similar: Similar) -> dict[str, list[str]]:

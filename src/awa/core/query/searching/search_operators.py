@@ -64,7 +64,9 @@ def refusal_of_value(term: str, value: str) -> str | None:
 
 def refusal_of_argument(path: str) -> str | None:
     """Return what to write instead, if `in:` has another comparison than `=`."""
-    return 'for other comparisons, write match:"$.n != 17"' if path.endswith((*"!<>",)) else None
+    return (
+        'for other comparisons, write match:"$.n != 17"' if path.endswith(("!", "<", ">")) else None
+    )
 
 
 def advice_for_word(word: str) -> str | None:

@@ -26,14 +26,22 @@ _NAME: Final = re.compile(r"(-?[A-Za-z_]+):")
 _BLANK: Final = re.compile(r"\s+")
 _VALUE: Final = re.compile(r"\S+")
 _ITEM: Final = re.compile(r"[^\s,]+")
+# `name=` in `in:name="Ada L."`.
 _BEFORE_QUOTES: Final = re.compile(r'[^\s,"=!<>~]+=(?=")')
 _OPERATOR: Final = re.compile(r">=|<=|>|<")
 _NOT_FREE_TEXT: Final = re.compile(r'["*<>=]')
+# `not tag:vip` or `!tag:vip`. The group is the term.
 _OTHER_NEGATION: Final = re.compile(
     rf"(?:(?:{'|'.join(operators.NEGATIONS)})\s+|[!~\-\u2010-\u2015\u2212]\s*)"
     rf"((?:{'|'.join(name for name in BY_NAME if name[0] != '-')}):[\w:.,-]+)(?!\S)",
     re.IGNORECASE,
 )
+# `args.order:17`, `queue=mail` or `order==17`.
+_OTHER_COMPARISON: Final = re.compile(
+    r"(?:args?\.(?P<before_colon>[\w.]+):|(?:args?\.)?(?P<before_equals>[\w.]+)==?)"
+    r"(?P<value>[\w@.,-]+)"
+)
+# A term with something attached before it, such as `(tag:a`.
 _FIELD_INSIDE: Final = re.compile(
     rf"(?:^\W*|[^\w./-])(?:{'|'.join(sorted(RESERVED))})(?:[.\[].*)?:", re.IGNORECASE
 )
@@ -44,6 +52,7 @@ _AFTER_TIMES: Final = frozenset({"ago", "am", "pm", "utc"})
 _SHOWN_TIME: Final = re.compile(
     r"(?:\d{4}-\d\d-\d\d[\sT])?\d?\d:\d\d[\d:.]*(?:\s(?i:UTC)|Z|[+-]\d\d:\d\d)?(?!\S)"
 )
+# The rest of an unquoted JSON path after its first space: ` > 100` in `$.amount > 100`.
 _PATH_REST: Final = re.compile(r'(?:\s+(?:[<>]=?|[=!]=|&&|\|\|)\s*(?:"[^"]*"|\S+))+')
 
 
@@ -99,7 +108,7 @@ def words_of(text: str) -> Iterator[SearchTerm | Problem]:
     before = None
     while at < len(text):
         try:
-            term: SearchTerm | Problem = _apart_from(before, _word(text, at))
+            term: SearchTerm | Problem = _apart_from(before, _read_term(text, at))
         except Unreadable as problem:
             written = text[at : problem.end]
             term = Problem(at, problem.end, written, problem.message, problem.instead)
@@ -121,24 +130,22 @@ def _apart_from(before: SearchTerm | Problem | None, term: SearchTerm) -> Search
     return term
 
 
-def _word(text: str, start: int) -> SearchTerm:
+def _read_term(text: str, start: int) -> SearchTerm:
+    """Read the term that begins at `start`. Raises Unreadable."""
     named = _NAME.match(text, start)
     end = _end_of_word(text, start)
     written = text[start:end]
     if named is None:
-        if written.startswith("$.") and (rest := _PATH_REST.match(text, end)):
-            meant = f"match:{quoted(text[start : rest.end()])}"
-            raise Unreadable(rest.end(), f"to compare arguments, write {meant[:100]}", meant)
-        _check_free_text(text, start, end)
-        return SearchTerm(
-            start, end, written, BY_NAME["text"], values=(Value(written),), is_bare=True
-        )
-    if named[1][0] == "-" and not _find(named[1]) and _find(named[1][1:]):
+        return _free_text(text, start, end)
+    name = named[1]
+    # Some terms, such as -tag, have a definition of their own for the negation.
+    if name.startswith("-") and not _find(name) and _find(name.removeprefix("-")):
         return _negated(text, start)
-    if written == f"{named[1].lstrip('-')}:*" and named[1].lower() not in RESERVED:
-        prefix = Value(named[0], starred=True)
+    # `tenant:*` is short for `tag:tenant:*`.
+    if written == f"{name.lstrip('-')}:*" and name.lower() not in RESERVED:
+        prefix = Value(f"{name}:", starred=True)
         return SearchTerm(start, end, written, BY_NAME["tag"], values=(prefix,))
-    word = _known(named[1], text, start, named.end())
+    word = _known(name, text, start, named.end())
     at = named.end()
     operator = _OPERATOR.match(text, at)
     if operator is not None:
@@ -166,6 +173,16 @@ def _word(text: str, start: int) -> SearchTerm:
     return SearchTerm(start, end, text[start:end], word, operator[0] if operator else "", values)
 
 
+def _free_text(text: str, start: int, end: int) -> SearchTerm:
+    """Read a word without a name."""
+    written = text[start:end]
+    if written.startswith("$.") and (rest := _PATH_REST.match(text, end)):
+        meant = f"match:{quoted(text[start : rest.end()])}"
+        raise Unreadable(rest.end(), f"to compare arguments, write {meant[:100]}", meant)
+    _check_free_text(text, start, end)
+    return SearchTerm(start, end, written, BY_NAME["text"], values=(Value(written),), is_bare=True)
+
+
 def _negated(text: str, start: int) -> SearchTerm:
     """Read the term after a minus."""
     end = _end_of_word(text, start)
@@ -173,7 +190,7 @@ def _negated(text: str, start: int) -> SearchTerm:
     if value == "*" and name.lower() not in RESERVED:
         raise _negated_wildcard(name, end)
     try:
-        term = _word(text, start + 1)
+        term = _read_term(text, start + 1)
     except Unreadable as problem:
         problem.instead = problem.instead and f"-{problem.instead}"
         raise
@@ -215,15 +232,16 @@ def _check_free_text(text: str, start: int, end: int) -> None:
     if negated := _OTHER_NEGATION.match(text, start):
         meant = f"-{negated[1]}"
         raise Unreadable(negated.end(), f"to exclude jobs, write {meant[:100]}", meant)
-    if pair := re.fullmatch(r"(?:args?\.([\w.]+):|(?:args?\.)?([\w.]+)==?)([\w@.,-]+)", written):
-        name = pair[1] or pair[2]
+    if pair := _OTHER_COMPARISON.fullmatch(written):
+        name = pair["before_colon"] or pair["before_equals"]
         is_field = name in BY_NAME and not written.startswith("arg")
-        meant = f"{name}:{pair[3]}" if is_field else f"in:{name}={pair[3]}"
+        meant = f"{name}:{pair['value']}" if is_field else f"in:{name}={pair['value']}"
         raise Unreadable(end, f"{shown!r} is not a term; write {meant[:100]}", meant)
     if written.isdecimal() or re.match(r'-\w|["$]', written):
         raise _without_name(written, end)
     is_no_text = _NOT_FREE_TEXT.search(written) or _FIELD_INSIDE.search(written[:200])
-    if advice := (operators.advice_for_word if is_no_text else operators.refusal_of_word)(written):
+    advise = operators.advice_for_word if is_no_text else operators.refusal_of_word
+    if advice := advise(written):
         literal = f"To search for the text itself, write text:{quoted(shown)}"
         raise Unreadable(end, f"{shown!r} looks like an operator; {advice}. {literal}")
     if is_no_text:
