@@ -47,6 +47,15 @@ def test_errors_name_the_options_of_the_command_line(awa: Awa) -> None:
     assert replaced.code == 0
 
 
+async def test_refused_replacement_does_not_suggest_replacing(awa: Awa, world: World) -> None:
+    replace = ("--json", *ENQUEUE, "--unique-by", "args", "--on-conflict", "replace")
+    await asyncio.to_thread(awa, *replace)
+    await world.claim()
+    refused = await asyncio.to_thread(awa, *replace)
+    assert refused.error["code"] == "unique_conflict"
+    assert "--on-conflict" not in refused.error["hint"]
+
+
 def test_duplicate_in_a_file_is_reported_with_its_line(awa: Awa, tmp_path: Path) -> None:
     lines = tmp_path / "jobs.ndjson"
     plain = ['{"kind": "a", "queue": "one"}', '{"kind": "a", "queue": "two"}'] * 300

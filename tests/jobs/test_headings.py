@@ -38,3 +38,10 @@ def test_no_term_describes_one_job_in_the_plural():
 )
 def test_summary_of_one_job_and_of_many(search, one, many):
     assert (described(search, 1), described(search, 2)) == (f"1 job {one}.", f"2 jobs {many}.")
+
+
+@pytest.mark.parametrize("sign", ["", "-"])
+def test_summary_omits_the_fractions_of_its_own_times_only(sign):
+    text = described(f'{sign}created:<2026-01-01T09:00:00.25Z error:"at 08:00:00.75 UTC"', 2)
+    assert "before 2026-01-01 09:00:00 UTC" in text
+    assert "“at 08:00:00.75 UTC”" in text
