@@ -196,6 +196,6 @@ class FleetNode:
             try:
                 await (attempt.pop() if attempt else self._start(name))
             except AwaError as error:
-                self._outages[name].failed(str(error))
+                self._outages[name].failed(error)
                 await asyncio.sleep(pause.advance())
         self._outages[name].ended()
