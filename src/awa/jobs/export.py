@@ -266,7 +266,7 @@ def _fitting_rows(rows: int, page: Row) -> float:
 
 
 def _parsed(text: bytes) -> Row:
-    job: Row = load_json(text)
+    job = load_json(text)
     if not isinstance(job, dict):
         job_id, _, _ = text.removeprefix(b'{"id":').partition(b",")  # the first field of each line
         raise AwaError(
