@@ -48,7 +48,7 @@ class Outage:
         self._next_line_s = -math.inf
         self._is_logged = False
 
-    def failed(self, problem: BaseException | str) -> None:
+    def failed(self, problem: BaseException) -> None:
         """Record that a call failed and will be repeated."""
         now_s = monotonic()
         with self._lock:
@@ -61,10 +61,7 @@ class Outage:
             self._next_line_s = now_s + REMIND_S
             is_first = not self._is_logged
             self._is_logged = True
-        if isinstance(problem, str):
-            reason = problem.removeprefix(f"database {self.prefix}") if self.prefix else problem
-        else:
-            reason = retry_reason(problem, self._name)
+        reason = retry_reason(problem, self._name)
         if is_first:
             log.warning("%sdatabase calls fail and are retried: %s", self.prefix, reason)
         else:
