@@ -28,7 +28,6 @@ from awa.core.callback import (
 )
 from awa.core.db.errors import is_lost_connection, is_transient
 from awa.core.db.pool import Pool, connection
-from awa.core.db.run import Row
 from awa.core.errors import AwaError, Conflict
 from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff, wait
@@ -108,7 +107,9 @@ class CallbackClient:
             for waiter in self._waiting.get(UUID(named), ()):
                 waiter.set()
 
-    async def _read_response(self, attempt: Attempt, callback_id: UUID) -> Row:
+    async def _read_response(
+        self, attempt: Attempt, callback_id: UUID
+    ) -> callbacks.AwaitedCallback:
         """Return the callback's row. The first to see an expired callback times it out."""
         async with connection(self._pool) as conn:
             callback = await _read_callback(conn, attempt, callback_id)
@@ -131,7 +132,9 @@ class CallbackClient:
                 del self._waiting[callback_id]
 
 
-async def _read_callback(conn: Any, attempt: Attempt, callback_id: UUID) -> Row:
+async def _read_callback(
+    conn: Any, attempt: Attempt, callback_id: UUID
+) -> callbacks.AwaitedCallback:
     callback = await callbacks.read_response(conn, callback_id)
     if (callback["lane_seq"], callback["claim_no"]) != (attempt.row.lane_seq, attempt.row.claim_no):
         raise Conflict(
@@ -141,7 +144,7 @@ async def _read_callback(conn: Any, attempt: Attempt, callback_id: UUID) -> Row:
     return callback
 
 
-def _payload_of(callback_id: UUID, response: Row) -> Any:
+def _payload_of(callback_id: UUID, response: callbacks.AwaitedCallback) -> Any:
     """Return the payload of a response, or raise the error that it reports."""
     error = response["error"] or {}
     match response["resolution"]:
