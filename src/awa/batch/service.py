@@ -336,7 +336,7 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
             missing, **limits
         )
     else:
-        preview = await preview_jobs(missing, **stored, **limits)
+        preview = await preview_jobs(missing, **stored, shown_filter=operation["filter"], **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
     preview["filter"] = operation["filter"]
     for part in preview["databases"].values():

@@ -107,7 +107,7 @@ def report(operation: Operation) -> str:
         return f"{sentence} before it {ending}."
     seconds = (ended - began).total_seconds()
     duration = f"{max(seconds, 0.1):.1f} s" if seconds < 10 else format_span(seconds)
-    if spec.effect & (Effect.RERUNS | Effect.TIMES) and not sentence.endswith(jobs):
+    if spec.effect & (Effect.RERUNS | Effect.TIMES) and spec.result_target():
         # After words such as "to run again", "in 2 s" would read as the jobs' due time.
         return f"{sentence}. It took {duration}."
     return f"{sentence} in {duration}."
@@ -265,7 +265,10 @@ def reason_in_words(reason: str) -> str:
 
 
 def error_in_words(last_error: str) -> str:
-    """Return the last error of an operation, with words instead of the code of a job's reason."""
+    """Return the last error of an operation, with words instead of the code of a job's reason.
+
+    A chunk stores the error as `job ID: CODE`, or with a message in place of the code.
+    """
     job, colon, reason = last_error.rpartition(": ")
     return f"{job}{colon}{_REASONS.get(reason, reason)}"
 

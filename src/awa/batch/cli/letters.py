@@ -184,6 +184,6 @@ def _offer(
     matches = (
         f"also matches {quantity(count, 'dead letter')}" if count else "may match dead letters"
     )
-    verb = letters.spec.verbs[0].lower()
+    verb = letters.spec.verbs.imperative.lower()
     out.warn([f"The search {matches}, which this leaves out. To {verb} the dead letters:"])
     out.literally(shlex.join(["awa", *cli.command_words(context, letters, letters.spec.to_json())]))

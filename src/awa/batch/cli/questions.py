@@ -7,7 +7,7 @@ from rich.console import Group
 
 from awa.batch import wording
 from awa.batch.cli.preview import outline_lines, preview_page
-from awa.batch.kinds.base import KINDS, get
+from awa.batch.kinds.base import KINDS, Verb, get
 from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
 from awa.batch.rows import Consequence, Preview
 from awa.batch.selecting.plan import Count
@@ -49,8 +49,9 @@ async def ask_separately(
     warnings = [note for note in outline(full_preview).warnings if note not in shown_warnings]
     out.say(f"\nWith {quantity(more, 'more job')}:", style="yellow")
     out.show(Group(*outline_lines(Outline(more, warnings, []))))
+    verb = Verb(*get(full_preview["op_kind"]).verb)
     try:
-        confirm(out, f"{get(full_preview['op_kind']).verb[0]} {quantity(more, 'more job')}?")
+        confirm(out, f"{verb.imperative} {quantity(more, 'more job')}?")
     except NotConfirmed:
         out.say(f"This leaves out {quantity(more)}.")
         return others["plan_token"], consent_cases

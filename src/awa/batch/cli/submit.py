@@ -248,7 +248,7 @@ async def confirm_and_submit(
 async def follow(session: Session, row: Operation, flags: Flags) -> None:
     """Show the progress and the result with `--watch`, or after a "y" if it can start now."""
     is_awaited = not (flags.yes or row["not_before"] or approval.is_requested(row["approval"]))
-    if flags.follow or (is_awaited and not delays.about_leader(row)):
+    if flags.follow or (is_awaited and not await delays.about_leader(session.databases, row)):
         await watch(session, row["id"])
     else:
         session.out.say(f"To watch it: awa bulk watch {row['id']}")
@@ -297,11 +297,11 @@ async def _submit_confirmed(
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.is_fleet else drift.planned
             row = await send(ask(out, await preview(*declined), planned, max_jobs))
-    _report(session, row, flags)
+    await _report(session, row, flags)
     return row
 
 
-def _report(session: Session, row: Operation, flags: Flags) -> None:
+async def _report(session: Session, row: Operation, flags: Flags) -> None:
     out = session.out
     out.warn(unconfirmed_warning(row.get("unconfirmed", [])))
     submitted = f"Submitted as {row['id']}."
@@ -320,7 +320,7 @@ def _report(session: Session, row: Operation, flags: Flags) -> None:
         out.say(submitted)
         for line in missing_lines(row):
             out.show(line)
-    out.warn(delays.about_leader(row))
+    out.warn(await delays.about_leader(session.databases, row))
     for name in row.get("missing", ()):
         reason = "" if name in row["unreachable"] else ", because the plan token doesn't cover it"
         session.errors.setdefault(name, AwaError(f"its part wasn't submitted{reason}"))

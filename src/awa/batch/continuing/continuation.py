@@ -15,7 +15,7 @@ from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
-from awa.batch.previewing.preview import Part, preview_part, whole_preview, with_policy
+from awa.batch.previewing.preview import Part, preview_part, whole_preview, with_approval
 from awa.batch.records import parts, read, remaining
 from awa.batch.records.short_ids import resolve
 from awa.batch.records.undo_advice import UndoScope
@@ -78,7 +78,7 @@ class Continuation:
     async def preview(
         self, target: Target, *, is_subset: bool = False, max_jobs: int | None = None, **limits: Any
     ) -> Preview:
-        """Preview the continuation, without the approval policy."""
+        """Preview the continuation. The approval policy isn't applied to a subset."""
 
         async def of_database(name: str, conn: Connection) -> Part:
             parsed, ids = await self._remaining(conn)
@@ -89,7 +89,10 @@ class Continuation:
 
         async with located(target, self.first_id) as (_, databases):
             gathered = parts.undoable(await gather(databases, of_database))
-        return await whole_preview(target, gathered, None, is_subset=is_subset, max_jobs=max_jobs)
+        preview = await whole_preview(
+            target, gathered, None, is_subset=is_subset, max_jobs=max_jobs
+        )
+        return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
     async def submission(self, conn: Connection, options: Options) -> Submission:
         """Check the request, and lock the first operation until the transaction ends."""
@@ -145,7 +148,6 @@ async def preview_continuation(
     continuation = await Continuation.of(target, id_or_prefix)
     options = continuation.kept | (options or {})
     preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
-    preview = await with_policy(target, preview)
     description = wording.continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )

@@ -7,7 +7,7 @@ attributes describe the kind, and an instance is the checked spec of one operati
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Annotated, Any, ClassVar, Final, Literal, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, TypeVar
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationInfo
 from pydantic import ValidationError as PydanticError
@@ -104,6 +104,19 @@ def tag_words(tags: list[str]) -> str:
     return f"the {plural('tag', len(tags))} {', '.join(tags)}"
 
 
+class Verb(NamedTuple):
+    """The forms of a kind's verb, such as "Move", "Moving" and "moved"."""
+
+    imperative: str
+    progressive: str
+    participle: str
+
+    @property
+    def past(self) -> str:
+        """The past tense, at the start of a sentence."""
+        return "Gave" if self.imperative == "Give" else self.participle.capitalize()
+
+
 class Kind(BaseModel):
     """Base class of all kinds. The docstring of a kind tells operators what happens to the jobs."""
 
@@ -125,7 +138,7 @@ class Kind(BaseModel):
     help_rank: ClassVar[int] = 100
     """The help of `awa bulk` lists the lowest ranks first."""
     verb: ClassVar[tuple[str, str, str]]
-    """Three forms, such as "Move", "Moving" and "moved"."""
+    """The three forms of a `Verb`, such as "Move", "Moving" and "moved"."""
     icon: ClassVar[str]
     """The name of a picture in `awa.toolkit.console.render`."""
     effect: ClassVar[Effect] = Effect.NONE
@@ -203,6 +216,10 @@ class Kind(BaseModel):
         """Return what follows the verb and the number of jobs, such as "to escalations"."""
         raise NotImplementedError
 
+    def result_target(self) -> str:
+        """Return the `target` for sentences in the past tense."""
+        return self.target()
+
     @property
     def states(self) -> frozenset[JobState]:
         """The states of the jobs that this operation changes."""
@@ -219,9 +236,9 @@ class Kind(BaseModel):
         return self.effect
 
     @property
-    def verbs(self) -> tuple[str, str, str]:
+    def verbs(self) -> Verb:
         """The verb of this operation."""
-        return self.verb
+        return Verb(*self.verb)
 
     def warnings(self) -> list[str]:
         """Return what an operator must know before submitting."""
@@ -256,20 +273,19 @@ class Kind(BaseModel):
 
     def command(self, jobs: int | None) -> str:
         """Return the operation as a command: "Move 47,000 jobs to escalations"."""
-        return f"{self.verbs[0]} {number_of_jobs(jobs)} {self.target()}".rstrip()
+        return f"{self.verbs.imperative} {number_of_jobs(jobs)} {self.target()}".rstrip()
 
     def progress(self, jobs: int | None) -> str:
         """Return what is happening: "Moving 47,000 jobs to escalations"."""
-        return f"{self.verbs[1]} {number_of_jobs(jobs)} {self.target()}".rstrip()
+        return f"{self.verbs.progressive} {number_of_jobs(jobs)} {self.target()}".rstrip()
 
     def result(self) -> str:
         """Return what becomes of the jobs: "moved to escalations"."""
-        return f"{self.verbs[2]} {self.target()}".rstrip()
+        return f"{self.verbs.participle} {self.result_target()}".rstrip()
 
     def report(self, jobs: str) -> str:
         """Return what was done to `jobs`: "Moved 3 of 5 jobs to escalations"."""
-        verb = "Gave" if self.verbs[2] == "given" else self.verbs[2].capitalize()
-        return f"{verb} {jobs} {self.target()}".rstrip()
+        return f"{self.verbs.past} {jobs} {self.result_target()}".rstrip()
 
     @classmethod
     def spec_fields(cls) -> dict[str, FieldInfo]:

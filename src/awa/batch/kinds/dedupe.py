@@ -85,13 +85,13 @@ class Dedupe(Kind):
     async def findings(self, read: Read) -> list[str]:
         (counts,) = await read("kinds/dedupe_findings")
         sentences = {
-            "differing": "The arguments of {} differ from those of the job that is kept.",
-            "earlier": "For {}, the job that is kept is due later, so the work is postponed.",
-            "elsewhere": "For {}, the job that is kept waits in another queue.",
-            "lacking": f"This leaves out {{}} without a value for {self.per}.",
+            "differing": "The arguments of {jobs} differ from those of the job that is kept.",
+            "earlier": "For {jobs}, the job that is kept is due later, so the work is postponed.",
+            "elsewhere": "For {jobs}, the job that is kept waits in another queue.",
+            "lacking": "This leaves out {jobs} without a value for {per}.",
         }
         return [
-            text.replace("{}", number_of_jobs(counts[name]), 1)
+            text.format(jobs=number_of_jobs(counts[name]), per=self.per)
             for name, text in sentences.items()
             if counts[name]
         ]

@@ -2,8 +2,9 @@
 
 import shlex
 from collections.abc import Iterable, Mapping
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_text import write
 
@@ -21,7 +22,6 @@ class _Command(NamedTuple):
         return f"{self.name} {self.options}".rstrip()
 
 
-LEAD: Final = "The search matches only jobs in other states: "
 SEARCH_MAX_CHARS: Final = 400
 _WORDS: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting for a callback"}
 # By state: what somebody who wants to stop such jobs would do, and somebody who wants them to run.
@@ -56,9 +56,16 @@ def in_words(jobs: Mapping[str, int]) -> str:
     )
 
 
-def warning(op_kind: str, job_filter: JobFilter, jobs: Mapping[str, int]) -> str:
+def warning(op_kind: str, shown_filter: Mapping[str, Any], jobs: Mapping[str, int]) -> str:
     """Return the warning for a search that finds these jobs, and none that the kind can change."""
-    return f"{LEAD}{in_words(jobs)}. For these jobs{_advice(op_kind, job_filter, jobs)}"
+    try:
+        job_filter = JobFilter.parse(shown_filter)
+    except ValidationError:  # masking its secrets has made it invalid
+        job_filter = None
+    return (
+        f"The search matches only jobs in other states: {in_words(jobs)}. "
+        f"For these jobs{_advice(op_kind, job_filter, jobs)}"
+    )
 
 
 def hint(op_kind: str, job_filter: JobFilter, state: str) -> str:

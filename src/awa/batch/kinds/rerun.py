@@ -179,11 +179,8 @@ class Rerun(Kind):
             return f"over a period of {format_span(self.spread_seconds)}"
         return " ".join(details) + spread_words(self.spread_seconds)
 
-    def result(self) -> str:
-        return f"copied to run again {self.target()}".rstrip()
-
-    def report(self, jobs: str) -> str:
-        return f"Copied {jobs} to run again {self.target()}".rstrip()
+    def result_target(self) -> str:
+        return f"to run again {self.target()}".rstrip()
 
 
 def _about_steps(steps: list[Row]) -> list[str]:

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from pydantic import field_validator
 
-from awa.batch.kinds.base import KINDS, UNDO, Kind, get
+from awa.batch.kinds.base import KINDS, UNDO, Kind, Verb, get
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import JobSource
 from awa.core.errors import invalid_field
@@ -71,8 +71,8 @@ class Undo(Kind):
         return Effect.STOPS | Effect.RESTORES if undone & (Effect.STOPS | Effect.RERUNS) else undone
 
     @property
-    def verbs(self) -> tuple[str, str, str]:
-        return get(self.op_kind).undo_verb
+    def verbs(self) -> Verb:
+        return Verb(*get(self.op_kind).undo_verb)
 
     @property
     def statement(self) -> str:

@@ -28,7 +28,7 @@ from awa.batch.pages.form import (
     trial_option,
 )
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
-from awa.batch.previewing.preview import MISSES_RUNNING
+from awa.batch.previewing.preview import about_running
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
 from awa.batch.selecting.spelling import search_words
@@ -66,13 +66,14 @@ class Check:
     @property
     def outline(self) -> Outline:
         """The preview in words. The page has a link in place of the advice about a flag."""
-        warnings = [text for text in self.preview["warnings"] if not text.endswith(MISSES_RUNNING)]
+        replaced = about_running(self.preview)
+        warnings = [text for text in self.preview["warnings"] if text not in replaced]
         return outline(self.preview | {"warnings": warnings})
 
     @property
     def misses_running(self) -> bool:
         """True if the preview suggests cancelling the running jobs too."""
-        return any(text.endswith(MISSES_RUNNING) for text in self.preview["warnings"])
+        return bool(about_running(self.preview))
 
     @property
     def result(self) -> str:

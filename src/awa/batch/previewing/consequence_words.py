@@ -18,7 +18,7 @@ def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Pr
     """Return a preview with the consequences of its jobs, which may be in several databases."""
     cases = _added_up(counted)
     consequences = [_consequence(change, case) for case in cases if case.jobs]
-    warnings = [_warning(consequence) for consequence in consequences]
+    warnings = [as_warning(consequence) for consequence in consequences]
     if any(case.is_estimate for case in cases):
         warnings.append(_SAMPLED)
     return preview | {"consequences": consequences, "warnings": warnings + preview["warnings"]}
@@ -75,7 +75,7 @@ def text(counted: Counted) -> str:
     return words[0].upper() + words[1:]
 
 
-def _warning(consequence: Consequence) -> str:
+def as_warning(consequence: Consequence) -> str:
     """Return a consequence with its search term, for programs that read only the warnings."""
     text = consequence["text"]
     if consequence["only"]:

@@ -21,6 +21,8 @@ class Fact:
     now: str
     after: str | None = None
     is_warning: bool = False
+    is_route: bool = False
+    """Whether the row names the jobs' queues, which the following rows compare."""
 
 
 def compared(preview: Mapping[str, Any]) -> list[Fact]:
@@ -32,12 +34,12 @@ def _of_moves(moves: Sequence[Move]) -> Iterator[Fact]:
     for move in moves[:MOVES_MAX_COUNT]:
         where = f" in {', '.join(move['databases'])}" if "databases" in move else ""
         share = f" ({quantity(move['jobs'])}{where})" if len(moves) > 1 else ""
-        yield Fact("queue", move["from_queue"] + share, move["to_queue"])
+        yield Fact("queue", move["from_queue"] + share, move["to_queue"], is_route=True)
         for row in move["differences"]:
             yield Fact(row["label"], row["before"], row["after"], row["is_lifted"])
     if more := moves[MOVES_MAX_COUNT:]:
         jobs = quantity(sum(move["jobs"] for move in more))
-        yield Fact("queue", f"{len(more):,} more ({jobs})")
+        yield Fact("queue", f"{len(more):,} more ({jobs})", is_route=True)
 
 
 def _of_times(periods: Times) -> Iterator[Fact]:

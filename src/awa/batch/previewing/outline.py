@@ -1,16 +1,20 @@
 """The readable summary of a preview: the changes, the warnings, and the jobs that are left out.
 
 The console and the terminal show the same outline, for operations, undos and rules.
+
+For programs, a preview's `warnings` repeat some of its other fields in words. The outline builds
+these sentences from the same fields with the same functions, so that it can show each only once.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from awa.batch import wording
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
+from awa.batch.previewing.consequence_words import as_warning
 from awa.batch.previewing.facts import Fact
 from awa.batch.previewing.left_out import warning as uncounted_warning
 from awa.batch.rows import Consequence, Preview
@@ -52,17 +56,24 @@ def outline(preview: Mapping[str, Any]) -> Outline:
     ]
     uncounted_states = preview.get("uncounted_states")
     not_counted = [uncounted_warning(uncounted_states)] if uncounted_states else []
-    # For programs that read only the warnings, these repeat each consequence.
-    shown_apart = (*(tied["text"] for tied in consequences), *not_evaluated)
-    shown_apart += (other_states.LEAD, *not_counted, LARGE_ARGS_WARNING)
-    warnings = [Note(c["text"], c["without"]) for c in consequences if not c["skip_reason"]]
-    warnings += [Note(text) for text in preview["warnings"] if not text.startswith(shown_apart)]
+    unchanged = list(_unchanged(preview))
+    shown_apart = {
+        *map(as_warning, consequences),
+        *not_evaluated,
+        *unchanged,
+        *not_counted,
+        LARGE_ARGS_WARNING,
+    }
+    warnings = [
+        Note(tied["text"], tied["without"]) for tied in consequences if not tied["skip_reason"]
+    ]
+    warnings += [Note(text) for text in preview["warnings"] if text not in shown_apart]
     warnings += [
         Note(f"{name} can't be reached, so its jobs aren't counted.{_for_later(preview)}")
         for name in preview.get("unreachable", ())
     ]
-    left_out = [Note(c["text"], c["only"]) for c in consequences if c["skip_reason"]]
-    left_out += map(Note, [*not_evaluated, *_unchanged(preview), *not_counted])
+    left_out = [Note(tied["text"], tied["only"]) for tied in consequences if tied["skip_reason"]]
+    left_out += map(Note, [*not_evaluated, *unchanged, *not_counted])
     if preview.get("op_kind") == UNDO:
         warnings = _without_terms(warnings)
         left_out = _without_terms(left_out)
@@ -86,9 +97,14 @@ def jobs_to_change(preview: Mapping[str, Any]) -> int:
 
 def with_fixed_search(preview: Preview) -> Preview:
     """Return the preview without search terms, for an operation whose filter can't change."""
-    fixed = {"without": None, "only": None, "needs_consent": False}
-    consequences = [cast("Consequence", {**tied, **fixed}) for tied in preview["consequences"]]
-    return preview | {"consequences": consequences}
+    consequences = []
+    new_warnings = {}
+    for consequence in preview["consequences"]:
+        fixed = consequence | {"without": None, "only": None, "needs_consent": False}
+        consequences.append(fixed)
+        new_warnings[as_warning(consequence)] = as_warning(fixed)
+    warnings = [new_warnings.get(text, text) for text in preview["warnings"]]
+    return preview | {"consequences": consequences, "warnings": warnings}
 
 
 def needing_consent(preview: Preview) -> list[Consequence]:
@@ -131,8 +147,17 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
             ends = " The report counts each as an error." if reason == "unique_conflict" else ""
             yield f"Can't restore {quantity(jobs)}: {wording.reason_in_words(reason)}.{ends}"
     elif ineligible:
-        only = (text for text in preview["warnings"] if text.startswith(other_states.LEAD))
-        yield next(only, f"Jobs in other states: {other_states.in_words(ineligible)}.")
+        yield _in_other_states(preview)
+
+
+def _in_other_states(preview: Mapping[str, Any]) -> str:
+    """Describe the jobs in other states, with the commands for them if the preview suggests any."""
+    jobs = preview["ineligible"]
+    if "op_kind" in preview and not preview["total_matched"]:
+        with_commands = other_states.warning(preview["op_kind"], preview["filter"], jobs)
+        if with_commands in preview["warnings"]:
+            return with_commands
+    return f"Jobs in other states: {other_states.in_words(jobs)}."
 
 
 def _without_terms(notes: list[Note]) -> list[Note]:

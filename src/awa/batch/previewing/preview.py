@@ -105,7 +105,6 @@ MISSES_RUNNING: Final = f"{_RUNNING_STAY} To cancel such jobs too, add --running
 # An item with its index entry, and the room that its page keeps free for the update.
 ITEM_BYTES: Final = 380
 LARGE_MIN_JOBS: Final = 100_000
-_APPROVAL: Final = "Somebody else must approve this operation, because "
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,8 +135,8 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
     as `submit` does, and `TooSlow`.
     """
-    preview_filter = partial(preview_jobs, target, op_kind, spec=spec, **limits)
-    return await with_policy(target, await lists.previewed(target, filter, preview_filter))
+    preview_filter = partial(preview_jobs, target, op_kind, spec=spec, with_policy=True, **limits)
+    return await lists.previewed(target, filter, preview_filter)
 
 
 async def preview_jobs(
@@ -148,11 +147,14 @@ async def preview_jobs(
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
+    with_policy: bool = False,
+    shown_filter: Mapping[str, Any] | None = None,
     **limits: Any,
 ) -> Preview:
-    """As `preview`, without the approval policy. A subset leaves out databases on purpose.
+    """As `preview`, by default without the approval policy.
 
-    With `rule`, the consequences are computed for a rule with this spec.
+    A subset leaves out databases on purpose. With `rule`, the consequences are computed for a rule
+    with this spec. `shown_filter` replaces the filter in the command for jobs in other states.
     """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)
@@ -171,9 +173,11 @@ async def preview_jobs(
     elif summary["ineligible"] and not (
         summary["total_matched"] or limits.get("rule") or from_step
     ):
-        warnings.append(other_states.warning(op_kind, operation.filter, summary["ineligible"]))
+        shown_filter = shown_filter or summary["filter"]
+        warnings.append(other_states.warning(op_kind, shown_filter, summary["ineligible"]))
     warnings += lists.warnings(operation.filter, summary.get("unmatched"))
-    return summary | {"warnings": warnings + summary["warnings"]}
+    summary["warnings"] = warnings + summary["warnings"]
+    return await with_approval(target, summary, parts, with_policy=with_policy)
 
 
 async def whole_preview(
@@ -323,6 +327,7 @@ def added_up(gathered: Gathered[Part]) -> Preview:
     )
     for name, database_summary in summary["databases"].items():
         database_summary |= {field: previews[name][field] for field in ("consequences", "warnings")}
+        database_summary["warnings"] += _approval_warnings(parts[name].why)
     return _in_words(summary, parts)
 
 
@@ -335,7 +340,6 @@ def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
         findings.append(_record_size(summary["total_matched"]))
     if uncounted := summary["uncounted_states"]:
         findings.append(left_out.warning(uncounted))
-    findings += [_APPROVAL + f"{part.why}." for part in parts.values() if part.why][:1]
     warnings = moves.warnings(summary["moves"]) + summary["warnings"] + findings
     return words.added_to(summary | {"warnings": warnings}, change, counted)
 
@@ -387,18 +391,39 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
     return cast("Preview", rows[0] | totals)
 
 
-async def with_policy(target: Target, summary: Preview) -> Preview:
-    """Return a preview with a warning if the operation would wait for an approval."""
+async def with_approval(
+    target: Target, summary: Preview, parts: Gathered[Part], *, with_policy: bool
+) -> Preview:
+    """Return a preview with a warning if the operation would wait for an approval.
+
+    It gives one reason: the policy's for the whole operation, or else the first part's.
+    """
+    why = await _policy_reason(target, summary) if with_policy else None
+    why = why or next((part.why for part in parts.results.values() if part.why), None)
+    return summary | {"warnings": summary["warnings"] + _approval_warnings(why)}
+
+
+async def _policy_reason(target: Target, summary: Preview) -> str | None:
     unreachable = summary.get("unreachable", ())
     reachable = {
         name: borrow for name, borrow in as_databases(target).items() if name not in unreachable
     }
     descendants = summary["descendants"] or 0
-    if why := await approval.reason_for(reachable, summary, summary["total_matched"] + descendants):
-        why += f", counting {quantity(descendants, 'descendant')}" if descendants else ""
-        others = [text for text in summary["warnings"] if not text.startswith(_APPROVAL)]
-        return summary | {"warnings": [*others, f"{_APPROVAL}{why}."]}
-    return summary
+    why = await approval.reason_for(reachable, summary, summary["total_matched"] + descendants)
+    if why and descendants:
+        return f"{why}, counting {quantity(descendants, 'descendant')}"
+    return why
+
+
+def _approval_warnings(why: str | None) -> list[str]:
+    return [f"Somebody else must approve this operation, because {why}."] if why else []
+
+
+def about_running(summary: Preview) -> list[str]:
+    """Return the preview's advice to add `--running`, after the databases that it applies to."""
+    parts = summary.get("databases") or as_only(summary)
+    affected = [name for name, part in parts.items() if MISSES_RUNNING in part["warnings"]]
+    return remarks.by_database({name: [MISSES_RUNNING] for name in affected})
 
 
 def with_limit(summary: Preview, max_jobs: int | None) -> Preview:

@@ -16,6 +16,7 @@ from psycopg.types.json import Jsonb
 
 from awa.batch.consequences.change import Change
 from awa.batch.kinds import KINDS, Kind
+from awa.batch.kinds.base import Verb
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.rows import Operation
@@ -172,4 +173,7 @@ def offer(operation: Operation) -> str | None:
     has_remaining = operation.get("remaining") or (never_began and operation["finalized_at"])
     if kind is None or not has_remaining or operation.get("undos"):
         return None
-    return f"{'Change' if kind.verb[0] == 'Give' else kind.verb[0]} the remaining jobs"
+    verb = Verb(*kind.verb).imperative
+    if verb == "Give":  # which would need a second object, such as the priority
+        verb = "Change"
+    return f"{verb} the remaining jobs"

@@ -162,7 +162,8 @@ BEGIN
 END $$;
 
 -- Cancels the locked copies of a rerun that haven't had an attempt, and gives unique keys back to
--- the originals.
+-- the originals. Never reword the reason: it is the stored marker by which awa.copies_of and the
+-- tie `duplicate` recognize these copies, including the copies that older releases have cancelled.
 -- moves: available | scheduled -> cancelled
 -- index: ready_entries (lane_id, lane_seq); deferred_jobs and finished_jobs primary keys
 -- bound: the given rows

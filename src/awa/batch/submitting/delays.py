@@ -1,5 +1,6 @@
 """Warn if a submitted operation won't start, or if its jobs will wait in their new queues."""
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from awa.batch.previewing.preview import about_queues
@@ -8,7 +9,7 @@ from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
-from awa.core.fleet.gather import as_databases, gather, only
+from awa.core.fleet.gather import Databases, as_databases, gather, only
 from awa.core.query.advising import remarks
 from awa.toolkit.fleet import Target
 
@@ -28,22 +29,30 @@ class _Delays(NamedTuple):
 
 async def added_to(target: Target, operation: Operation) -> Operation:
     """Return an operation with these warnings. A fleet's unreachable databases add none."""
-    active = [name for name, part in parts_of(operation).items() if not part["finalized_at"]]
-    if not active:
+    if not (databases := _with_active_part(target, operation)):
         return operation
-    databases = only(as_databases(target), active)
     delays = (await gather(databases, lambda _, conn: _delays(conn, operation))).results
     of_queues = remarks.by_database({name: part.of_queues for name, part in delays.items()})
-    of_leaders = remarks.by_database(
-        {name: [NO_LEADER] for name, part in delays.items() if not part.has_leader}
-    )
+    of_leaders = _no_leader_in(name for name, part in delays.items() if not part.has_leader)
     # Programs may show only the first warning, which should be about their request.
     return remarks.added(operation, [*of_queues, *operation.get("warnings", ()), *of_leaders])
 
 
-def about_leader(operation: Operation) -> list[str]:
-    """Return the warnings about a missing leader, which previews don't show."""
-    return [text for text in operation.get("warnings", ()) if text.endswith(NO_LEADER)]
+async def about_leader(target: Target, operation: Operation) -> list[str]:
+    """Return only the warnings about a missing leader, which previews don't show."""
+    if not (databases := _with_active_part(target, operation)):
+        return []
+    leaders = (await gather(databases, lambda _, conn: runtimes.leader(conn))).results
+    return _no_leader_in(name for name, leader in leaders.items() if leader is None)
+
+
+def _with_active_part(target: Target, operation: Operation) -> Databases:
+    active = [name for name, part in parts_of(operation).items() if not part["finalized_at"]]
+    return only(as_databases(target), active)
+
+
+def _no_leader_in(databases: Iterable[str]) -> list[str]:
+    return remarks.by_database({name: [NO_LEADER] for name in databases})
 
 
 async def _delays(conn: Connection, operation: Operation) -> _Delays:

@@ -34,7 +34,7 @@ from awa.batch.previewing.preview import (
     preview_candidates,
     rows_if_quick,
     whole_preview,
-    with_policy,
+    with_approval,
 )
 from awa.batch.records import chains, parts, read
 from awa.batch.records.read import hold, no_such_operation
@@ -275,9 +275,7 @@ async def preview_undo(
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
     filter, list_warnings = await lists.to_submit(target, filter, {})
-    preview = await with_policy(
-        target, await preview_restored(target, id_or_prefix, filter, **limits)
-    )
+    preview = await preview_restored(target, id_or_prefix, filter, **limits)
     return preview | {"warnings": list_warnings + preview["warnings"]}
 
 
@@ -290,7 +288,7 @@ async def preview_restored(
     max_jobs: int | None = None,
     **limits: Any,
 ) -> Preview:
-    """As `preview_undo`, without the approval policy."""
+    """As `preview_undo`. The approval policy isn't applied to a subset of the databases."""
     search = search_of(filter)
     async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, search)
@@ -305,7 +303,8 @@ async def preview_restored(
     is_whole = max_jobs is None
     skip_warnings = scope.not_moved_back(preview["spec"], preview["ineligible"], is_whole=is_whole)
     chain_warnings = chain.before_undo(operation_id, scope, is_whole=is_whole)
-    return preview | {"warnings": chain_warnings + preview["warnings"] + skip_warnings}
+    preview["warnings"] = chain_warnings + preview["warnings"] + skip_warnings
+    return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
 
 async def _preview_part(

@@ -99,7 +99,7 @@ class Rule:
     def description(self) -> str:
         """The rule as a command: "Hold jobs of the kind send_invoice"."""
         jobs = search_text.sentence(self.filter)
-        return f"{self.spec.verb[0]} {jobs} {self.spec.target()}".rstrip()
+        return f"{self.spec.verbs.imperative} {jobs} {self.spec.target()}".rstrip()
 
     @property
     def lifetime(self) -> timedelta | None:
