@@ -162,9 +162,9 @@ async def _other_steps(
     if operation["undo_of"]:
         return [], []
     chain = await session.call(chains.of, operation)
-    steps = [step for step in chain.to_undo(scope) if step["state"] in FINAL_OPERATION_STATES]
-    earlier = [step["id"] for step in chain.to_undo_before(undone_id, scope) if step in steps]
-    return earlier, [step["id"] for step in steps if step["id"] not in (*earlier, undone_id)]
+    steps = [step for step in chain.to_undo(scope) if step.state in FINAL_OPERATION_STATES]
+    earlier = [step.id for step in chain.to_undo_before(undone_id, scope) if step in steps]
+    return earlier, [step.id for step in steps if step.id not in (*earlier, undone_id)]
 
 
 async def _unless_empty(session: Session, preview: Callable[[], Awaitable[Preview]]) -> Preview:

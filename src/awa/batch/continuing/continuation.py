@@ -101,8 +101,9 @@ class Continuation:
         # A repeated request returns the existing continuation instead of conflicting with it.
         repeated = key is not None and await read.submitted_with(conn, key)
         parsed, ids = await self._remaining(conn, check=not repeated)
-        chain_ids = {"continues": self.operation["id"], "first_operation": self.first_id}
-        params = submit_params(parsed.subject, options) | chain_ids
+        params = submit_params(parsed.subject, options)
+        params["continues"] = self.operation["id"]
+        params["first_operation"] = self.first_id
         jobs = candidates(parsed.spec, parsed.filter).only(ids)
         return Submission(parsed.subject, jobs, options, params, await self._approval_reason(conn))
 

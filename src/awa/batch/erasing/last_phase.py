@@ -6,7 +6,7 @@ values of the filter still occur.
 """
 
 import time
-from typing import Any, Final
+from typing import Final, NotRequired, TypedDict
 
 from psycopg.types.json import Jsonb
 
@@ -31,6 +31,15 @@ _SCHEDULE_FIELDS: Final = fields_with(Trait.SCHEDULES)
 _VALUE_FIELDS: Final = fields_with(Trait.PERSONAL) - fields_with(Trait.EXCLUDES)
 
 
+class _Progress(TypedDict):
+    """The position of the phase, as the operation's cursor stores it."""
+
+    below_id: int  # the jobs below this id haven't been examined yet
+    found: Remains
+    copies_after: NotRequired[int | None]  # where the search for copies goes on; None at its end
+    tries: NotRequired[int]  # how often a locked job has made it repeat the current page
+
+
 async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bool:
     """Do one page of the phase, and return whether the operation may complete."""
     if not KINDS.get(operation.op_kind, Kind).erases_records:
@@ -42,7 +51,8 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
     )
     are_many = len(work["searched"]) > VALUES_MAX_COUNT
     values = [] if are_many else work["searched"]
-    progress = operation.cursor.get("remains") or {"below_id": work["below_id"], "found": {}}
+    start: _Progress = {"below_id": work["below_id"], "found": {}}
+    progress: _Progress = operation.cursor.get("remains") or start
     if work["has_reruns"] and progress.get("copies_after", 0) is not None:
         progress = await _note_copies(conn, operation, progress)
         await run.count(conn, "erasing/remains_progress", params | {"progress": Jsonb(progress)})
@@ -69,8 +79,8 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bo
 
 
 async def _note_copies(
-    conn: Connection, operation: BatchOperation, progress: dict[str, Any]
-) -> dict[str, Any]:
+    conn: Connection, operation: BatchOperation, progress: _Progress
+) -> _Progress:
     """Note the copies that remain of the next erased jobs."""
     after = progress.get("copies_after", 0)
     params = {"id": operation.id, "after": after, "rows": COPIES_PAGE_JOBS}
@@ -82,12 +92,12 @@ async def _note_copies(
 async def _page(
     conn: Connection,
     operation: BatchOperation,
-    progress: dict[str, Any],
+    progress: _Progress,
     values: list[str],
     rows: int,
     *,
     has_tasks: bool,
-) -> dict[str, Any]:
+) -> _Progress:
     """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
     _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
     ids = {"from": least, "below": progress["below_id"]}

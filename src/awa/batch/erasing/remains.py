@@ -1,6 +1,6 @@
 """Describe what an operation has left: unchecked jobs, and the remaining values of an erasure."""
 
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias, TypedDict
 
 from awa.batch.rows import Operation
 from awa.batch.selecting import unchecked
@@ -11,8 +11,16 @@ NAMES_MAX_COUNT: Final = 10
 COPY: Final = "copy"
 UNSEARCHED: Final = "unsearched"
 
-Remains: TypeAlias = dict[str, dict[str, Any]]
-"""For each place, the `count` of records and the first of their `names`."""
+
+class Occurrences(TypedDict):
+    """The number of records that still have an erased value, and the first of their names."""
+
+    count: int
+    names: list[str]
+
+
+Remains: TypeAlias = dict[str, Occurrences]
+"""The occurrences in each place, such as "job" or "rule"."""
 
 _NEXT_STEPS: Final = {
     "job": "Check them, and to erase them too, select them by id.",
@@ -68,6 +76,6 @@ def _of_erasure(remains: Remains) -> list[str]:
     ]
 
 
-def _names(entry: dict[str, Any]) -> str:
+def _names(entry: Occurrences) -> str:
     more = " and others" if entry["count"] > len(entry["names"]) else ""
     return f": {', '.join(entry['names'])}{more}" if entry["names"] else ""

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, TypedDict, cast
 from uuid import UUID
@@ -38,6 +39,17 @@ class Policy(TypedDict):
     at: datetime
     login: str
     reason: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class PolicySubject:
+    """What a policy needs to know about an operation, besides the number of its jobs."""
+
+    op_kind: str
+    filter: Mapping[str, Any]
+    spec: Mapping[str, Any]
+    undo_of: UUID | None
+    max_jobs: int | None = None
 
 
 async def policy(conn: Connection) -> Policy | None:
@@ -103,31 +115,31 @@ def counted_with(jobs: int) -> Iterator[None]:
 
 
 async def reason_for(
-    target: Target, subject: Mapping[str, Any], jobs: int, uncounted: Collection[str] = ()
+    target: Target, subject: PolicySubject, jobs: int, uncounted: Collection[str] = ()
 ) -> str | None:
     """Return why one of the databases requires an approval of an operation, or None.
 
-    `subject` is its preview, or has the same fields. `uncounted` names the databases whose jobs are
-    missing in `jobs`. They may have any number, unless `max_jobs` or a list of ids limits it.
+    `uncounted` names the databases whose jobs are missing in `jobs`. They may have any number,
+    unless `max_jobs` or a list of ids limits it.
     """
     others = other_jobs.get()
     if why := await _reason(target, subject, jobs):
         return why
     if others and (why := await _reason(target, subject, jobs + others)):
         return f"{why}, counting {quantity(others, 'other job')} of the same command"
-    if names := sorted(uncounted or subject.get("unreachable", ())):
-        limits = (subject.get("max_jobs"), len(subject["filter"].get("ids") or ()))
+    if names := sorted(uncounted):
+        limits = (subject.max_jobs, len(subject.filter.get("ids") or ()))
         most = min(filter(None, limits), default=JOB_ID_MAX)
         if await _reason(target, subject, min(most + others, JOB_ID_MAX)):
             return f"its jobs in {', '.join(names)} could not be counted"
     return None
 
 
-async def _reason(target: Target, subject: Mapping[str, Any], jobs: int) -> str | None:
+async def _reason(target: Target, subject: PolicySubject, jobs: int) -> str | None:
     params = {
-        "op_kind": subject["op_kind"],
-        "spec": Jsonb(subject["spec"]),
-        "undo_of": subject.get("undo_of"),
+        "op_kind": subject.op_kind,
+        "spec": Jsonb(subject.spec),
+        "undo_of": subject.undo_of,
         "jobs": jobs,
     }
     reasons = await each(target, lambda conn: run.value(conn, "awa.approval_reason", params))

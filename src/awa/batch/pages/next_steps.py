@@ -9,11 +9,10 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change
-from awa.batch.records.chains import OperationChain
+from awa.batch.records.chains import ChainStep, OperationChain
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
-from awa.core.db.run import Row
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
@@ -82,12 +81,12 @@ def after_operation(
     steps = [next_step(request, advice) for advice in left if advice not in others]
     if any(advice in others for advice in left):
         if part := _next_part(chain, undone, scope):
-            number = chain.position(part["id"])
+            number = chain.position(part.id)
             text = (
                 f"This change has {len(chain.steps)} parts, which you undo one at a time, oldest "
-                f"first. Next is part {number}, which changed {quantity(part['processed'])}."
+                f"first. Next is part {number}, which changed {quantity(part.processed)}."
             )
-            href = _undo_url(request, part["id"], scope)
+            href = _undo_url(request, part.id, scope)
             steps.append(NextStep(text, f"Undo part {number}…", href, kind="primary"))
         steps += _active_parts(request, chain, undone, scope)
     return steps
@@ -126,26 +125,26 @@ def _order_of_parts(
     covered = f"This undoes only part {current} of {len(chain.steps)}."
     if part is None:
         return [NextStep(covered)]
-    other = chain.position(part["id"])
+    other = chain.position(part.id)
     if current < other and not jobs_to_change(preview):
         text = f"Part {current} of {len(chain.steps)} has nothing to restore."
-        href = _undo_url(request, part["id"], scope, skip_older=1)
+        href = _undo_url(request, part.id, scope, skip_older=1)
         return [NextStep(text, f"Undo part {other}…", href, kind="primary")]
     if current < other:
-        jobs = quantity(part["processed"])
+        jobs = quantity(part.processed)
         return [NextStep(f"{covered} Afterwards, you can undo part {other}, which changed {jobs}.")]
     text = (
         f"{covered} Undo the oldest part first, or newer jobs can run before older ones, even "
         "with the same sequential key."
     )
-    href = _undo_url(request, part["id"], scope)
+    href = _undo_url(request, part.id, scope)
     return [NextStep(text, f"Undo part {other} first…", href, kind="primary")]
 
 
-def _next_part(chain: OperationChain, undone: UUID, scope: UndoScope) -> Row | None:
+def _next_part(chain: OperationChain, undone: UUID, scope: UndoScope) -> ChainStep | None:
     """Return the oldest other part of a change that has ended and has jobs to restore."""
-    ended = (step for step in chain.to_undo(scope) if step["state"] not in ACTIVE_OPERATION_STATES)
-    return next((step for step in ended if step["id"] != undone), None)
+    ended = (step for step in chain.to_undo(scope) if step.state not in ACTIVE_OPERATION_STATES)
+    return next((step for step in ended if step.id != undone), None)
 
 
 def _active_parts(

@@ -409,7 +409,11 @@ async def _policy_reason(target: Target, summary: Preview) -> str | None:
         name: borrow for name, borrow in as_databases(target).items() if name not in unreachable
     }
     descendants = summary["descendants"] or 0
-    why = await approval.reason_for(reachable, summary, summary["total_matched"] + descendants)
+    subject = approval.PolicySubject(
+        summary["op_kind"], summary["filter"], summary["spec"], summary.get("undo_of")
+    )
+    jobs = summary["total_matched"] + descendants
+    why = await approval.reason_for(reachable, subject, jobs, uncounted=unreachable)
     if why and descendants:
         return f"{why}, counting {quantity(descendants, 'descendant')}"
     return why

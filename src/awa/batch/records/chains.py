@@ -1,6 +1,7 @@
 """Operation chains: an operation with its continuations, and the changes not yet undone."""
 
 from dataclasses import dataclass
+from datetime import datetime
 from itertools import takewhile
 from uuid import UUID
 
@@ -18,17 +19,47 @@ from awa.toolkit.fleet import Target
 
 
 @dataclass(frozen=True, slots=True)
-class OperationChain:
-    """The steps of one change, oldest first. Each has `id`, `state`, `processed` and `restored`."""
+class StepPart:
+    """One database's part of a step."""
 
-    steps: list[Row]
+    state: str
+    processed: int
+    restored: int
+    whole_undos: list[UndoScope]
+    """The scopes of the undos that no limit, stop or error has cut short."""
+
+    def needs_undo(self, scope: UndoScope) -> bool:
+        """Return whether it has such jobs to restore, or may still change some."""
+        if self.state in ACTIVE_OPERATION_STATES:
+            return True
+        is_covered = any(undo.covers(scope) for undo in self.whole_undos)
+        return self.processed > self.restored and not is_covered
+
+
+@dataclass(frozen=True, slots=True)
+class ChainStep:
+    """An operation of a chain, with the jobs that it has changed and that undos have restored."""
+
+    id: UUID
+    state: str
+    submitted_at: datetime
+    processed: int
+    restored: int
+    parts: list[StepPart]
+
+
+@dataclass(frozen=True, slots=True)
+class OperationChain:
+    """The steps of one change, oldest first."""
+
+    steps: list[ChainStep]
 
     def summary(self) -> str | None:
         """Describe the steps, if there are several."""
         if len(self.steps) < 2:
             return None
-        shares = ", ".join(f"{step['processed']:,} by {short(step['id'])}" for step in self.steps)
-        jobs = quantity(parts.total(self.steps, "processed"))
+        shares = ", ".join(f"{step.processed:,} by {short(step.id)}" for step in self.steps)
+        jobs = quantity(sum(step.processed for step in self.steps))
         return f"The operations of this chain have changed {jobs}: {shares}."
 
     def offer(self, operation: Operation) -> str | None:
@@ -47,28 +78,28 @@ class OperationChain:
         return [Advice(fact) for fact in facts]
 
     def _ends_with(self, operation: Operation) -> bool:
-        return bool(self.steps) and self.steps[-1]["id"] == operation["id"]
+        return bool(self.steps) and self.steps[-1].id == operation["id"]
 
     def position(self, operation_id: UUID) -> int:
         """Return the number of a step. The oldest is 1."""
-        return [step["id"] for step in self.steps].index(operation_id) + 1
+        return [step.id for step in self.steps].index(operation_id) + 1
 
-    def to_undo(self, scope: UndoScope) -> list[Row]:
+    def to_undo(self, scope: UndoScope) -> list[ChainStep]:
         """Return the steps that such an undo hasn't covered, oldest first.
 
         That is the order in which sequential jobs have to be restored.
         """
-        return [step for step in self.steps if any(_is_left(p, scope) for p in step["parts"])]
+        return [step for step in self.steps if any(part.needs_undo(scope) for part in step.parts)]
 
-    def to_undo_before(self, undone: UUID, scope: UndoScope) -> list[Row]:
+    def to_undo_before(self, undone: UUID, scope: UndoScope) -> list[ChainStep]:
         """Return the steps that should be undone before this one."""
-        earlier = takewhile(lambda step: step["id"] != undone, self.steps)
+        earlier = takewhile(lambda step: step.id != undone, self.steps)
         return OperationChain(list(earlier)).to_undo(scope)
 
     def undo_offer(self, operation_id: UUID) -> str:
         """Return the sentence with the command that begins to undo an operation."""
         if earlier := self.to_undo_before(operation_id, UndoScope()):
-            oldest = short(earlier[0]["id"])
+            oldest = short(earlier[0].id)
             return f"To undo the change, begin with its oldest part: awa bulk undo {oldest}"
         return f"To undo it: awa bulk undo {short(operation_id)}"
 
@@ -77,7 +108,7 @@ class OperationChain:
         warnings = self.other_undos(undone, scope, is_whole=is_whole)
         if earlier := self.to_undo_before(undone, scope):
             order = (
-                f"Undo the older operation {short(earlier[0]['id'])} first. Otherwise, these jobs "
+                f"Undo the older operation {short(earlier[0].id)} first. Otherwise, these jobs "
                 "can run before older ones, even those with the same sequential key."
             )
             warnings.insert(0, order)
@@ -96,7 +127,7 @@ class OperationChain:
         return [
             _other_undo(step, scope, after=None if is_whole or step in earlier else undone)
             for step in self.to_undo(scope)
-            if step["id"] != undone
+            if step.id != undone
         ]
 
     def _left_by(self, undo: Operation) -> list[Advice]:
@@ -110,7 +141,7 @@ class OperationChain:
         )
         skipped = undo.get("totals", {}).get("skipped")
         advice = scope.move_back_advice(undo["spec"], skipped, is_whole=is_whole)
-        jobs = sum(s["processed"] - s["restored"] for s in self.steps if s["id"] == undone)
+        jobs = sum(step.processed - step.restored for step in self.steps if step.id == undone)
         jobs -= undo["skipped"] + undo["errored"]
         if jobs > 0:
             unrestored = f"{quantity(jobs, 'other job')} of operation {short(undone)}"
@@ -122,21 +153,11 @@ class OperationChain:
         return advice + self.other_steps(undone, scope, is_whole=True)
 
 
-def _is_left(part: Row, scope: UndoScope) -> bool:
-    """Return whether a database's part of a step has such jobs to restore, or may change some."""
-    if part["state"] in ACTIVE_OPERATION_STATES:
-        return True
-    is_covered = any(UndoScope.of(undo).covers(scope) for undo in part["whole_undos"])
-    return part["processed"] > part["restored"] and not is_covered
-
-
-def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> Advice:
-    same = f"Operation {short(step['id'])} belongs to the same change, and"
-    if step["state"] in ACTIVE_OPERATION_STATES:
-        return Advice(
-            f"{same} is {step['state']}.", Offer("undo it too, stop it", step["id"], None)
-        )
-    jobs = quantity(step["processed"] - step["restored"], "more job")
+def _other_undo(step: ChainStep, scope: UndoScope, *, after: UUID | None) -> Advice:
+    same = f"Operation {short(step.id)} belongs to the same change, and"
+    if step.state in ACTIVE_OPERATION_STATES:
+        return Advice(f"{same} is {step.state}.", Offer("undo it too, stop it", step.id, None))
+    jobs = quantity(step.processed - step.restored, "more job")
     if scope.filter:
         jobs += ", some of which may match the search"
     if after:
@@ -144,7 +165,7 @@ def _other_undo(step: Row, scope: UndoScope, *, after: UUID | None) -> Advice:
             f"{same} has changed {jobs}. Finish undoing {short(after)} first. Otherwise, newer "
             "jobs can run before the ones that the limit leaves."
         )
-    return Advice(f"{same} has changed {jobs}.", Offer("undo it too", step["id"], scope))
+    return Advice(f"{same} has changed {jobs}.", Offer("undo it too", step.id, scope))
 
 
 async def of(target: Target, operation: Operation) -> OperationChain:
@@ -157,10 +178,23 @@ async def of(target: Target, operation: Operation) -> OperationChain:
     params = {"first": operation.get("first_operation") or operation["id"]}
     gathered = await gather(target, lambda _, conn: run.rows(conn, "records/chain", params))
     rows = [row for part in gathered.check().results.values() for row in part]
-    steps = [
-        min(same, key=lambda row: parts.STATE_ORDER.index(row["state"]))
-        | {name: parts.total(same, name) for name in ("processed", "restored")}
-        | {"parts": same}
-        for same in parts.grouped(rows, "id")
-    ]
-    return OperationChain(sorted(steps, key=lambda step: step["submitted_at"]))
+    steps = map(_step, parts.grouped(rows, "id"))
+    return OperationChain(sorted(steps, key=lambda step: step.submitted_at))
+
+
+def _step(rows: list[Row]) -> ChainStep:
+    """Combine the rows that the databases have for one operation."""
+    deciding_row = min(rows, key=lambda row: parts.STATE_ORDER.index(row["state"]))
+    return ChainStep(
+        id=deciding_row["id"],
+        state=deciding_row["state"],
+        submitted_at=deciding_row["submitted_at"],
+        processed=parts.total(rows, "processed"),
+        restored=parts.total(rows, "restored"),
+        parts=[_step_part(row) for row in rows],
+    )
+
+
+def _step_part(row: Row) -> StepPart:
+    whole_undos = [UndoScope.of(undo) for undo in row["whole_undos"]]
+    return StepPart(row["state"], row["processed"], row["restored"], whole_undos)

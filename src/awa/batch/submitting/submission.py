@@ -11,8 +11,9 @@ leaves out every other job, and counts it in `arrived_later`.
 
 from contextlib import AbstractAsyncContextManager
 from dataclasses import asdict, dataclass, replace
+from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, TypedDict
 from uuid import UUID
 
 from psycopg import sql
@@ -57,6 +58,29 @@ class Options(SubmitOptions, total=False):
     plan_max_ms: int
 
 
+class SubmitParams(TypedDict):
+    """The checked parameters of the statements that record an operation."""
+
+    op_kind: str
+    filter: Jsonb
+    spec: Jsonb
+    actor: str | None
+    reason: str | None
+    priority: int
+    max_rows_per_second: int | None
+    not_before: datetime | None
+    max_jobs: int | None
+    hold_jobs: bool
+    trial: Jsonb | None
+    idempotency_key: str | None
+    undo_of: UUID | None
+    continues: UUID | None
+    first_operation: UUID | None  # of a continuation's chain
+    # The parts in a fleet share these two values. With None, the database chooses them.
+    new_id: UUID | None
+    submitted_at: datetime | None
+
+
 async def submission_of(
     conn: Connection, op_kind: str, filter: Any, spec: Any, options: Options
 ) -> "Submission":
@@ -77,7 +101,7 @@ class Submission:
     subject: PlanSubject
     candidates: Candidates
     options: Options
-    params: Row
+    params: SubmitParams
     why: str | None = None
     """The reason for an approval that a continuation has inherited."""
 
@@ -99,9 +123,15 @@ class Submission:
             )
 
     @property
-    def for_policy(self) -> Row:
+    def for_policy(self) -> approval.PolicySubject:
         """The subject of `approval.reason_for`."""
-        return {**self.params, "spec": self.subject.spec, "filter": self.subject.filter.to_json()}
+        return approval.PolicySubject(
+            op_kind=self.subject.op_kind,
+            filter=self.subject.filter.to_json(),
+            spec=self.subject.spec,
+            undo_of=self.params["undo_of"],
+            max_jobs=self.params["max_jobs"],
+        )
 
     @property
     def _max_ms(self) -> int:
@@ -267,7 +297,9 @@ async def apply_policy(
     return True
 
 
-def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None = None) -> Row:
+def submit_params(
+    subject: PlanSubject, options: Options, undo_of: UUID | None = None
+) -> SubmitParams:
     """Check the options and return the parameters of the statements that record an operation."""
     # An ignored `max_job` would change every matching job.
     if unknown := sorted(options.keys() - Options.__annotations__.keys()):
@@ -283,7 +315,7 @@ def submit_params(subject: PlanSubject, options: Options, undo_of: UUID | None =
     actor = options.get("actor")
     return {
         "hold_jobs": bool(hold),
-        "trial": trial and Jsonb(trial),
+        "trial": None if trial is None else Jsonb(trial),
         "new_id": None,
         "submitted_at": None,
         "op_kind": subject.op_kind,
@@ -314,7 +346,7 @@ def empty_filter(job_filter: JobFilter) -> Exception:
     )
 
 
-async def existing(conn: Connection, params: Row) -> UUID:
+async def existing(conn: Connection, params: SubmitParams) -> UUID:
     """Return the operation with this idempotency key. Raises `Conflict` if it isn't the same."""
     row = await run.row(conn, "submitting/by_idempotency_key", params)
     key = params["idempotency_key"]

@@ -7,10 +7,10 @@ even if the submitting process died in between.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, TypeAlias, Unpack
+from typing import Any, Final, TypeAlias, TypedDict, Unpack
 from uuid import UUID, uuid4, uuid5
 
 from psycopg.types.json import Jsonb
@@ -151,7 +151,7 @@ class _Checked:
     jobs: int = 0
     descendants: int = 0
     plan_token: str | None = None
-    subject: Row = field(default_factory=dict)
+    subject: approval.PolicySubject | None = None
     why: str | None = None
     """Why it needs an approval, if the reason depends on the selected jobs."""
 
@@ -164,6 +164,14 @@ class _Parts:
     samples: Mapping[str, int | None]
     why: str | None
     checked: Mapping[str, _Checked]
+
+
+class _PartsNote(TypedDict):
+    """What each part stores about the whole operation, so that any part shows the missing ones."""
+
+    databases: list[str]
+    left_out: list[str]  # the databases that weren't reached, or that the plan doesn't cover
+    max_jobs: int | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +200,7 @@ class Rounds:
             raise invalid_field("plan_token", "covers other databases", hint="preview again")
         shares = limit.shares(options.get("max_jobs"), ready)
         left_out = sorted({*checked.results, *checked.errors} - ready.keys())
-        note = {
+        note: _PartsNote = {
             "databases": [*shares, *left_out],
             "left_out": left_out,
             "max_jobs": options.get("max_jobs"),
@@ -216,7 +224,11 @@ class Rounds:
                 missing.discard(name)
             elif name not in checked.unreachable:
                 raise error
-        ready = {n: c.jobs for n, c in checked.results.items() if c.is_planned and n in missing}
+        ready = {
+            name: part.jobs
+            for name, part in checked.results.items()
+            if part.is_planned and name in missing
+        }
         unknown = operation["unreachable"].keys() - operation["missing"]
         unused_limit = jobs_left(operation)
         if unused_limit is not None and unknown:
@@ -226,7 +238,7 @@ class Rounds:
             )
         shares = limit.shares(unused_limit, ready)
         left_out = sorted(missing - ready.keys())
-        note = {
+        note: _PartsNote = {
             "databases": [*operation["databases"], *unknown, *shares, *left_out],
             "left_out": left_out,
             "max_jobs": operation["max_jobs"],
@@ -289,14 +301,14 @@ class Rounds:
         return Gathered(gathered.results, policies.errors | gathered.errors)
 
     async def _store(
-        self, parts: _Parts, note: Row, at: datetime, name: str, conn: Connection
+        self, parts: _Parts, note: _PartsNote, at: datetime, name: str, conn: Connection
     ) -> Row | None:
         async with conn.transaction():
             if name in parts.shares:
                 submission = await self.prepare(conn)
-                submission.params.update(
-                    new_id=self.id, submitted_at=at, max_jobs=parts.shares[name]
-                )
+                submission.params["new_id"] = self.id
+                submission.params["submitted_at"] = at
+                submission.params["max_jobs"] = parts.shares[name]
                 if trial := submission.params["trial"]:
                     share = {"jobs": parts.samples.get(name, 0), "shared": True}
                     submission.params["trial"] = Jsonb(trial.obj | share)

@@ -95,6 +95,15 @@ class ActiveRule(RuleRow):
     held_is_exact: bool
 
 
+class RuleOfJob(RuleRow):
+    """The rule that holds a waiting job, or that will apply to it."""
+
+    is_operation: bool  # it is the hold of the bulk operation with that id
+    is_held: bool
+    is_active: bool
+    why: str | None  # a sentence about the job's value
+
+
 def described(rows: list[Row]) -> list[Any]:
     """Hide the secrets in the filters of rules, and add their `description`."""
     return [row | {"description": describe(row)} for row in mask_filters(rows)]
@@ -185,17 +194,13 @@ def _trouble(rule: Row) -> Row:
     }
 
 
-async def holding(conn: Connection, job_id: int) -> Row | None:
-    """Return the rule that holds a waiting job, or that will apply to it, or None.
-
-    `is_operation` marks the hold of the bulk operation with that id. `why` is a sentence about the
-    job's value, or None.
-    """
+async def holding(conn: Connection, job_id: int) -> RuleOfJob | None:
+    """Return the rule that holds a waiting job, or that will apply to it, or None."""
     rows = described(await run.rows(conn, "rules/of_job", {"id": job_id}))
     return rows[0] | {"why": await values.why(conn, rows[0])} if rows else None
 
 
-def in_words(rule: ActiveRule | Row) -> str:
+def in_words(rule: ActiveRule | RuleOfJob) -> str:
     """Return a result of `in_force` or `holding` as a line for the terminal."""
     if rule["is_operation"]:
         return f"The bulk operation {rule['id']}"
