@@ -131,7 +131,9 @@ async def approve(
         )
     rows = operation["databases"]
     # Parts that were approved earlier stay so. A rejection of one part counts for all.
-    unapproved = [n for n in rows if (rows[n]["approval"] or {}).get("state") not in _MAY_RUN]
+    unapproved = [
+        name for name, part in rows.items() if (part["approval"] or {}).get("state") not in _MAY_RUN
+    ]
     waiting = only(databases, unapproved or rows)
 
     async def rehearse(_: str, conn: Connection) -> None:

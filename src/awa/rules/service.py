@@ -197,7 +197,8 @@ async def create(
     )
     # A name is unknown only if no database knows it.
     texts = list(unknown.results.values())
-    row["warnings"] += _for_rule(rule, [t for t in texts[0] if all(t in part for part in texts)])
+    common = [text for text in texts[0] if all(text in part for part in texts)]
+    row["warnings"] += _for_rule(rule, common)
     row["warnings"] += await _warnings(only(databases, stored.results), rule, params["id"])
     moved = await _each(
         only(databases, stored.results),

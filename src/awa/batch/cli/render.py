@@ -91,13 +91,17 @@ def operation_columns(width: int) -> tuple[Column, ...]:
 
 def operation_line(row: Operation) -> dict[str, Any]:
     """Return the row of a table."""
-    total = row["total_matched"]
-    share = (
-        None if total is None else f"{100 * wording.accounted(row) // total if total else 100} %"
-    )
     times = {"submitted": short_time(row["submitted_at"]), "since": short_day(row["submitted_at"])}
     words = {"id": short(row["id"]), "state": _known_state(row), "search": _search(row)}
-    return {**row, **words, "share": share, **times}
+    return {**row, **words, "share": _share_done(row), **times}
+
+
+def _share_done(row: Operation) -> str | None:
+    total = row["total_matched"]
+    if total is None:
+        return None
+    percent = 100 * wording.accounted(row) // total if total else 100
+    return f"{percent} %"
 
 
 def _search(row: Operation) -> str:

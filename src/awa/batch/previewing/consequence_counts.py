@@ -44,9 +44,11 @@ async def count(
     """Count the cases of an operation. `hints` is that dimension of the count of its jobs."""
     if jobs.before_comparison:  # its skips, and the jobs that it keeps, aren't among the jobs
         hints = await hints_of(conn, change, jobs.before_comparison)
-    counted, may_skip = [], False  # the group of the skips comes first
+    counted = []
+    may_skip = False  # the group of the skips comes first
     for number, group in enumerate(change.groups):
-        hinted = sum(n for bits, n in hints.items() if int(bits) >> number & 1)
+        # Each key of `hints` is a bit mask, with one bit for each group.
+        hinted = sum(job_count for bits, job_count in hints.items() if int(bits) >> number & 1)
         if hinted and group.is_exact and not may_skip:
             counted += [Counted(applied, hinted) for applied in group.cases]
         elif hinted:

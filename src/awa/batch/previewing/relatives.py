@@ -44,11 +44,12 @@ async def warnings(
         return []
     if (rows := await count()) is None:
         return [_UNCOUNTED]
-    words = {}
-    for name, number in rows[0].items():
-        words[name] = (
-            quantity(number, _NOUNS[name])
-            if name in _NOUNS
-            else f"{number:,} {'child' if number == 1 else 'children'}"
-        )
-    return [text.format_map(words) for name, text in sentences.items() if rows[0][name]]
+    counts = rows[0]
+    words = {name: _in_words(name, number) for name, number in counts.items()}
+    return [text.format_map(words) for name, text in sentences.items() if counts[name]]
+
+
+def _in_words(name: str, number: int) -> str:
+    if name in _NOUNS:
+        return quantity(number, _NOUNS[name])
+    return "1 child" if number == 1 else f"{number:,} children"

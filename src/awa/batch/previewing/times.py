@@ -90,6 +90,12 @@ def _distance_s(moment: datetime) -> float:
 
 def _span(seconds: float) -> str:
     """Round instead of cutting off, so that a moment less than 90 days isn't 89 days."""
-    unit = "d" if seconds > 10 * UNIT_S["d"] else "h" if seconds > 10 * UNIT_S["h"] else "min"
-    step_s = UNIT_S[unit] if seconds > UNIT_S["min"] else 1
+    if seconds > 10 * UNIT_S["d"]:
+        step_s = UNIT_S["d"]
+    elif seconds > 10 * UNIT_S["h"]:
+        step_s = UNIT_S["h"]
+    elif seconds > UNIT_S["min"]:
+        step_s = UNIT_S["min"]
+    else:
+        step_s = 1
     return format_span(round(seconds / step_s) * step_s)

@@ -90,7 +90,8 @@ class DispatchGuard:
             self.rest = 0.0
         excess = await self._measure(conn, active)
         if excess is not None:
-            self._excess, self.rest = excess, min(REST_MAX, max(1.0, 2 * self.rest))
+            self._excess = excess
+            self.rest = min(REST_MAX, max(1.0, 2 * self.rest))
         elif self.rest > REST_MIN:
             self.rest *= REST_DECAY
         else:
@@ -190,7 +191,8 @@ class DispatchGuard:
 
     async def _wal_rate(self, conn: Connection, limit: float, _: Row) -> str | None:
         (now,) = await run.rows(conn, "running/wal_position")
-        before, self._wal = self._wal, now
+        before = self._wal
+        self._wal = now
         if before is None or now["at_s"] <= before["at_s"]:
             return None
         rate = (now["mb"] - before["mb"]) / (now["at_s"] - before["at_s"])

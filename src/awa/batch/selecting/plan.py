@@ -356,11 +356,12 @@ def tokens_in(token: str, databases: Databases) -> dict[str, str]:
     if not is_fleet(databases):
         return as_only(token)
     with suppress(ValueError, zlib.error, RecursionError):
-        text, reader = str(token).strip(), zlib.decompressobj()
+        text = str(token).strip()
+        reader = zlib.decompressobj()
         packed = base64.urlsafe_b64decode(text.removeprefix(FLEET_PREFIX) + "==")
         tokens = json.loads(reader.decompress(packed, FLEET_TOKEN_MAX_BYTES))
         is_whole = reader.eof and not reader.unused_data and _fleet_text(packed) == text
-        if is_whole and isinstance(tokens, dict) and set() < set(tokens) <= set(databases):
+        if is_whole and isinstance(tokens, dict) and tokens and set(tokens) <= set(databases):
             return {name: str(part_token) for name, part_token in tokens.items()}
     raise invalid_field(
         "plan_token",

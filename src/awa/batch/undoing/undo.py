@@ -224,7 +224,8 @@ async def located(
 ) -> AsyncIterator[tuple[UUID, Databases]]:
     """Yield the id of an operation, and the databases that have a part of it or may have one."""
     try:
-        operation_id, databases = await resolve(target, id_or_prefix), as_databases(target)
+        operation_id = await resolve(target, id_or_prefix)
+        databases = as_databases(target)
         if is_fleet(databases):
             row = await parts.get(databases, operation_id)
             names = {*row["databases"], *row["unreachable"]}.difference(row["missing"])

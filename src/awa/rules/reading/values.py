@@ -75,8 +75,11 @@ def of_fleet(rule: R, parts: Mapping[str, list[Row]]) -> R:
     by_database = {name: rows[0] for name, rows in parts.items() if rows}
     states = merge.labelled({name: part["values"] for name, part in by_database.items()})
     events = merge.labelled({name: part["events"] for name, part in by_database.items()})
-    events = [e for e in rule["events"] if "words" not in e] + [e for e in events if "words" in e]
-    return cast("R", {**rule, "values": states, "events": sorted(events, key=lambda e: e["at"])})
+    # Only the events of values have `words`. The rule's own events are taken from one database.
+    rule_events = [event for event in rule["events"] if "words" not in event]
+    value_events = [event for event in events if "words" in event]
+    history = sorted(rule_events + value_events, key=lambda event: event["at"])
+    return cast("R", {**rule, "values": states, "events": history})
 
 
 async def why(conn: Connection, rule: Row) -> str | None:
@@ -93,4 +96,4 @@ async def why(conn: Connection, rule: Row) -> str | None:
 
 
 def _time(state: Row) -> str:
-    return f"{with_zone(state['due_at'], '%H:%M:%S')}"
+    return with_zone(state["due_at"], "%H:%M:%S")
