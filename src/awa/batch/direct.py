@@ -22,6 +22,7 @@ from awa.batch.rows import Operation
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submission import Options, Submission, submission_of
 from awa.batch.watching.outages import outlasting
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.maintaining.leases import LeaseGuard
@@ -191,13 +192,15 @@ class _Part:
                 row = await read.get(conn, operation_id)
                 is_led = row["not_before"] is None and await runtimes.leader(conn) is not None
             if row["approval"] and approval.is_requested(row["approval"]):
-                hint = f"somebody else can start it with: awa bulk approve {operation_id}"
+                approve = Command.of("bulk", "approve", operation_id)
+                hint = f"somebody else can start it with: {approve}"
                 if len(self.fleet) > 1:
                     hint = f"each database with matching jobs has its own request; {hint}"
                 if is_earlier:
+                    stop = Command.of("bulk", "stop", operation_id)
                     hint += (
                         ". It is your earlier request, and covers only the jobs that it selected "
-                        f"then. To replace it, first run: awa bulk stop {operation_id}"
+                        f"then. To replace it, first run: {stop}"
                     )
                 raise Conflict(
                     f"operation {operation_id} waits for an approval, because "

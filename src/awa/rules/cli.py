@@ -10,6 +10,7 @@ from rich.text import Text
 
 from awa.batch import outline_lines, preview_outline
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_reason
+from awa.core.command import Command
 from awa.core.errors import DatabaseError, NotConfirmed
 from awa.core.query.rule_values import PER_EXAMPLES
 from awa.core.query.searching import search_text
@@ -26,7 +27,6 @@ from awa.toolkit.cli.output import Output, confirm
 from awa.toolkit.cli.search import read_search
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import seconds, wrong
-from awa.toolkit.hints import command
 
 app = typer.Typer(
     help="Hold, limit, protect, move or cancel matching jobs, including those that arrive later.",
@@ -330,8 +330,7 @@ def _create(
         )
         row = await service.create(session.databases, action, spec, rule.filter, **options)
         words = f"In force: {row['description']}, {render.expiry(row)}."
-        ending = command("rule", "end", str(row["id"]))
-        _report(session, row, words, f"To end it: {ending}")
+        _report(session, row, words, ending=Command.of("rule", "end", row["id"]))
 
     run(context, work)
 
@@ -363,14 +362,14 @@ def _show_preview(out: Output, preview: service.RulePreview) -> None:
     if preview["running"]:
         out.say(f"Running jobs continue: {preview['running']:,}. To cancel them afterwards:")
         running = search_text.write(preview["filter"] | {"state": "running"})
-        out.literally(f"  {command('bulk', 'cancel', running, '--running')}")
+        out.suggest("  ", Command.of("bulk", "cancel", running, "--running"))
 
 
-def _report(session: Session, row: StoredRule, words: str, then: str = "") -> None:
+def _report(session: Session, row: StoredRule, words: str, ending: Command | None = None) -> None:
     """Write the result of a change, which fails for the databases that it didn't reach."""
     session.out.result(row, words)
-    if then:
-        session.out.literally(then)
+    if ending:
+        session.out.suggest("To end it: ", ending)
     session.errors = {
         name: DatabaseError(reason) for name, reason in row.get("unreachable", {}).items()
     }

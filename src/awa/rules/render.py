@@ -2,13 +2,13 @@
 
 from typing import Any, Final
 
+from awa.core.command import Command
 from awa.core.db.run import Row
-from awa.core.errors import respelled
 from awa.core.units.formatting import quantity, with_login
 from awa.rules.defining.actions import holds_jobs
 from awa.rules.reading.read import StoredRule
 from awa.toolkit.cli.output import Column, short_time
-from awa.toolkit.cli.suggestions import in_same_database
+from awa.toolkit.cli.suggestions import typed
 
 COLUMNS: Final = (
     Column("id", "ID", plain=True),
@@ -52,7 +52,7 @@ def aftermath(row: StoredRule) -> str:
         return f"The maintenance leader releases the remaining {quantity(row['held'])}."
     if holds_jobs(row["action"]) or not row["affected"]:
         return f"It affected {quantity(row['affected'])}, and holds none."
-    undo = respelled(in_same_database(f"awa bulk undo {row['id']}"))  # Output doesn't change tables
+    undo = typed(Command.of("bulk", "undo", row["id"]))  # Output doesn't change tables
     return f"It changed {quantity(row['affected'])}. To undo that: {undo}"
 
 

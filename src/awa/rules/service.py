@@ -15,6 +15,7 @@ from psycopg.types.json import Jsonb
 
 from awa import batch
 from awa.core.checks import PAGE_DEFAULT_ROWS, check_actor, check_page, check_reason
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
@@ -373,8 +374,9 @@ async def _confirmed(databases: Databases, rule_id: UUID, stored: Gathered[int])
     reached = only(databases, stored.results)
     confirmed = await _each(reached, lambda conn: confirm_rule(conn, rule_id))
     unconfirmed = [worker for part in confirmed.results.values() for worker in part]
+    update = Command.of("rule", "change", rule_id)
     gaps = [
-        f"The rule isn't up to date in {name}: {error}. Later, run: awa rule change {rule_id}"
+        f"The rule isn't up to date in {name}: {error}. Later, run: {update}"
         for name, error in (stored.reasons | confirmed.reasons).items()
     ]
     row: StoredRule = {**await get(reached, rule_id), **_gaps(stored), "unconfirmed": unconfirmed}

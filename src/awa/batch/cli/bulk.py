@@ -19,6 +19,7 @@ from awa.batch.cli.submit import preview_operation, read_filter, submit_operatio
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import PRIORITY_DEFAULT
+from awa.core.command import Command
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.flags import OnlyPreview, with_flags, with_parameters
@@ -88,8 +89,9 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         selected = with_list(context, read_filter(context, words, as_json.filter_), listed)
         operation = ParsedOperation.parse(chosen.name, selected, spec)
         out.say(f"Selecting {search_text.sentence(selected)}.", style="dim")
-        if kind.name == "cancel" and _OPERATION_ID.fullmatch(selected.text or ""):
-            out.warn([f"This cancels jobs. To stop an operation: awa bulk stop {selected.text}"])
+        if kind.name == "cancel" and selected.text and _OPERATION_ID.fullmatch(selected.text):
+            stop = Command.of("bulk", "stop", selected.text)
+            out.warn([f"This cancels jobs. To stop an operation: {stop}"])
         if kind.for_dead_letters and choice in (None, "include"):
             letters.submit_both(context, operation, flags, bool(choice), only_preview)
         elif only_preview:

@@ -12,6 +12,7 @@ from awa.batch import service, wording
 from awa.batch.cli.flags import Reason
 from awa.batch.cli.render import held_words
 from awa.batch.operation import Rate, operation_changes
+from awa.core.command import Command
 from awa.core.options import UNCHANGED
 from awa.toolkit.cli.session import Session, in_session, run
 from awa.toolkit.cli.values import wrong
@@ -37,8 +38,8 @@ OperationId = Annotated[
 async def pause(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Pause an operation after its current chunk."""
     row = await session.call(service.pause, operation_id, reason=reason)
-    words = f"Operation {operation_id} is paused. To resume it: awa bulk resume {operation_id}"
-    session.out.result(row, words)
+    command = Command.of("bulk", "resume", operation_id)
+    session.out.result(row, f"Operation {operation_id} is paused. To resume it: {command}")
 
 
 @in_session

@@ -5,7 +5,6 @@ know whether a queue keeps its failed jobs as dead letters.
 """
 
 import inspect
-import shlex
 from contextlib import suppress
 from typing import Annotated, Any, Final, Literal
 
@@ -186,4 +185,4 @@ def _offer(
     )
     verb = letters.spec.verbs.imperative.lower()
     out.warn([f"The search {matches}, which this leaves out. To {verb} the dead letters:"])
-    out.literally(shlex.join(["awa", *cli.command_words(context, letters, letters.spec.to_json())]))
+    out.suggest("", cli.submit_command(context, letters, letters.spec.to_json()))

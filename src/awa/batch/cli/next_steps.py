@@ -1,6 +1,5 @@
 """The commands that continue and undo an operation."""
 
-import shlex
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -31,6 +30,7 @@ from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Preview
 from awa.batch.selecting.spelling import search_words
 from awa.batch.undoing import undo as undos
+from awa.core.command import Command
 from awa.core.errors import Conflict, NotConfirmed
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
 from awa.toolkit.cli.search import SearchWords
@@ -70,7 +70,7 @@ def continue_operation(
     async def work(session: Session) -> None:
         preview = bound(session, preview_continuation, operation_id, options)
         if only_preview:
-            again = ["bulk", "continue", operation_id, *_spelled(context)]
+            again = Command.of("bulk", "continue", operation_id, *_given_options(context))
             show_preview(session.out, with_fixed_search(await preview()), again, flags.max_jobs)
         else:
             submit = bound(session, submit_continuation, operation_id, **options)
@@ -81,7 +81,7 @@ def continue_operation(
     run(context, work)
 
 
-def _spelled(context: typer.Context) -> list[str]:
+def _given_options(context: typer.Context) -> list[str]:
     """Return the options of a preview that its submission has to repeat."""
     words = []
     for option in context.command.params:
@@ -108,10 +108,10 @@ def undo(
     options = flags.options()
     search = read_filter(context, words, filter_)
     is_move_back = context.info_name == "move-back"
-    again = ["bulk", context.info_name or "undo", operation_id, *search_words(search.to_json())]
-    again += _spelled(context)
+    again = Command.of("bulk", context.info_name or "undo", operation_id)
+    again = again.plus(*search_words(search.to_json()), *_given_options(context))
     if not flags.yes and not only_preview and not is_move_back:
-        refuse_unattended(context, shlex.join(["awa", *again, "--preview"]))
+        refuse_unattended(context, again.plus("--preview"))
     selection = {"filter": search, "also_ran": also_ran or is_move_back}
 
     async def undo_one(session: Session, undone: UUID | str) -> None:

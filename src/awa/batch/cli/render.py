@@ -28,6 +28,7 @@ from awa.batch.rows import Event, Hold, Operation
 from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import misses
 from awa.batch.watching.outages import outlasting
+from awa.core.command import Command
 from awa.core.errors import AwaError, TooSlow, ValidationError
 from awa.core.json import to_text
 from awa.core.query.listed import with_named_ids
@@ -220,7 +221,7 @@ async def show_remaining(session: Session, row: Operation) -> None:
         keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
         if keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
             out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
-        out.literally(f"To {title.lower()}: awa bulk continue {short(row['id'])}")
+        out.suggest(f"To {title.lower()}: ", Command.of("bulk", "continue", short(row["id"])))
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:
@@ -280,7 +281,7 @@ def missing_lines(row: Operation) -> list[Text]:
         Text(
             f"Not submitted to {', '.join(row['missing'])}. To submit the missing parts:", "yellow"
         ),
-        Text(f"awa bulk submit-missing {row['id']}"),
+        Text(str(Command.of("bulk", "submit-missing", row["id"]))),
     ]
 
 
@@ -387,13 +388,14 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         )
         await show_remaining(session, row)
         if not (is_paused or row["undo_of"] or why_not_undoable(row, row.get("undos", ()))):
-            session.out.literally((await session.call(chains.of, row)).undo_offer(row["id"]))
+            offer = (await session.call(chains.of, row)).undo_offer(row["id"])
+            session.out.suggest(f"To {offer.purpose}: ", offer.command())
     if row["state"] == OperationState.PAUSED and row["trial"]:
-        name = short(row["id"])
+        stop = Command.of("bulk", "stop", short(row["id"]))
+        resume = Command.of("bulk", "resume", short(row["id"]))
         raise OperationFailed(
             f"the trial has paused the operation: {row['trial']['verdict']}",
-            hint=f"to end it, run: awa bulk stop {name}\n"
-            f"To change all other jobs, run: awa bulk resume {name}",
+            hint=f"to end it, run: {stop}\nTo change all other jobs, run: {resume}",
         )
     if row["state"] == OperationState.FAILED:
         raise OperationFailed(

@@ -4,7 +4,6 @@ A submission shows the preview and asks for confirmation, unless `--yes` is give
 plan token of that preview, so jobs that arrive later are left out.
 """
 
-import shlex
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Annotated, Any, Final, TypeVar, cast
@@ -31,6 +30,7 @@ from awa.batch.submitting import delays
 from awa.batch.submitting import submit as submissions
 from awa.batch.submitting.drift import PlanDrifted
 from awa.batch.submitting.submission import empty_filter
+from awa.core.command import Command
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
 from awa.core.query.filter import JobFilter
@@ -103,17 +103,21 @@ async def show_operation(
     save_unmatched(context, session.out, summary)
     with_list_details = cast("Preview", {**summary, **list_read(context)})
     show_preview(
-        session.out, with_list_details, command_words(context, operation, summary["spec"]), max_jobs
+        session.out,
+        with_list_details,
+        submit_command(context, operation, summary["spec"]),
+        max_jobs,
     )
 
 
-def command_words(
+def submit_command(
     context: typer.Context, operation: ParsedOperation, spec: dict[str, Any]
-) -> list[str]:
-    """Return the words after `awa` that submit an operation with the options of this command."""
+) -> Command:
+    """Return the command that submits an operation with the options of this command."""
     selection, options = selection_again(context, operation.filter)
     words = bulk_words(operation.spec.name, selection, spec, context.params.get("reason"))
-    return words + options + (["--all"] if operation.filter.is_empty() else [])
+    command = Command.of(*words, *options)
+    return command.plus("--all") if operation.filter.is_empty() else command
 
 
 @with_flags
@@ -156,10 +160,10 @@ def check_submission(
         raise empty_filter(operation.filter)
     new_trial(operation.spec.name, flags.options()["trial"])
     if not flags.yes:
-        preview_command = "--preview"
+        preview_command: Command | str = "--preview"
         if "only_preview" not in context.params:
-            words = command_words(context, operation, operation.spec.to_json())
-            preview_command = shlex.join(["awa", *words, preview_command])
+            command = submit_command(context, operation, operation.spec.to_json())
+            preview_command = command.plus("--preview")
         refuse_unattended(context, preview_command)
 
 
@@ -307,7 +311,8 @@ async def _report(session: Session, row: Operation, flags: Flags) -> None:
     submitted = f"Submitted as {row['id']}."
     if approval.is_requested(row["approval"]):
         submitted += f"\n{approval.in_words(row['approval'])}"
-        submitted += f"\nTo approve it: awa bulk approve {short(row['id'])}"
+        approve = Command.of("bulk", "approve", short(row["id"]))
+        submitted += f"\nTo approve it: {approve}"
     if flags.follow:
         out.say(submitted)
         if out.as_json and "warnings" in row:  # people have seen them in the preview
@@ -353,7 +358,7 @@ async def _send_previewed(
     return await send(await token())
 
 
-def refuse_unattended(context: typer.Context, preview_command: str) -> None:
+def refuse_unattended(context: typer.Context, preview_command: Command | str) -> None:
     """Raise NotConfirmed without a terminal, before anything is counted."""
     if not Output(as_json=options_of(context).as_json).can_ask:
         raise NotConfirmed(
@@ -363,20 +368,20 @@ def refuse_unattended(context: typer.Context, preview_command: str) -> None:
 
 
 def show_preview(
-    out: Output, summary: Preview, words: list[str], max_jobs: int | None = None
+    out: Output, summary: Preview, command: Command, max_jobs: int | None = None
 ) -> None:
-    """Show a preview, and the command that submits it: `awa` with `words`."""
+    """Show a preview, and the command that submits it."""
     out.show(preview_page(summary, max_jobs))
     if out.as_json:
         out.json(previews.with_limit(summary, max_jobs))
     elif summary["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
     elif summary["total_matched"] and out.is_terminal:
-        out.literally(f"To submit it: {shlex.join(['awa', *words])}")
+        out.suggest("To submit it: ", command)
         out.say("For a plan token that binds it to these jobs, add --json.", style="dim")
     elif summary["total_matched"] and (until := summary["plan_expires_at"]):
         out.say(f"To submit exactly this (valid until {short_time(until)}):")
-        out.literally(shlex.join(["awa", *words, "--plan", summary["plan_token"]]))
+        out.suggest("", command.plus("--plan", summary["plan_token"]))
 
 
 def arguments(operation: ParsedOperation) -> tuple[str, JobFilter, dict[str, Any]]:

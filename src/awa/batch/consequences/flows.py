@@ -1,7 +1,6 @@
 """The rows of the table for jobs that are part of a larger piece of work."""
 
 from dataclasses import replace
-from shlex import quote
 from typing import Final
 
 from awa.batch.consequences.cases import (
@@ -14,6 +13,7 @@ from awa.batch.consequences.cases import (
     irreplaceable,
 )
 from awa.batch.kinds.effects import DELETES, EDITS, MERGES, MOVES, RERUNS, RESTORES, STOPS, TIMES
+from awa.core.command import Command
 from awa.core.query.searching import search_text
 from awa.core.query.ties import CANVAS, HAS_OPAQUE_BODY, TIES
 from awa.core.units.formatting import format_span
@@ -61,7 +61,7 @@ def _retry_of_failed(lines: str) -> str:
     """Return the command that retries workflows by their ids. No other term selects only them."""
     ids = sorted(set(map(int, lines.splitlines())))
     search = search_text.write({"state": "failed", "ids": ids[:NAMED_MAX_WORKFLOWS]})
-    command = f"awa bulk retry {quote(search)}"
+    command = Command.of("bulk", "retry", search)
     if ids[NAMED_MAX_WORKFLOWS:]:
         return f"For the first {NAMED_MAX_WORKFLOWS} of these workflows: {command}"
     return f"For these workflows: {command}"

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from awa.core.command import Command
 from awa.core.query.searching import search_text
-from awa.toolkit import hints
 
 NAMED_MAX_JOBS: Final = 50
 
@@ -11,4 +11,4 @@ NAMED_MAX_JOBS: Final = 50
 def how_to_list(first_ids: list[int], total: int) -> str:
     """Return a sentence that ends with the command that lists these jobs."""
     jobs = "them" if len(first_ids) == total else f"the first {len(first_ids)}"
-    return f"To list {jobs}: {hints.command('job', 'list', search_text.write({'ids': first_ids}))}"
+    return f"To list {jobs}: {Command.of('job', 'list', search_text.write({'ids': first_ids}))}"

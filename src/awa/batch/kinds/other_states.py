@@ -1,9 +1,9 @@
 """Name the command for the jobs of a search, if an operation can change none of them."""
 
-import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from awa.core.command import Command
 from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_text import write
@@ -15,8 +15,8 @@ class _Command(NamedTuple):
     name: str
     options: str = ""
 
-    def with_search(self, search: str) -> str:
-        return f"awa {self.name} {search} {self.options}".rstrip()
+    def with_search(self, search: str) -> Command:
+        return Command.of(*self.name.split(), search, *self.options.split())
 
     def without_search(self) -> str:
         return f"{self.name} {self.options}".rstrip()
@@ -89,7 +89,7 @@ def _advice(op_kind: str, job_filter: JobFilter | None, states: Iterable[str]) -
     commands = (
         command.with_search(_search(job_filter, group)) for command, group in groups.items()
     )
-    return f": {', or '.join(commands)}"
+    return f": {', or '.join(map(str, commands))}"
 
 
 def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[_Command, set[str]]:
@@ -102,6 +102,6 @@ def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[_Command, se
 
 
 def _search(job_filter: JobFilter, states: set[str]) -> str:
-    """Return the quoted search for only these states. A command may accept further ones."""
+    """Return the search for only these states. A command may accept further ones."""
     others = write(job_filter.model_copy(update={"state": None, "states": None}))
-    return shlex.quote(f"state:{','.join(sorted(states))} {others}".rstrip())
+    return f"state:{','.join(sorted(states))} {others}".rstrip()

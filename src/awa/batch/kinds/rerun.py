@@ -22,6 +22,7 @@ from awa.batch.kinds.changes import DUE, Changes
 from awa.batch.kinds.effects import RELOCATED, SPREAD, Effect, values
 from awa.batch.kinds.sources import COMPLETED, EVERYTHING, UNDONE_COPIES, JobSource
 from awa.core.checks import check_kind
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Row
 from awa.core.errors import invalid_field
@@ -30,7 +31,6 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching.search_words import word
 from awa.core.states import TERMINAL_STATES, JobState
 from awa.core.units.formatting import format_span, quantity
-from awa.toolkit import hints
 
 EXAMINED_MAX_WORKFLOWS: Final = 10_000
 NAMED_MAX_STEPS: Final = 20
@@ -250,7 +250,7 @@ def _about_signal(step: Row) -> str:
             f"{waiting} Other copies may wait for it although their originals never got it. "
             "Preview the signal before you send it again: its preview identifies those copies."
         )
-    command = hints.command("bulk", "signal", f"operation:ID {word('awaits', name)}", name)
+    command = Command.of("bulk", "signal", f"operation:ID {word('awaits', name)}", name)
     return f"{waiting} To send it again, use the ID of this rerun, and add any payload: {command}"
 
 

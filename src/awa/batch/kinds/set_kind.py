@@ -1,7 +1,7 @@
 """The kind `set_kind`: give jobs the new name of their task."""
 
 from collections.abc import Iterator
-from shlex import join, quote
+from shlex import quote
 from typing import Annotated, Any, Final
 
 from pydantic import Field
@@ -12,6 +12,7 @@ from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import EDITABLE
 from awa.core.checks import check_kind
+from awa.core.command import Command
 from awa.core.errors import nearest
 from awa.core.pydantic_errors import checked_by
 from awa.core.states import WAITING_STATES, JobState
@@ -85,5 +86,5 @@ class SetKind(EditingKind):
         for name in counts["declared"][:NAMED_MAX_COUNT]:
             yield f"A schedule still enqueues the old kind: awa cron show {quote(name)}"
         for kind, count in sorted(counts["created"].items())[:NAMED_MAX_COUNT]:
-            command = join(["awa", "cron", "change", "--kind", kind, "--to-kind", self.kind])
+            command = Command.of("cron", "change", "--kind", kind, "--to-kind", self.kind)
             yield f"{quantity(count, 'schedule')} will still enqueue the old kind: {command}"

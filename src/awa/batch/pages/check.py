@@ -34,6 +34,7 @@ from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, toke
 from awa.batch.selecting.spelling import search_words
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
 from awa.core.checks import PRIORITY_DEFAULT
+from awa.core.command import Command as ShellCommand
 from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
@@ -41,7 +42,7 @@ from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
 from awa.toolkit.fleet import Target
-from awa.toolkit.hints import command, for_console, for_database
+from awa.toolkit.hints import for_console, for_database
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form
@@ -279,7 +280,13 @@ def continuation_commands(
 
 
 def _commands(
-    request: Request, operation: Mapping[str, Any], line: str, path: str, *, body: Row, python: str
+    request: Request,
+    operation: Mapping[str, Any],
+    line: ShellCommand,
+    path: str,
+    *,
+    body: Row,
+    python: str,
 ) -> list[Command]:
     """Return the three commands. `path` follows `/api/batch-ops`."""
     database = _database(request, operation)
@@ -293,7 +300,7 @@ def _commands(
     return [
         Command(
             "Command line",
-            for_console(for_database(line, database)),
+            for_console(for_database(str(line), database)),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command(
@@ -303,19 +310,19 @@ def _commands(
     ]
 
 
-def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> str:
-    words = [command(*arguments)]
+def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> ShellCommand:
+    command = ShellCommand.of(*arguments)
     for name, value in options.items():
-        if name == "reason":  # with "=", because a reason may begin with a dash
-            words.append(f"--reason={shlex.quote(value)}")
+        if name == "reason":
+            command = command.plus_option("--reason", value)
         elif name == "priority":
-            words.append(f"{priority} {value}")
+            command = command.plus(priority, value)
         elif name == "trial":
-            words.append(f"--trial {value['jobs']} --min-success {value['min_success']}")
+            command = command.plus("--trial", value["jobs"], "--min-success", value["min_success"])
         else:
             option = f"--{name.replace('_', '-')}"
-            words.append(option if value is True else f"{option} {value}")
-    return " ".join(words)
+            command = command.plus(option) if value is True else command.plus(option, value)
+    return command
 
 
 def _database(request: Request, operation: Mapping[str, Any]) -> str | None:

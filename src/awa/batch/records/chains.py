@@ -96,12 +96,12 @@ class OperationChain:
         earlier = takewhile(lambda step: step.id != undone, self.steps)
         return OperationChain(list(earlier)).to_undo(scope)
 
-    def undo_offer(self, operation_id: UUID) -> str:
-        """Return the sentence with the command that begins to undo an operation."""
+    def undo_offer(self, operation_id: UUID) -> Offer:
+        """Return the first undo that is needed to take back an operation."""
         if earlier := self.to_undo_before(operation_id, UndoScope()):
             oldest = short(earlier[0].id)
-            return f"To undo the change, begin with its oldest part: awa bulk undo {oldest}"
-        return f"To undo it: awa bulk undo {short(operation_id)}"
+            return Offer("undo the change, begin with its oldest part", oldest, UndoScope())
+        return Offer("undo it", short(operation_id), UndoScope())
 
     def before_undo(self, undone: UUID, scope: UndoScope, *, is_whole: bool) -> list[str]:
         """Return the warnings about the other steps for the preview of an undo."""

@@ -1,12 +1,12 @@
 """Suggest further undos, with the search and the options of the one that an operator asked for."""
 
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 from uuid import UUID
 
 from awa.batch.selecting.spelling import search_words
+from awa.core.command import Command
 from awa.core.units.formatting import quantity
 
 
@@ -26,10 +26,10 @@ class UndoScope:
         """Return whether an undo with this scope leaves nothing for one with the other."""
         return self.filter in ({}, other.filter) and (self.also_ran or not other.also_ran)
 
-    def command(self, operation_id: UUID | str) -> str:
+    def command(self, operation_id: UUID | str) -> Command:
         """Return the command that undoes these jobs of an operation."""
-        words = ["awa", "bulk", "undo", str(operation_id), *search_words(self.filter)]
-        return shlex.join([*words, "--also-ran"] if self.also_ran else words)
+        command = Command.of("bulk", "undo", operation_id, *search_words(self.filter))
+        return command.plus("--also-ran") if self.also_ran else command
 
     def not_moved_back(
         self, spec: Mapping[str, Any], skipped: Mapping[str, int] | None, *, is_whole: bool
@@ -71,12 +71,12 @@ class Offer:
     """None if the operation is active, and has to be stopped first."""
     is_preview: bool = False
 
-    def command(self) -> str:
+    def command(self) -> Command:
         """Return the command that follows the suggestion."""
         if self.scope is None:
-            return f"awa bulk stop {self.operation_id}"
+            return Command.of("bulk", "stop", self.operation_id)
         command = self.scope.command(self.operation_id)
-        return f"{command} --preview" if self.is_preview else command
+        return command.plus("--preview") if self.is_preview else command
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,6 +45,7 @@ from awa.batch.selecting.candidates import Candidates, Counts, matching
 from awa.batch.selecting.plan import PlanSubject, refuse_copied
 from awa.batch.submitting.submission import Options, Submission, submit_params
 from awa.batch.submitting.submit import submit_to
+from awa.core.command import Command
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, ValidationError, invalid_field
@@ -251,7 +252,7 @@ async def _refuse_active_rule(target: Target, id_or_prefix: UUID | str) -> None:
         )
         raise NotFound(
             f"{id_or_prefix} is an active rule, not a batch operation",
-            hint=f"{advice}: awa rule end {rule['id']}",
+            hint=f"{advice}: {Command.of('rule', 'end', rule['id'])}",
         )
 
 
