@@ -151,8 +151,8 @@ class _Part:
         row = await self._submit(request, until_s)
         if row["state"] == "failed" and row["started_at"] is None:
             # The operation is valid, so the leader that rejected it has an older version.
-            reserved = {"not_before": row["updated_at"] + RESERVED}
-            row = await self._submit(replace(request, params=params | reserved), until_s)
+            reserved = params | {"not_before": row["updated_at"] + RESERVED}
+            row = await self._submit(replace(request, params=reserved), until_s)
         return _result(row, changed + row["processed"])
 
     async def _submit(self, request: Submission, until_s: float) -> Operation:
