@@ -7,8 +7,10 @@ import pytest
 
 from awa.batch import wording
 from awa.batch.kinds import KINDS
+from awa.batch.previewing.outline import outline, with_fixed_search
+from awa.batch.previewing.preview import preview
 from awa.dead_letters import service as dead_letters
-from tests.batch.kit import add_jobs, operate, undone
+from tests.batch.kit import add_jobs, add_scheduled, operate, undone
 from tests.fixtures.failures import fail
 
 NEW = "/operations/new"
@@ -101,3 +103,13 @@ async def test_terminal_names_the_listed_values_that_changed_nothing(awa, conn, 
         assert not re.search("processed|DONE", out)
     item = await output("items", operation, "--outcome", "processed", "--json")
     assert '"state":"processed"' in item
+
+
+async def test_preview_with_a_fixed_search_shows_each_consequence_once_and_offers_no_term(conn):
+    await add_scheduled(conn, 2)
+    seen = await preview(conn, "reschedule", {"kind": "work"}, {"run_at": "2020-01-01T00:00:00Z"})
+    (consequence,) = seen["consequences"]
+    assert consequence["without"] in str(seen["warnings"])
+    fixed = with_fixed_search(seen)
+    assert consequence["without"] not in str(fixed["warnings"])
+    assert sum(consequence["text"] in note.text for note in outline(fixed).warnings) == 1

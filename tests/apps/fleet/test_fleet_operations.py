@@ -8,7 +8,9 @@ import pytest
 
 import awa
 from awa.batch import service
+from awa.batch.previewing.outline import outline
 from awa.batch.watching import webhook
+from awa.core.query.hiding.masking import Mask, masking
 from tests.apps.fleet.conftest import Line, fill
 from tests.apps.fleet.operations import MAIL, by_database
 from tests.fixtures.plans import unbounded
@@ -254,3 +256,19 @@ async def test_remaining_jobs_of_all_databases_are_added_up(fleet: awa.Fleet) ->
     done = await fleet.wait_batch_operation(submitted["id"])
     assert (done["previewed"], done["remaining"]) == (8, {"available": 6})
     assert len(done["remaining_detail"]["ids"]) == 6
+
+
+async def test_preview_of_missing_parts_suggests_no_command_with_a_hidden_value(
+    fleet: awa.Fleet, line: Line
+) -> None:
+    args = {"password": "hunter2"}
+    await fleet["us"].insert(args, kind="log_in")
+    line.cut()
+    operation = await fleet.submit_batch_operation("discard", {}, {"args_contains": args})
+    line.repair()
+    with masking(Mask.of("password"), searchable=True):
+        seen = await service.preview_missing(fleet._databases, operation["id"])
+    assert "hunter2" not in str(seen["filter"])
+    assert "hunter2" not in str(seen["warnings"])
+    (note,) = outline(seen).left_out
+    assert "awa bulk cancel" in note.text
