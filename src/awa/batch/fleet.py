@@ -6,7 +6,6 @@ from uuid import UUID
 from psycopg.types.json import Jsonb
 
 from awa.batch.controlling import control
-from awa.batch.controlling import control as batch_control
 from awa.batch.gates import approval
 from awa.batch.kinds.base import Kind
 from awa.batch.records import read
@@ -79,7 +78,7 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
     queue = getattr(spec, "queue", None)
     if queue is not None:
         warnings += await remarks.about_target(conn, queue, needs_worker=True)
-    hold = await batch_control.present_hold(conn)
+    hold = await control.present_hold(conn)
     if hold["held"]:
         reason = f" (“{hold['reason']}”)" if hold["reason"] else ""
         warnings.append(

@@ -123,7 +123,9 @@ async def depth(session: Session, queue: Queue = None) -> None:
             out.json(summary)
             continue
         nothing = "No queue keeps dead letters. To turn this on: awa dlq keep QUEUE"
-        shown = [{**r, "kept": "" if r["enabled"] else "switched off"} for r in summary["queues"]]
+        shown = [
+            {**row, "kept": "" if row["enabled"] else "switched off"} for row in summary["queues"]
+        ]
         out.listing(shown, _DEPTHS, empty=nothing)
         out.warn(summary.get("warnings", ()))
     if session.out.as_json:

@@ -202,7 +202,10 @@ def _group(rows: list[Row]) -> Group:
         "depth": depth,
         "oldest_at": min(row["oldest_at"] for row in rows),
         "variants": variants(sample, Count(depth, "exact" if len(sample) == depth else "about")),
-        **{name: sorted({v for row in rows for v in row[name]}) for name in ("queues", "reasons")},
+        **{
+            name: sorted({value for row in rows for value in row[name]})
+            for name in ("queues", "reasons")
+        },
     }
     del group["messages"]
     return cast("Group", group)

@@ -28,7 +28,9 @@ def _whole(parts: dict[str, Row], unreachable: dict[str, str]) -> Row:
     swept = [part["swept_at"] for part in parts.values()]
     return first | {
         **{name: sum(part[name] for part in parts.values()) for name in COUNTS},
-        "value_states": dict(sum((Counter(p["value_states"]) for p in parts.values()), Counter())),
+        "value_states": dict(
+            sum((Counter(part["value_states"]) for part in parts.values()), Counter())
+        ),
         "swept_at": max(swept) if all(swept) else None,
         "databases": {
             name: {field: part[field] for field in ("state", *COUNTS)}

@@ -112,7 +112,7 @@ class SpecOption:
             case "time":
                 return future_time(option_value, name, now).isoformat()
             case "object" if any(
-                _MORE_PAIRS.search(_text_of(p) or "") for p in _pairs(option_value)
+                _MORE_PAIRS.search(_text_of(pair) or "") for pair in _pairs(option_value)
             ):
                 problem = f"{name} is ambiguous: the comma may be in a value, or between arguments"
                 hint = f"""quote the text, as in {name} 'url="a,b=1"', or repeat {name} for each"""
@@ -136,7 +136,9 @@ class SpecOption:
             case dict() if self.form == "names":
                 return [f"{old}={new}" for old, new in value.items()]
             case dict():
-                return [f"{k}={json.dumps(item, ensure_ascii=False)}" for k, item in value.items()]
+                return [
+                    f"{key}={json.dumps(item, ensure_ascii=False)}" for key, item in value.items()
+                ]
             case int() | float() if self.form == "duration":
                 return [f"{value}".removesuffix(".0") + "s"]
         return [str(value) if self.form == "limit" else value]

@@ -446,7 +446,9 @@ def _phase_label(row: _Watched) -> str:
         case OperationState.RUNNING if row["trial"] and trial.is_undecided(row["trial"]):
             return f"{row['op_kind']}: {trial.in_words(row['trial'])}"
         case OperationState.PENDING:
-            names = [n for n, part in row.get("databases", {}).items() if not part["started_at"]]
+            names = [
+                name for name, part in row.get("databases", {}).items() if not part["started_at"]
+            ]
             where = f" of {', '.join(names)}" if names else ""
             return f"{row['op_kind']}: waiting for the maintenance leader{where}"
         case OperationState.SCANNING:

@@ -100,7 +100,9 @@ class Change:
         cheap = [applied for applied in self.cases if applied.hint is None]
         skips = tuple(applied for applied in cheap if applied.case.skips)
         usual = [(applied,) for applied in cheap if applied.case.is_usual]
-        warnings = tuple(a for a in cheap if not (a.case.skips or a.case.is_usual))
+        warnings = tuple(
+            applied for applied in cheap if not (applied.case.skips or applied.case.is_usual)
+        )
         costly = defaultdict(list)
         for applied in self.cases:
             if applied.hint is not None:
@@ -116,7 +118,10 @@ class Change:
     @property
     def hints(self) -> str:
         """The SQL for a number with a bit for each group whose hint the job `j` passes."""
-        bits = (f"CASE WHEN {g.hint} THEN {1 << n} ELSE 0 END" for n, g in enumerate(self.groups))
+        bits = (
+            f"CASE WHEN {group.hint} THEN {1 << bit} ELSE 0 END"
+            for bit, group in enumerate(self.groups)
+        )
         hints = " + ".join(bits) or "0"
         # For the many jobs without metadata, the planner evaluates most of the tests in advance.
         plain = hints.replace("j.metadata", "'{}'::jsonb")
@@ -130,7 +135,11 @@ class Change:
     @cached_property
     def skip_reason(self) -> str:
         """The SQL for the reason for which a chunk skips the job `j`, which is usually null."""
-        reasons = [f"WHEN {a.when} THEN '{a.case.skips}'" for a in self.cases if a.is_enforced]
+        reasons = [
+            f"WHEN {applied.when} THEN '{applied.case.skips}'"
+            for applied in self.cases
+            if applied.is_enforced
+        ]
         return f"CASE {' '.join(reasons)} END" if reasons else _NO_SKIP_REASON
 
     def _sets(self, column: str) -> bool:

@@ -111,7 +111,9 @@ class Comparison:
 
     def _replaced(self, renames: Mapping[str, str]) -> Iterator[str]:
         for paths in ([_path(new), _path(old)] for old, new in renames.items()):
-            if calls := [c for c in self._calls if all(_type_at(c.args, at) for at in paths)]:
+            if calls := [
+                call for call in self._calls if all(_type_at(call.args, at) for at in paths)
+            ]:
                 lost = f"the rename replaces the value that {_shown(paths[0])} already has"
                 yield f"In {self._count(calls)}, {lost}.{self._without(calls, paths)}"
 
@@ -212,7 +214,9 @@ class Comparison:
         for path in paths:
             if any(name.isdecimal() or hidden_in_output.get().hides(name) for name in path):
                 continue
-            place = ".".join(["$", *(n if n.isidentifier() else json.dumps(n) for n in path)])
+            place = ".".join(
+                ["$", *(name if name.isidentifier() else json.dumps(name) for name in path)]
+            )
             example_type = _type_at(example.args, path)
             conditions: dict[str, set[str | None]] = {f"exists({place})": {None}}
             if example_type is not None:

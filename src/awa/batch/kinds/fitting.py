@@ -103,7 +103,8 @@ def _of_union(members: list[Accepted], value: Any, path: Path) -> list[Misfit]:
     inside = [result for result in results if all(misfit.path != path for misfit in result)]
     if inside:
         return min(
-            inside, key=lambda misfits: (sum(m.how != "ignored" for m in misfits), len(misfits))
+            inside,
+            key=lambda misfits: (sum(misfit.how != "ignored" for misfit in misfits), len(misfits)),
         )
     expected = dict.fromkeys(result[0].expected for result in results)
     return [Misfit("invalid", path, " or ".join(expected))]

@@ -303,7 +303,9 @@ class MatchCounts:
         """The kinds that could change some of the other jobs. Erasing them is no alternative, and
         only workflows take a signal.
         """
-        kinds = (k for k in KINDS.values() if not k.erases_records and k.name != "signal")
+        kinds = (
+            kind for kind in KINDS.values() if not kind.erases_records and kind.name != "signal"
+        )
         return [kind for kind in kinds if not _groups(kind).isdisjoint(self.ineligible_by_state)]
 
 

@@ -97,7 +97,10 @@ async def active_operations(
 
 
 async def _in_states(target: Target, states: tuple[str, ...]) -> list[Operation]:
-    pages = [await service.operations_page(target, state=s, limit=ACTIVE_MAX_ROWS) for s in states]
+    pages = [
+        await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
+        for state in states
+    ]
     return [row for rows, _ in pages for row in rows]
 
 

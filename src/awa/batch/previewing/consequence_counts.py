@@ -59,7 +59,9 @@ async def count(
 
 def skipped(counted: Sequence[Counted], count: Count) -> int:
     """Return how many of the counted jobs will be skipped. A dedupe doesn't even count those."""
-    skips = (c for c in counted if c.applied.case.skips and c.applied.effect != Effect.MERGES)
+    skips = (
+        case for case in counted if case.applied.case.skips and case.applied.effect != Effect.MERGES
+    )
     return min(sum(case.jobs for case in skips), count.changing)
 
 
@@ -72,12 +74,12 @@ async def _count_group(
     elif jobs.before_comparison:  # the tie may belong to the job that is kept
         hint = "true"
         hinted = total
-    is_sampled = group.is_costly and not any(a.case.counts_others for a in group.cases)
+    is_sampled = group.is_costly and not any(applied.case.counts_others for applied in group.cases)
     step = max(1, math.ceil(hinted / SAMPLE_MAX_JOBS)) if is_sampled else 1
     counted = await _read(conn, change, jobs, group.cases, hint=hint, step=step)
     if step == 1:
         return counted
-    return [replace(c, jobs=min(c.jobs * step, hinted), is_estimate=True) for c in counted]
+    return [replace(case, jobs=min(case.jobs * step, hinted), is_estimate=True) for case in counted]
 
 
 async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | None:
@@ -85,14 +87,18 @@ async def stopped(conn: Connection, change: Change, jobs: Candidates) -> str | N
     for stop in dict.fromkeys(applied.case.stops for applied in change.cases):
         if stop is not None:
             cases = [applied for applied in change.cases if applied.case.stops == stop]
-            if any(c.jobs for c in await _read(conn, change, jobs, cases, hint=stop.would_run)):
+            if any(
+                case.jobs for case in await _read(conn, change, jobs, cases, hint=stop.would_run)
+            ):
                 return stop.why
     return None
 
 
 async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[Counted]:
     """Count the cases that warn, for so few jobs that they need no hints."""
-    return await _read(conn, change, jobs, [a for a in change.cases if not a.case.skips])
+    return await _read(
+        conn, change, jobs, [applied for applied in change.cases if not applied.case.skips]
+    )
 
 
 async def _read(
@@ -111,7 +117,9 @@ async def _read(
     conditions = []
     for applied in cases:
         earlier = skips[: skips.index(applied)] if applied in skips else skips
-        conditions.append([applied.condition, *(f"{a.condition} IS NOT TRUE" for a in earlier)])
+        conditions.append(
+            [applied.condition, *(f"{skip.condition} IS NOT TRUE" for skip in earlier)]
+        )
     details = ", ".join(
         f"CASE WHEN {' AND '.join(condition)} THEN {applied.case.detail} END AS case_{number}"
         for number, (applied, condition) in enumerate(zip(cases, conditions, strict=True))

@@ -60,14 +60,14 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, hints: boo
     """Count the jobs. With `hints`, also by the ties that they may have."""
     if jobs.why_not is not None:
         jobs = replace(jobs, where=sql.SQL("true"))
-    holes = {
+    fragments = {
         "after": values_after(change),
         "hints": sql.SQL(change.hints if hints else "0"),
         "skip_reason": sql.SQL(change.skip_reason),
         "why_not": jobs.why_not or sql.SQL("NULL::text"),
         "ended_at": jobs.ended_at,
     }
-    rows = await jobs.read(conn, "previewing/groups", holes)
+    rows = await jobs.read(conn, "previewing/groups", fragments)
     ineligible: Counter[str] = Counter()
     for row in rows:
         if row["why_not"]:
@@ -79,10 +79,10 @@ async def without_skipped(
     conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted]
 ) -> Candidates:
     """Return the jobs without those that the kind's own SQL will skip, which no group shows."""
-    skips = [c.applied for c in counted if c.jobs and c.applied.case.is_checked_by_kind]
+    skips = [case.applied for case in counted if case.jobs and case.applied.case.is_checked_by_kind]
     if not skips or jobs.before_comparison:
         return jobs
-    cases = (f"CASE WHEN {a.hint or 'true'} THEN {a.condition} END" for a in skips)
-    holes = {"is_skipped": sql.SQL(" OR ".join(cases)), "after": values_after(change)}
-    (row,) = await jobs.read(conn, "consequences/not_skipped", holes)
+    cases = (f"CASE WHEN {skip.hint or 'true'} THEN {skip.condition} END" for skip in skips)
+    fragments = {"is_skipped": sql.SQL(" OR ".join(cases)), "after": values_after(change)}
+    (row,) = await jobs.read(conn, "consequences/not_skipped", fragments)
     return jobs.only(row["ids"])

@@ -15,8 +15,10 @@ def shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | 
     if max_jobs is None:
         return dict.fromkeys(jobs)
     weights = list(jobs.values()) if any(jobs.values()) else [1] * len(jobs)
+    # Rounding the running totals, and not each share, makes the shares add up to the limit.
     ends = [0, *(max_jobs * upto // sum(weights) for upto in accumulate(weights))]
-    return {name: b - a for name, (a, b) in zip(jobs, pairwise(ends), strict=True) if b > a}
+    sizes = [end - start for start, end in pairwise(ends)]
+    return {name: size for name, size in zip(jobs, sizes, strict=True) if size > 0}
 
 
 async def recounted(

@@ -52,7 +52,11 @@ _SETTINGS: Final = {
     ),
     "rate_limit": _Setting(
         "rate limit",
-        lambda q: rate_words(q["rate_limit"], q["rate_period_s"]) if q["rate_limit"] else _NONE,
+        lambda queue: (
+            rate_words(queue["rate_limit"], queue["rate_period_s"])
+            if queue["rate_limit"]
+            else _NONE
+        ),
         _allows_more_starts,
         "This takes {jobs} out of the rate limit of {from_queue} ({before}).",
     ),
@@ -62,7 +66,9 @@ _SETTINGS: Final = {
         lambda old, new: (new["max_running"] or math.inf) > (old["max_running"] or math.inf),
         "This takes {jobs} out of the limit on running jobs of {from_queue} ({before}).",
     ),
-    "dlq_enabled": _Setting("dead letters", lambda q: "kept" if q["dlq_enabled"] else "not kept"),
+    "dlq_enabled": _Setting(
+        "dead letters", lambda queue: "kept" if queue["dlq_enabled"] else "not kept"
+    ),
     "enqueue_shards": _Setting("shards", lambda queue: queue["enqueue_shards"] or 1),
 }
 _NOT_COMPARED: Final = frozenset(
@@ -80,7 +86,10 @@ async def read(conn: Connection, change: Change, groups: Sequence[Row] = ()) -> 
     if not routes:
         return []
     names = list({name for route in routes for name in route})
-    queues = {q["name"]: q for q in await run.rows(conn, "previewing/queues", {"names": names})}
+    queues = {
+        queue["name"]: queue
+        for queue in await run.rows(conn, "previewing/queues", {"names": names})
+    }
     return _ordered(_move(queues[old], queues[new], moved) for (old, new), moved in routes.items())
 
 

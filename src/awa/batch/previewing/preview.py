@@ -481,7 +481,9 @@ async def preview_candidates(
         if descendants is not None and not change.is_rule:
             why = await indirect_stops.reason(conn, subject, jobs, descendants)
         # So many jobs were sampled that looking up each would take too long.
-        is_sampled = any(c.is_estimate and c.jobs and c.applied.case.skips for c in counted)
+        is_sampled = any(
+            case.is_estimate and case.jobs and case.applied.case.skips for case in counted
+        )
         unskipped = (
             jobs if is_sampled else await groups.without_skipped(conn, change, jobs, counted)
         )

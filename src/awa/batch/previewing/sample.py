@@ -28,7 +28,9 @@ async def read(conn: Connection, change: Change, jobs: Candidates, *, has_skips:
 
 
 async def _add_kept(conn: Connection, sample: list[Row]) -> None:
-    rows = await run.rows(conn, "kinds/kept_jobs", {"ids": list({j["kept_id"] for j in sample})})
+    rows = await run.rows(
+        conn, "kinds/kept_jobs", {"ids": list({job["kept_id"] for job in sample})}
+    )
     kept = {job["id"]: job for job in await shown_sample(conn, rows, None)}
     for job in sample:
         job["kept"] = kept.get(job.pop("kept_id"))

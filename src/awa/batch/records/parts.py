@@ -171,6 +171,7 @@ def undoable(gathered: Gathered[T]) -> Gathered[T]:
         name: error for name, error in gathered.errors.items() if not has_nothing_to_undo(error)
     }
     if not errors and not gathered.results:
+        # An error that names an earlier undo explains more than the others.
         raise max(gathered.errors.values(), key=lambda error: "undo" in (error.details or {}))
     return Gathered(gathered.results, errors)
 

@@ -168,7 +168,9 @@ class Footprint:
         if states is None and among is not None and "state" in among.wants:
             states = _with_waiting(among.wants["state"])
         if states is not None:
-            conditions["states"] = [JobState.FAILED if s == DEAD_LETTER else s for s in states]
+            conditions["states"] = [
+                JobState.FAILED if state == DEAD_LETTER else state for state in states
+            ]
         return JobFilter.model_construct(_fields_set=set(conditions), **conditions)
 
     def _supersedes(self, earlier: "Footprint") -> bool:
@@ -205,7 +207,9 @@ class Footprint:
 
     def _can_change_jobs_of(self, other: "Footprint") -> bool:
         shared = self.wants.keys() & other.wants.keys()
-        return "id" not in self.writes and all(self.wants[c] & other.wants[c] for c in shared)
+        return "id" not in self.writes and all(
+            self.wants[column] & other.wants[column] for column in shared
+        )
 
     def _is_apart(self, other: "Footprint") -> bool:
         """Return whether a column proves that no job belongs to both, before or after."""

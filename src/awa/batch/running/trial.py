@@ -200,7 +200,10 @@ async def judge_parts(databases: Databases, operation_id: UUID, context: StepCon
     if not parts:
         return False
     notes = [part["fleet"] for part in parts.values()]
-    absent = set.intersection(*({*n["databases"]} - {*n["left_out"]} for n in notes)) - parts.keys()
+    absent = (
+        set.intersection(*({*note["databases"]} - {*note["left_out"]} for note in notes))
+        - parts.keys()
+    )
     is_new = all(row["updated_at"] - row["submitted_at"] < SUBMIT_MAX for row in parts.values())
     if absent & gathered.errors.keys() or (absent and is_new):
         return False
