@@ -42,7 +42,7 @@ from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
 from awa.toolkit.fleet import Target
-from awa.toolkit.hints import for_console, for_database
+from awa.toolkit.hints import for_console
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
 from awa.toolkit.http.forms import Form
@@ -300,7 +300,7 @@ def _commands(
     return [
         Command(
             "Command line",
-            for_console(for_database(str(line), database)),
+            for_console(str(line), database),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
         Command(

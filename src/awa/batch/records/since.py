@@ -8,7 +8,7 @@ from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection, Row
 from awa.core.query.finding import sample
-from awa.core.query.finding.variants import errors_of
+from awa.core.query.finding.variants import CauseVariant, errors_of
 from awa.core.units.formatting import ZERO, Count
 
 SAMPLE_MAX_JOBS: Final = 1_000
@@ -27,7 +27,7 @@ class Since:
     """The paused queues in which some of the jobs wait."""
 
     @property
-    def errors(self) -> list[Row]:
+    def errors(self) -> list[CauseVariant]:
         """The causes, split into their variants."""
         return errors_of(self.causes)
 
