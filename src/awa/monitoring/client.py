@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from time import perf_counter
-from typing import TYPE_CHECKING, Final, NotRequired
+from typing import TYPE_CHECKING, Final, NamedTuple, NotRequired
 
 from awa.core import lazy
 from awa.core.errors import AwaError
@@ -45,6 +45,14 @@ class Health(Result):
     database_ms: NotRequired[float]
 
 
+class HealthReading(NamedTuple):
+    """The result of one check, and the error that has ended it early, if any."""
+
+    health: Health
+    is_electing: bool  # maintenance processes run, but none leads yet
+    error: AwaError | None = None
+
+
 class MonitoringMethods(ClientBase):
     """The client's health check."""
 
@@ -59,15 +67,17 @@ class MonitoringMethods(ClientBase):
             `pending_migrations`, `server_version`, `database_ms`, and the numbers of `workers` and
             `maintenance` processes.
         """
+        return (await self._check_health()).health
+
+    async def _check_health(self) -> HealthReading:
         deadline_s = perf_counter() + ELECTION_MAX_S
         while True:
-            health, is_electing = await self._read_health()
-            if not is_electing or perf_counter() > deadline_s:
-                return health
+            reading = await self._read_health()
+            if not reading.is_electing or perf_counter() > deadline_s:
+                return reading
             await asyncio.sleep(ELECTION_POLL_S)
 
-    async def _read_health(self) -> tuple[Health, bool]:
-        """Return the health, and whether maintenance processes run but none leads yet."""
+    async def _read_health(self) -> HealthReading:
         is_electing = False
         health: Health = {"healthy": False, "problems": []}
         began_s = perf_counter()
@@ -88,7 +98,7 @@ class MonitoringMethods(ClientBase):
                     is_electing = lacks_leader and counts["maintenance"] > 0
         except AwaError as problem:
             health["problems"].append(str(problem))
-            return health, is_electing
+            return HealthReading(health, is_electing, problem)
         health["database_ms"] = round((perf_counter() - began_s) * 1e3, 3)
         health["healthy"] = not health["problems"]
-        return health, is_electing
+        return HealthReading(health, is_electing)

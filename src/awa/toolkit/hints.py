@@ -222,11 +222,6 @@ def _find_in_shell(name: str) -> str | None:
     return shutil.which(name, path=os.pathsep.join(folders))
 
 
-def command(*words: str) -> str:
-    """Return `awa` with these arguments, quoted for the shell."""
-    return shlex.join(["awa", *words])
-
-
 def offers_command(text: str) -> bool:
     """Return whether a text has a command to copy: after a colon, or on a line of its own.
 
@@ -243,11 +238,6 @@ def mentions_command(text: str) -> bool:
 def for_database(text: str, name: str | None) -> str:
     """Return the text with its commands limited to one database of a fleet."""
     return text if name is None else PLAIN.apply(text, DatabaseChoice(name))
-
-
-def with_option(text: str, option: str) -> str:
-    """Return the text with an option that chooses the installation, such as `--embedded`."""
-    return PLAIN.apply(text, DatabaseChoice(option=option))
 
 
 def in_document(document: T, rewrite: Callable[[str], str]) -> T:

@@ -19,7 +19,7 @@ from awa.toolkit.cli.options import take_options
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.suggestions import INHERITED_URL, pass_on, suggesting
 from awa.toolkit.console.render import sentence
-from awa.toolkit.hints import Spelling, with_option
+from awa.toolkit.hints import DatabaseChoice, Spelling, for_terminal
 from tests.fixtures.suggestions import suggested
 
 WORDS = ["bulk", "cancel", """key:shop:100:a error:"it's [b]awa job x" """ + "tag:long " * 70]
@@ -74,7 +74,7 @@ def test_worker_process_suggests_the_database_of_its_supervisor(caplog):
 )
 def test_database_called_awa_is_not_taken_for_the_program(option):
     text = f"awa {option} queue resume mail"
-    assert with_option(text, option) == text
+    assert for_terminal(text, DatabaseChoice(option=option)) == text
     assert Spelling("/env/awa", option).apply(text) == f"/env/{text}"
 
 
@@ -111,7 +111,7 @@ def test_json_warnings_and_hints_keep_the_database(capsys):
     ],
 )
 def test_option_is_not_added_where_it_would_be_wrong(text):
-    assert with_option(text, "--embedded") == text
+    assert for_terminal(text, DatabaseChoice(option="--embedded")) == text
 
 
 def test_suggested_search_can_begin_with_a_negated_operation():

@@ -3,7 +3,7 @@
 import pytest
 
 from awa.core.logs import Log
-from awa.toolkit.hints import Spelling, for_database, respelling, with_option
+from awa.toolkit.hints import DatabaseChoice, Spelling, for_database, for_terminal, respelling
 
 TEXT = "see awa job list"
 SPELLING = Spelling("/env/awa", "--embedded")
@@ -11,7 +11,11 @@ SPELLING = Spelling("/env/awa", "--embedded")
 
 @pytest.mark.parametrize(
     "rewrite",
-    [SPELLING.apply, lambda text: for_database(text, "eu"), lambda text: with_option(text, "-x")],
+    [
+        SPELLING.apply,
+        lambda text: for_database(text, "eu"),
+        lambda text: for_terminal(text, DatabaseChoice(option="-x")),
+    ],
 )
 @pytest.mark.parametrize(
     "quotes", ["'{}'", '"{}"', r'"a \" {}"', "“{}”", "“it's “a”\n`{}`”", '5" wide', '"cut…']

@@ -18,6 +18,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from copy import copy
 from functools import cached_property
 from typing import Any, Self, TypeVar, Unpack
 from uuid import UUID
@@ -34,9 +35,9 @@ from awa.core.checks import APP_DEFAULT
 from awa.core.db.catalog import Storage
 from awa.core.db.pool import Pool, Url
 from awa.core.db.run import Connection
-from awa.core.errors import NoDatabase, ValidationError, invalid_field
+from awa.core.errors import AwaError, NoDatabase, ValidationError, invalid_field
 from awa.core.fleet import config, nodes
-from awa.core.fleet.gather import Databases, for_each, without_name
+from awa.core.fleet.gather import Databases, for_each, unnamed
 from awa.core.fleet.placement import Key, key_moved
 from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
@@ -439,18 +440,17 @@ class Fleet(AsyncClient):
         """
         outcome = await for_each(self.databases, self._health_of)
         log_gaps(self._databases, outcome)
-        down = {
-            name: {"healthy": False, "problems": [str(error)]}
-            for name, error in outcome.errors.items()
-        }
-        reports: dict[str, Any] = dict.fromkeys(self.databases) | down | outcome.results
-        problems = [
-            f"{name}: {without_name(problem, name)}"
-            for name, report in reports.items()
-            for problem in report["problems"]
-        ] + nodes.problems(
-            {name: report for name, report in reports.items() if "node" in report}, reports
-        )
+        reports: dict[str, Any] = {}
+        problems: list[str] = []
+        for name in self.databases:
+            if (error := outcome.errors.get(name)) is not None:
+                reports[name] = {"healthy": False, "problems": [str(error)]}
+            else:
+                reports[name], error = outcome.results[name]
+            own = reports[name]["problems"] if error is None else [unnamed(name, copy(error))]
+            problems += [f"{name}: {problem}" for problem in own]
+        identified = {name: report for name, report in reports.items() if "node" in report}
+        problems += nodes.problems(identified, reports)
         pending = values(reports.values(), "pending_migrations")
         return {
             "healthy": not problems,
@@ -465,13 +465,14 @@ class Fleet(AsyncClient):
             "unreachable": outcome.unreachable,
         }
 
-    async def _health_of(self, name: str) -> dict[str, Any]:
+    async def _health_of(self, name: str) -> tuple[dict[str, Any], AwaError | None]:
         member = await self._members.responding(name)
-        report: dict[str, Any] = dict(await member.health_check())
+        reading = await member._check_health()
+        report: dict[str, Any] = dict(reading.health)
         if report.get("pending_migrations") == []:
             async with member.connection() as conn:
                 report |= await nodes.identity(conn)
-        return report
+        return report, reading.error
 
     @cached_property
     def _members(self) -> FleetMembers:  # type: ignore[override]

@@ -230,11 +230,6 @@ def unnamed(name: str, error: AwaError) -> AwaError:
     return _reworded(error, message_without_name(error))
 
 
-def without_name(message: str, name: str) -> str:
-    """Return the message of an error without the name that `with_name` has added."""
-    return message.removeprefix(f"database {name}: ")
-
-
 def _reworded(error: AwaError, message: str) -> AwaError:
     error.message = message
     error.args = (message, *error.args[1:])

@@ -5,10 +5,9 @@ from typing import Final
 
 from fastapi import Request
 
-from awa.core.db.run import Row
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.causes import causes, example
+from awa.core.query.finding.causes import Cause, causes, example
 from awa.toolkit.console import charts
 from awa.toolkit.fleet import Target, each
 from awa.toolkit.http.context import actor_of, served
@@ -19,7 +18,7 @@ CACHE_MAX_AGE_S: Final = 5.0
 
 async def recent_causes(
     request: Request, *, queue: str | None = None, kind: str | None = None, keep_s: float = 0
-) -> list[Row] | None:
+) -> list[Cause] | None:
     """Return the causes for the macro `causes`, which reports None as a timeout.
 
     They are reused for `CACHE_MAX_AGE_S`, or for `keep_s` if that is longer.
@@ -28,7 +27,7 @@ async def recent_causes(
     # A caller can request any queue or kind, so these reads count towards its share of the pool.
     actor = actor_of(request) if queue or kind else None
 
-    async def read() -> list[Row] | None:
+    async def read() -> list[Cause] | None:
         try:
             async with context.transaction(Use.READ, actor, read_only=True) as conn:
                 return await causes(conn, queue=queue, kind=kind)
