@@ -21,7 +21,7 @@ from awa.core.db.run import Connection
 from awa.core.engine.maintaining import statistics_task
 from awa.monitoring.figures import history_tasks
 from awa.toolkit.history import DAY, HOUR, WEEK
-from awa.toolkit.http.throttle import Recent
+from awa.toolkit.http.throttle import ResultCache
 from bench.figures import in_turns, median
 from bench.lines import Figure, Line, at_most
 from bench.peers import AWA
@@ -116,7 +116,7 @@ async def _lead(testbed: Testbed, url: str, *, has_history: bool) -> float:
 
 
 async def _record(conn: Connection, since: datetime, until: datetime) -> None:
-    notes = statistics_task.Notes()
+    notes = statistics_task.IntervalActivity()
     for number, kind in enumerate(KINDS):
         add_attempts(notes, QUEUES[number % len(QUEUES)], kind, completed=5, retried=1)
     await store(conn, notes, since, until)
@@ -126,7 +126,9 @@ async def _time_pages(url: str, requests: int) -> dict[str, Figure]:
     figures = {}
     async with make_pool(url, min_size=1, max_size=3) as pool:
         app = local_app(pool)
-        app.state.served.recent = Recent(clock=partial(next, count(step=3600.0)))  # always expired
+        app.state.served.recent = ResultCache(
+            clock=partial(next, count(step=3600.0))
+        )  # always expired
         transport = httpx.ASGITransport(app=app, client=LOCAL)
         async with httpx.AsyncClient(
             transport=transport, base_url="http://localhost:8080", headers=AS_LOCAL

@@ -20,7 +20,7 @@ from docs.tools.markup import bullet, code_list, first_sentence, table, wrapped
 from fastapi.routing import APIRoute
 
 import awa
-from awa.apps.commands import older
+from awa.apps.commands import former_spellings
 from awa.apps.commands.main import app
 from awa.apps.maintenance.maintenance import maintenance_tasks
 from awa.apps.server.app import create_app
@@ -100,7 +100,10 @@ def older_spellings(_full: bool) -> str:
     for path, leaf in _leaves("awa", root, hidden=True):
         group, _, name = path.removeprefix("awa ").partition(" ")
         if path not in current:
-            new = older.COMMANDS.get(f"{group} {name}") or f"{older.COMMANDS[group]} {name}"
+            new = (
+                former_spellings.COMMANDS.get(f"{group} {name}")
+                or f"{former_spellings.COMMANDS[group]} {name}"
+            )
             known = _flags(current[f"awa {new}"]) if f"awa {new}" in current else []
             flags = _abridged([flag for flag in _flags(leaf) if flag not in known], common)
             if not flags and new.partition(" ")[2] == name:

@@ -67,7 +67,7 @@ if TYPE_CHECKING:
     from awa.batch.operation import OperationState
     from awa.batch.selecting.plan import PlanExpired
     from awa.batch.submitting.drift import PlanDrifted
-    from awa.core.arguments.arrival import ArgumentWarning
+    from awa.core.arguments.changed_values import ArgumentWarning
     from awa.core.callback import CallbackFailed, CallbackRetried, CallbackTimedOut, CallbackToken
     from awa.core.context import before_enqueue
     from awa.core.fleet.placement import KeyMoved
@@ -112,7 +112,7 @@ else:
             "awa.batch.operation": ["OperationState"],
             "awa.batch.selecting.plan": ["PlanExpired"],
             "awa.batch.submitting.drift": ["PlanDrifted"],
-            "awa.core.arguments.arrival": ["ArgumentWarning"],
+            "awa.core.arguments.changed_values": ["ArgumentWarning"],
             "awa.core.callback": [
                 "CallbackFailed",
                 "CallbackRetried",

@@ -74,8 +74,8 @@ async def test_resumed_scan_lists_no_job_that_was_enqueued_meanwhile(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Jobs that were already listed are not listed twice."""
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_START_ROWS", 10)
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", 10)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     runner = await new_runner(conn, pool)
     await add_scheduled(conn, 30)
     await add_jobs(conn, 30)

@@ -74,7 +74,7 @@ STATEMENTS = [
 async def test_crash_around_any_statement_repeats_no_change(
     conn: Conn, pool: Pool, monkeypatch: pytest.MonkeyPatch, statement: str, after: bool
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 180)
     await add_scheduled(conn, 40)
     submitted = await submit(conn, "move_queue", {"kind": "work"}, {"queue": "b"})

@@ -41,7 +41,7 @@ COMMITS = """
 async def test_every_commit_of_an_operation_waits_for_the_disk(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)  # one page per transaction
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)  # one page per transaction
     await add_jobs(conn, 150)
     await conn.execute(COMMITS)
     await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})

@@ -8,7 +8,7 @@ from rich.console import Console
 from awa.batch import service
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import operation_page
-from awa.batch.controlling import answers
+from awa.batch.controlling import approval_decisions
 from awa.batch.gates import trial
 from awa.batch.previewing.preview import preview
 from awa.batch.records import read
@@ -133,7 +133,7 @@ async def test_viewer_learns_that_approving_needs_an_operator(conn: Conn) -> Non
     try:
         await value(conn, "SELECT awa.grant_role(%s, 'viewer')", role)
         await conn.execute(f'SET ROLE "{role}"')
-        for answer in (answers.approve, answers.reject):
+        for answer in (approval_decisions.approve, approval_decisions.reject):
             with pytest.raises(Forbidden, match="role of an operator"):
                 await answer(conn, operation["id"])
     finally:

@@ -10,8 +10,8 @@ from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.core.errors import Forbidden
 from awa.core.query.advising import remarks
-from awa.core.query.hiding.masking import Mask, hidden_from_filters
-from awa.core.query.hiding.stored_filters import masked_filter
+from awa.core.query.redaction.masking import Mask, hidden_from_filters
+from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.search import parse
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import WORDS

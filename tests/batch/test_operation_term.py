@@ -19,7 +19,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.fleet.gather import as_databases
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import count, suspects, walk
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.jobs import fleet
 from awa.jobs.causes.groups import count_by
 from awa.jobs.export import export_to

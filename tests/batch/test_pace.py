@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from awa.batch.running.pace import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
-from awa.core.support.pace import STRETCH_MAX, Pace
+from awa.batch.running.step_sizes import CHUNK_MAX_ROWS, CHUNK_MIN_ROWS, chunk_pace, page_pace
+from awa.core.support.batch_size import STRETCH_MAX, AdaptiveBatchSize
 
 pytestmark = pytest.mark.shipped_limits
 
@@ -36,7 +36,7 @@ def test_chunk_size_shrinks_after_a_slow_chunk_down_to_ten_rows() -> None:
     assert [rows for rows in sizes if rows > 1] == [500, 250, 125, 62, 31, 16, 10, 10]
 
 
-def settled(pace: Pace, fixed_s: float, row_s: float) -> int:
+def settled(pace: AdaptiveBatchSize, fixed_s: float, row_s: float) -> int:
     for _ in range(40):
         rows = pace.next_rows()
         pace.took(rows, fixed_s + rows * row_s)
@@ -115,12 +115,14 @@ def test_halving_starts_from_the_size_of_the_failed_chunk() -> None:
     assert pace.rows == 3
 
 
-@given(st.lists(st.tuples(st.floats(0.0001, 100), st.sampled_from(["took", "calm"])), max_size=60))
+@given(
+    st.lists(st.tuples(st.floats(0.0001, 100), st.sampled_from(["took", "shrink"])), max_size=60)
+)
 def test_chunk_size_stays_within_its_limits(history: list[tuple[float, str]]) -> None:
     for pace in (chunk_pace(100, 500), page_pace(100)):
         for seconds, what in history:
-            if what == "calm":
-                pace.calm()
+            if what == "shrink":
+                pace.shrink()
             else:
                 pace.took(pace.next_rows(), seconds)
             assert pace.least <= pace.rows <= pace.most
@@ -132,7 +134,7 @@ def test_chunk_size_limits_have_their_documented_values() -> None:
 
 
 def test_slow_first_chunks_do_not_raise_the_duration_forever() -> None:
-    sizes = Pace(0.05, 1_000, 10, 5_000)
+    sizes = AdaptiveBatchSize(0.05, 1_000, 10, 5_000)
     for number in range(100):
         rows = sizes.next_rows()
         sizes.took(rows, rows * 20e-6 + (0.04 if number < 20 else 0.002))

@@ -30,7 +30,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 async def test_chunk_takes_two_round_trips_and_locks_jobs_during_neither(
     conn: Conn, runner: Runner, sent: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.pace.GROWTH_MAX", 1.0)
+    monkeypatch.setattr("awa.batch.running.step_sizes.GROWTH_MAX", 1.0)
     await add_jobs(conn, 300)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})
     while not (await batch.get(conn, submitted["id"]))["processed"]:

@@ -249,7 +249,7 @@ async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
 async def test_interrupted_scan_continues_with_the_same_upper_bound(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_START_ROWS", 50)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", 50)
     await add_jobs(conn, 400)
     await add_scheduled(conn, 400)
     submitted = await submit(conn, "set_priority", {"kind": "work"}, {"priority": 1})

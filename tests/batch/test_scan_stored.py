@@ -2,7 +2,7 @@
 
 import pytest
 
-from awa.batch.running import pace, scan
+from awa.batch.running import scan, step_sizes
 from awa.core.db.pool import connection, make_pool
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import add_jobs, add_scheduled, new_runner, operate, rows, value
@@ -17,7 +17,7 @@ async def test_jobs_of_the_queues_are_found_on_small_pages(
 ):
     monkeypatch.setattr(scan, "SORTED_LANE_ROWS_MAX", sorted_rows_max)
     for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS"):
-        monkeypatch.setattr(pace, name, 2)
+        monkeypatch.setattr(step_sizes, name, 2)
     moved, *kept = await add_jobs(conn, 3, queue="other")
     ids = await jobs_in_every_state(conn, {})
     kept += await add_scheduled(conn, 2, queue="other")

@@ -3,7 +3,7 @@
 import html
 import re
 
-from awa.jobs.cli import whereabouts
+from awa.jobs.cli import live_status
 from awa.monitoring.diagnosing.diagnosis import examine
 from awa.queues import read as queues
 from tests.batch.sequential import STRICT
@@ -49,8 +49,8 @@ async def test_first_job_that_keeps_failing_is_reported_also_while_it_runs(world
     first, *_, last = await stop_key(world, "often", "retried", times=3)
     (finding,) = await found(world, "key_blocked")
     assert (finding.job_id, "3 jobs behind" in finding.title) == (first, True)
-    where = await whereabouts.read(world.conn, last, with_stack=False)
-    assert f"awa job retry {first}" in whereabouts.about_line(last, where)
+    where = await live_status.read(world.conn, last, with_stack=False)
+    assert f"awa job retry {first}" in live_status.about_line(last, where)
     await world.retry([first])
     running = await world.claim()
     assert [again.key for again in await found(world, "key_blocked")] == [finding.key]

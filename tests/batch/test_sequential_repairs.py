@@ -7,7 +7,7 @@ from awa.batch.records import read as batch
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
 from awa.jobs.change import cancel_job
-from awa.jobs.cli import whereabouts
+from awa.jobs.cli import live_status
 from awa.monitoring.diagnosing.diagnosis import examine
 from tests.batch.kit import operate, run_to_end
 from tests.batch.sequential import STRICT, halt
@@ -16,7 +16,7 @@ MANY_JOBS = 150  # more than the first chunk
 
 
 async def shown(world, job):
-    return whereabouts.about_line(job, await whereabouts.read(world.conn, job, with_stack=False))
+    return live_status.about_line(job, await live_status.read(world.conn, job, with_stack=False))
 
 
 async def first_chunk(world, runner, operation):

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from awa.batch.records import since
+from awa.batch.records import later_outcomes
 from awa.batch.running.runner import Runner
 from awa.core.units.formatting import Count
 from tests.batch.kinds.states import fail
@@ -34,23 +34,23 @@ async def test_retried_jobs_are_counted_by_state_and_new_cause(
 async def test_rare_failures_are_exact_although_many_jobs_are_estimated(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(since, "SAMPLE_MAX_JOBS", 4)
+    monkeypatch.setattr(later_outcomes, "SAMPLE_MAX_JOBS", 4)
     world = await World.on(conn)
     await fail(conn, 30)
     done = await operate(conn, runner, "retry", {}, WORK)
     await world.finish(await world.claim(1), "failed")
-    jobs = (await since.since(conn, done["id"])).jobs
+    jobs = (await later_outcomes.since(conn, done["id"])).jobs
     assert (jobs["waiting"], jobs["failed"]) == (Count(29, "about"), Count(1))
 
 
 async def test_running_jobs_are_exact_and_within_the_slots(
     conn: Conn, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(since, "SAMPLE_MAX_JOBS", 4)
+    monkeypatch.setattr(later_outcomes, "SAMPLE_MAX_JOBS", 4)
     world = await World.on(conn)
     await fail(conn, 30)
     done = await operate(conn, runner, "retry", {}, WORK)
     await conn.execute("""UPDATE awa.runtimes SET queues = '{"default": 3}'""")
     await world.claim(5)
-    jobs = (await since.since(conn, done["id"])).jobs
+    jobs = (await later_outcomes.since(conn, done["id"])).jobs
     assert (jobs["waiting"], jobs["running"]) == (Count(27, "about"), Count(3))

@@ -220,10 +220,10 @@ async def test_scan_of_an_undo_continues_under_each_new_leader(
     moved = await operate(
         conn, await new_runner(conn, pool), "move_queue", TO, {"kind": "work"}, max_jobs=15
     )
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_START_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_MIN_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_MAX_ROWS", rows_a_page)
-    monkeypatch.setattr("awa.batch.running.pace.PAGE_AIM", 0.0)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_START_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_MIN_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_MAX_ROWS", rows_a_page)
+    monkeypatch.setattr("awa.batch.running.step_sizes.PAGE_AIM", 0.0)
     begun = await undo(conn, moved["id"])
     seen = []
     while begun["state"] != "running":

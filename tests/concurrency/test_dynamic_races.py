@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 from awa import PlanDrifted
-from awa.cron import dynamic, many
+from awa.cron import bulk_changes, dynamic
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from tests.concurrency.stage import Actor, Stage
 from tests.cron.kit import START, created_at, enqueued, hours
 
 SOON = START + timedelta(seconds=30)
-PAUSE = many.Change("pause", kind="tick")
+PAUSE = bulk_changes.Change("pause", kind="tick")
 
 
 async def store(
@@ -41,7 +41,7 @@ async def test_other_schedules_tick_while_many_are_paused(stage: Stage) -> None:
     await store(leader, "other", kind="other")
     await created_at(leader.conn)
     async with operator.conn.transaction():
-        await many.apply(operator.conn, PAUSE)
+        await bulk_changes.apply(operator.conn, PAUSE)
         assert await cron.fire_due(leader.conn, SOON) == 1
     assert await cron.fire_due(leader.conn, SOON) == 0
 
@@ -50,7 +50,7 @@ async def test_change_of_many_leaves_a_schedule_that_no_longer_matches(stage: St
     await stage.lift_lock_timeout("change_schedules")
     application, operator = await stage.actors(2)
     await store(application)
-    removing = many.apply(operator.conn, many.Change("remove", kind="tick"))
+    removing = bulk_changes.apply(operator.conn, bulk_changes.Change("remove", kind="tick"))
     async with stage.until_end() as later, application.conn.transaction():
         await store(application, kind="other")
         await later.enter_async_context(operator.blocked(removing))
@@ -64,11 +64,11 @@ async def test_confirmed_change_compares_its_schedules_again_under_their_locks(
     application, operator = await stage.actors(2)
     await store(application)
     await store(application, "second")
-    token = (await many.apply(operator.conn, PAUSE, preview=True))["plan_token"]
+    token = (await bulk_changes.apply(operator.conn, PAUSE, preview=True))["plan_token"]
 
     async def confirm() -> None:
         with pytest.raises(PlanDrifted):
-            await many.apply(operator.conn, PAUSE, plan_token=token)
+            await bulk_changes.apply(operator.conn, PAUSE, plan_token=token)
 
     async with stage.until_end() as later, application.conn.transaction():
         await store(application, kind="other")
@@ -80,8 +80,8 @@ async def test_resume_leaves_a_schedule_whose_times_have_just_changed(stage: Sta
     await stage.lift_lock_timeout("change_schedules")
     application, operator = await stage.actors(2)
     await store(application)
-    await many.apply(operator.conn, PAUSE)
-    resuming = many.apply(operator.conn, many.Change("resume", kind="tick"))
+    await bulk_changes.apply(operator.conn, PAUSE)
+    resuming = bulk_changes.apply(operator.conn, bulk_changes.Change("resume", kind="tick"))
     async with stage.until_end() as later, application.conn.transaction():
         await store(application, expr="@daily")
         await later.enter_async_context(operator.blocked(resuming))

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from awa.batch.running import pace, time_shares
+from awa.batch.running import step_sizes, time_shares
 from awa.batch.selecting.candidates import Candidates
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
@@ -36,9 +36,9 @@ async def two_long_scans(stage, places=2):
         patch.setattr(
             time_shares.TimeShares, "took", lambda self, key, _, **how: took(self, key, 0.1, **how)
         )
-        patch.setattr(pace, "PAGE_AIM", 0.0)  # one page per step
+        patch.setattr(step_sizes, "PAGE_AIM", 0.0)  # one page per step
         for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS", "CHUNK_MAX_ROWS"):
-            patch.setattr(pace, name, PAGE_ROWS)
+            patch.setattr(step_sizes, name, PAGE_ROWS)
         async with leading(stage, batch_concurrency=places, batch_chunk_ms=100) as leader:
             await add_jobs(leader.conn, 3, queue="done")
             leader.done = await operate(leader.conn, leader.runner, "cancel", {}, {"queue": "done"})

@@ -15,8 +15,8 @@ from awa.core.errors import NotFound, ValidationError
 from awa.cron import service as cron
 from awa.cron.schedule import make_schedule
 from awa.dead_letters import service as dead_letters
+from awa.jobs import live_status
 from awa.jobs import read as jobs
-from awa.jobs import whereabouts
 from awa.monitoring import service as monitoring
 from awa.monitoring.figures import kinds
 from awa.queues import read as queues
@@ -80,7 +80,7 @@ async def test_rows_match_their_types(world: World, client: awa.AsyncClient, poo
     await check(client.get_callback, callback)
     await check(client.complete_external, callback, {"n": 1})
     await check(callbacks.of_job, conn, job_id)
-    await check(whereabouts.wait_of, conn, await world.job(waiting))
+    await check(live_status.wait_of, conn, await world.job(waiting))
     detail = await check(jobs.detail, conn, waiting)
     del detail["job"]["result"]
     problems += mismatches(detail["job"], jobs.JobColumns, "job")

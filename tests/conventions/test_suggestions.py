@@ -4,7 +4,7 @@ import ast
 import re
 from collections.abc import Iterator
 
-from awa.batch.cli.spelling import command_name
+from awa.batch.cli.equivalent_command import command_name
 from awa.batch.kinds import KINDS
 from tests.conventions.walk import SOURCE, files
 

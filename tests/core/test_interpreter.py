@@ -12,7 +12,7 @@ import pydantic
 import pytest
 
 import awa
-from awa.core.arguments import arrival
+from awa.core.arguments import changed_values
 from awa.core.arguments.decorators import Decorators, decorators_of
 from awa.core.interpreter import bytecode, containers, frames, process, tasks
 from awa.core.support.objects import replaced
@@ -92,10 +92,10 @@ async def test_discarded_result_is_distinguished_from_a_used_result():
 
 def test_arguments_are_checked_by_a_loop_if_the_collector_omits_items(monkeypatch):
     monkeypatch.setattr(containers, "gc", SimpleNamespace(get_referents=lambda *_: []))
-    monkeypatch.setattr(arrival, "items_of", containers._fastest())
-    assert arrival.is_plain([{"rows": [1, {"name": None}]}])
-    assert not arrival.is_plain([{"rows": [1, {"name": uuid4()}]}])
-    assert not arrival.is_plain([{uuid4(): 1}])
+    monkeypatch.setattr(changed_values, "items_of", containers._fastest())
+    assert changed_values.is_plain([{"rows": [1, {"name": None}]}])
+    assert not changed_values.is_plain([{"rows": [1, {"name": uuid4()}]}])
+    assert not changed_values.is_plain([{uuid4(): 1}])
 
 
 def test_fork_runs_no_exit_handlers_if_it_cannot_drop_the_inherited_ones(monkeypatch):

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from awa.core.query.hiding.masking import (
+from awa.core.query.redaction.masking import (
     CUT,
     DEFAULT_MASK,
     DEPTH_MAX,
@@ -15,7 +15,7 @@ from awa.core.query.hiding.masking import (
     is_placeholder,
     masking,
 )
-from awa.core.query.hiding.shown import shown as shown_document
+from awa.core.query.redaction.shown import shown as shown_document
 
 HIDDEN = (
     "card cards card_number creditCard api_key apiKey API-KEY x_api_keys apikey "

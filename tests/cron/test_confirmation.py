@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 import awa
-from awa.cron import cli, many
+from awa.cron import bulk_changes, cli
 
 JOB = awa.Draft({}, kind="report")
 PAUSES = "SELECT name, paused_at FROM awa.cron_jobs"
@@ -119,7 +119,7 @@ async def test_preview_of_a_resume_groups_the_pauses(client, schedules, monkeypa
     plan = await client.resume_cron_jobs(paused_since="1h", preview=True)
     window, support, billing, _ = plan["warnings"]
     assert ("2 schedules" in window, "support" in support, "billing" in billing) == (True,) * 3
-    monkeypatch.setattr(many, "SEPARATE_MAX_PAUSES", 1)
+    monkeypatch.setattr(bulk_changes, "SEPARATE_MAX_PAUSES", 1)
     await client.set_cron_job("d", "@daily", {}, kind="bill")
     await client.pause_cron_job("d", "sales")
     plan = await client.resume_cron_jobs(paused_since="1h", preview=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from awa.apps.commands import older
+from awa.apps.commands import former_spellings
 from awa.toolkit.cli import errors
 from tests.conventions.walk import ROOT
 from tests.docs.commands import check_command
@@ -26,7 +26,12 @@ def test_guides_show_no_older_spellings() -> None:
     """The upgrade guide may name them."""
     guides = [ROOT / "README.md", *(ROOT / "docs/guide").glob("*.md")]
     texts = {page.name: page.read_text() for page in guides if page.name != "upgrade.md"}
-    found = [(name, old) for name in texts for old in older.COMMANDS if f"awa {old}" in texts[name]]
+    found = [
+        (name, old)
+        for name in texts
+        for old in former_spellings.COMMANDS
+        if f"awa {old}" in texts[name]
+    ]
     assert found == []
 
 

@@ -19,7 +19,7 @@ from awa.core.db import run
 from awa.core.db.pool import Pool, make_pool
 from awa.core.engine.working import runtimes
 from awa.toolkit import history
-from awa.toolkit.http.throttle import Recent
+from awa.toolkit.http.throttle import ResultCache
 from tests.fixtures.api import AS_LOCAL, LOCAL, local_app
 from tests.fixtures.engine import World
 from tests.growth.history import RECORDS, WORKER, write_history
@@ -175,7 +175,7 @@ async def watch(meter: Meter, pool: Pool) -> None:
     """Request what monitoring systems and an open overview page request again and again."""
     app = local_app(pool, settings=SETTINGS)
     clock_s = 0.0
-    app.state.served.recent = Recent(clock=lambda: clock_s)
+    app.state.served.recent = ResultCache(clock=lambda: clock_s)
     transport = httpx.ASGITransport(app=app, client=LOCAL)
     async with httpx.AsyncClient(
         transport=transport, base_url="http://localhost:8080", headers=AS_LOCAL

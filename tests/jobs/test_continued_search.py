@@ -8,7 +8,7 @@ from playwright.async_api import expect
 
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import progress
-from awa.core.query.hiding.masking import DEFAULT_MASK
+from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.jobs import continuing, fleet
 from awa.toolkit.cli import activity
 from awa.toolkit.cli.output import Output

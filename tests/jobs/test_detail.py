@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from awa.core.errors import Conflict, NotFound, ValidationError
-from awa.core.query.hiding.masking import NO_MASK
+from awa.core.query.redaction.masking import NO_MASK
 from awa.core.states import JobState
 from awa.jobs import change as jobs_change
 from awa.jobs import read as jobs

@@ -53,7 +53,7 @@ async def test_job_behind_a_halt_points_to_the_halting_job(world, awa, follow, a
     first, second = await world.enqueue_keyed(2, **STRICT)
     await world.finish(await world.claim(), "failed", error=ERROR)
     ran = await to_thread(awa, "job", "show", str(second))
-    await follow(ran.out, after, source="jobs/cli/whereabouts.py", changes=[first], add=())
+    await follow(ran.out, after, source="jobs/cli/live_status.py", changes=[first], add=())
 
 
 async def test_preview_of_a_rule_cancels_only_its_running_jobs(world, awa, follow):

@@ -94,7 +94,7 @@ async def test_lists_show_arguments_without_secrets(client, console, awa):
 
 
 async def test_command_shows_where_a_running_job_is(client, awa, monkeypatch):
-    monkeypatch.setattr("awa.jobs.cli.whereabouts.STACK_WAIT_S", 60.0)
+    monkeypatch.setattr("awa.jobs.cli.live_status.STACK_WAIT_S", 60.0)
     started, may_end = asyncio.Event(), asyncio.Event()
 
     @client.task

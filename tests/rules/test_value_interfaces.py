@@ -8,7 +8,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa as package
-from awa.core.query.hiding.masking import DEFAULT_MASKED_KEYS
+from awa.core.query.redaction.masking import DEFAULT_MASKED_KEYS
 from awa.core.query.rule_values import subject_of
 from awa.rules import holding
 from awa.rules.defining.actions import ACTIONS, holds_jobs, is_adjustable

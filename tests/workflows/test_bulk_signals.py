@@ -5,8 +5,8 @@ import pytest
 import awa
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
-from awa.core.query.hiding.masking import Mask
-from awa.core.query.hiding.stored_filters import masked_spec
+from awa.core.query.redaction.masking import Mask
+from awa.core.query.redaction.stored_filters import masked_spec
 from awa.testing import drain
 from tests.batch.kit import add_jobs, check_sums, new_runner, rows, run_to_end, value
 from tests.fixtures.api import TOKENS

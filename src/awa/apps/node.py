@@ -111,7 +111,7 @@ class Node:
                 self.worker.pool,
                 lambda: self.worker.runtime_id,
                 self._client.settings,
-                lifeline=self.worker.lifeline.connection,
+                reserved=self.worker.reserved.connection,
                 sleeper=self._sleeper,
                 operations_due=self._runner.signal,
             )

@@ -11,12 +11,13 @@ from uuid import UUID
 from pydantic import Field
 
 from awa.batch.continuing.continuation import Continuation
-from awa.batch.controlling import answers, control
+from awa.batch.controlling import approval_decisions, control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.previewing import lists
 from awa.batch.previewing.preview import preview_jobs, with_limit
 from awa.batch.records import parts, read
 from awa.batch.records.arguments import shown_sample
+from awa.batch.records.later_outcomes import Since, since
 from awa.batch.records.parts import (
     grouped,
     operation_of,
@@ -27,13 +28,12 @@ from awa.batch.records.parts import (
     whole,
 )
 from awa.batch.records.short_ids import by_short_id
-from awa.batch.records.since import Since, since
 from awa.batch.rows import Event, Hold, Item, Operation, Preview, Unmatched
 from awa.batch.selecting import plan
 from awa.batch.selecting.plan import Count, Plan, PlanSubject
 from awa.batch.submitting import delays
 from awa.batch.submitting.submission import Options, submission_of
-from awa.batch.submitting.submit import Rounds
+from awa.batch.submitting.submit import FleetSubmission
 from awa.batch.undoing.undo import preview_restored, search_of, undo_submission
 from awa.core.checks import JOB_ID_MAX, PAGE_DEFAULT_ROWS
 from awa.core.db import run
@@ -43,7 +43,7 @@ from awa.core.errors import Conflict, DatabaseError, NotFound
 from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only, sole
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
 from awa.core.query.advising import near_matches
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.units import formatting
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each
@@ -102,8 +102,8 @@ get: Final = by_short_id(parts.get)
 pause: Final = _for_each_part(control.pause)
 cancel: Final = _for_each_part(control.cancel)
 change: Final = _for_each_part(control.change)
-reject: Final = _for_each_part(answers.reject)
-counted: Final = _for_each_part(answers.counted)
+reject: Final = _for_each_part(approval_decisions.reject)
+counted: Final = _for_each_part(approval_decisions.counted)
 
 
 async def resume(
@@ -119,7 +119,7 @@ async def approve(
     databases: Databases, operation_id: UUID, **author: Unpack[control.Author]
 ) -> Operation:
     """Approve all waiting parts. If one of them refuses or can't be reached, none is approved."""
-    approve_part = partial(answers.approve, operation_id=operation_id, **author)
+    approve_part = partial(approval_decisions.approve, operation_id=operation_id, **author)
     if not is_fleet(databases):
         async with sole(databases) as conn:
             return await delays.added_to(conn, await approve_part(conn))
@@ -373,7 +373,7 @@ async def submit_missing(
         prepare = partial(continuation.submission, options=options)
     else:
         prepare = partial(submission_of, **stored, options=options)
-    rounds = Rounds(databases, operation["id"], prepare)
+    rounds = FleetSubmission(databases, operation["id"], prepare)
     checked = await rounds.check(only(databases, operation["missing"]), overrides.get("plan_token"))
     if len(checked.unreachable) == len(operation["missing"]):
         checked.check_all()

@@ -17,7 +17,7 @@ from awa.apps.client.client import AsyncClient
 from awa.apps.worker.support.exceptions import error_in
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.tasks.task import CallNext, JobEvent
 from awa.core.telemetry import tracing
 

@@ -150,7 +150,7 @@ def loads_strictly(text: str) -> Any:
     return value
 
 
-class Unfaithful(ValueError):
+class LossyJsonError(ValueError):
     """A JSON text can't be read without changing or dropping one of its values."""
 
 
@@ -158,7 +158,7 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     document = dict(pairs)
     if len(document) < len(pairs):
         ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
-        raise Unfaithful(f"duplicate key {key[:100]!r}; use each key only once")
+        raise LossyJsonError(f"duplicate key {key[:100]!r}; use each key only once")
     return document
 
 
@@ -173,13 +173,13 @@ def _exact_float(text: str) -> float:
         as_long = f"{number:.{len(written.as_tuple().digits) - 1}e}"
         if written in (Decimal(repr(number)), Decimal(as_long)):
             return number
-    raise Unfaithful(
+    raise LossyJsonError(
         f"number with too many digits: {text[:40]} would become {number}; put it in quotes"
     )
 
 
 def _refuse_constant(name: str) -> NoReturn:
-    raise Unfaithful(f"value that is not JSON: {name}")
+    raise LossyJsonError(f"value that is not JSON: {name}")
 
 
 STRICT: Final = json.JSONDecoder(

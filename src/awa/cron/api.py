@@ -6,9 +6,9 @@ from fastapi import Path, Query, Request, Response
 from pydantic import BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS
-from awa.cron import backfill, history, many, service
+from awa.cron import backfill, bulk_changes, history, service
 from awa.cron.backfill import Backfill
-from awa.cron.many import Action, Change, CronChange
+from awa.cron.bulk_changes import Action, Change, CronChange
 from awa.cron.schedule import check_schedule_name
 from awa.cron.service import CronJob
 from awa.cron.times import pause_time
@@ -170,7 +170,7 @@ async def change_schedules(request: Request, body: ChangeBody) -> CronChange:
     since = pause_time(body.paused_since)
     change = Change(body.action, body.kind, body.search, body.to_kind, body.to_queue, since)
     if body.preview:
-        return await many.apply(
+        return await bulk_changes.apply(
             target_of(request), change, preview=True, plan_token=body.plan_token
         )
     return await apply_change(request, change, body.reason, body.plan_token)
@@ -182,7 +182,7 @@ async def apply_change(
     """Change many schedules. Only admins choose a task, which could reveal hidden arguments."""
     if change.to_kind:
         served(request).access.check_right(actor_of(request), Right.ADMIN)
-    return await many.apply(
+    return await bulk_changes.apply(
         target_of(request, Use.CHANGE), change, reason=reason, plan_token=plan_token
     )
 

@@ -13,9 +13,9 @@ from awa.core.json import with_long_integers
 from awa.core.query.searching.search_words import instant
 from awa.core.units.formatting import quantity
 from awa.cron import backfill as backfills
-from awa.cron import dynamic, history, many, service, wording
+from awa.cron import bulk_changes, dynamic, history, service, wording
+from awa.cron.bulk_changes import Action, Change, CronChange
 from awa.cron.history import SHOWN_TICKS, CronHistory
-from awa.cron.many import Action, Change, CronChange
 from awa.cron.schedule import check_schedule_name, make_schedule
 from awa.cron.service import CronJob
 from awa.cron.times import local_time, pause_time
@@ -420,7 +420,7 @@ def _change_many(
 
     async def work(session: Session) -> None:
         out = session.out
-        plan = await session.call(many.apply, change, reason=reason, preview=True)
+        plan = await session.call(bulk_changes.apply, change, reason=reason, preview=True)
         out.say(wording.selected_words(change, plan))
         if plan["sample"] and not out.as_json:
             database = [Column("database", "DATABASE", plain=True)] if session.is_fleet else []
@@ -434,7 +434,9 @@ def _change_many(
                 confirm(out, f"{wording.change_words(change, plan['count'])}?")
             session.if_interrupted = "Interrupted. Run the command again to see what is left."
             token = None if yes else plan["plan_token"]
-            plan = await session.call(many.apply, change, by=by, reason=reason, plan_token=token)
+            plan = await session.call(
+                bulk_changes.apply, change, by=by, reason=reason, plan_token=token
+            )
             out.say(wording.changed_words(change, plan))
             out.warn([warning for warning in plan.get("warnings", ()) if warning not in warned])
             _offer_resume(out, change, plan)

@@ -20,10 +20,10 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.core.db.run import Connection
     from awa.core.fleet.placement import Key
-    from awa.cron import backfill, dynamic, history, many, service, times
+    from awa.cron import backfill, bulk_changes, dynamic, history, service, times
     from awa.cron.backfill import Backfill
+    from awa.cron.bulk_changes import CronChange
     from awa.cron.history import CronHistory
-    from awa.cron.many import CronChange
     from awa.cron.service import CronJob
 else:
     backfill = lazy.module("awa.cron.backfill")
@@ -31,12 +31,12 @@ else:
     Connection = lazy.hint("awa.core.db.run", "Connection")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
     history = lazy.module("awa.cron.history")
-    many = lazy.module("awa.cron.many")
+    bulk_changes = lazy.module("awa.cron.bulk_changes")
     service = lazy.module("awa.cron.service")
     times = lazy.module("awa.cron.times")
     Backfill = lazy.hint("awa.cron.backfill", "Backfill")
     CronHistory = lazy.hint("awa.cron.history", "CronHistory")
-    CronChange = lazy.hint("awa.cron.many", "CronChange")
+    CronChange = lazy.hint("awa.cron.bulk_changes", "CronChange")
     CronJob = lazy.hint("awa.cron.service", "CronJob")
 
 _LEFT_OUT: Any = object()
@@ -467,8 +467,8 @@ class CronMethods(ClientBase):
             ValidationError: If the selection is missing, or the token is for another change.
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
-        change = many.Change("pause", kind, search)
-        return await many.apply(
+        change = bulk_changes.Change("pause", kind, search)
+        return await bulk_changes.apply(
             self._databases, change, reason=reason, preview=preview, plan_token=plan_token
         )
 
@@ -501,8 +501,10 @@ class CronMethods(ClientBase):
             ValidationError: If the selection is missing, or the token is for another change.
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
-        change = many.Change("resume", kind, search, paused_since=times.pause_time(paused_since))
-        return await many.apply(
+        change = bulk_changes.Change(
+            "resume", kind, search, paused_since=times.pause_time(paused_since)
+        )
+        return await bulk_changes.apply(
             self._databases, change, reason=reason, preview=preview, plan_token=plan_token
         )
 
@@ -533,8 +535,8 @@ class CronMethods(ClientBase):
             ValidationError: If the selection is missing, or the token is for another change.
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
-        change = many.Change("remove", kind, search)
-        return await many.apply(
+        change = bulk_changes.Change("remove", kind, search)
+        return await bulk_changes.apply(
             self._databases, change, reason=reason, preview=preview, plan_token=plan_token
         )
 
@@ -569,8 +571,8 @@ class CronMethods(ClientBase):
             ValidationError: If the selection is missing, or the token is for another change.
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
-        change = many.Change("change", kind, search, to_kind, to_queue)
-        return await many.apply(
+        change = bulk_changes.Change("change", kind, search, to_kind, to_queue)
+        return await bulk_changes.apply(
             self._databases, change, reason=reason, preview=preview, plan_token=plan_token
         )
 

@@ -7,8 +7,8 @@ from fastapi import APIRouter, Request, Response
 from awa import batch
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.query.searching.search_words import instant
-from awa.cron import api, backfill, history, many, service, wording
-from awa.cron.many import Action, Change
+from awa.cron import api, backfill, bulk_changes, history, service, wording
+from awa.cron.bulk_changes import Action, Change
 from awa.cron.times import local_time, pause_time
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
@@ -83,7 +83,7 @@ async def preview_change(
 async def _preview(
     request: Request, fields: dict[str, str], change: Change, *, has_drifted: bool = False
 ) -> Response:
-    plan = await many.apply(target_of(request), change, preview=True)
+    plan = await bulk_changes.apply(target_of(request), change, preview=True)
     if change.paused_since:  # an age would be a later time at the confirmation
         fields = fields | {"paused_since": instant(change.paused_since)}
     return render(

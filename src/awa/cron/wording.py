@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final
 
-from awa.core.query.hiding.shown import shown
+from awa.core.query.redaction.shown import shown
 from awa.core.units.formatting import brief, format_span, quantity
 from awa.cron.backfill import Backfill
+from awa.cron.bulk_changes import Change, CronChange
 from awa.cron.history import COUNTED_TICKS, CronHistory, Tick
-from awa.cron.many import Change, CronChange
 from awa.cron.service import CronJob
 from awa.cron.times import local_time
 

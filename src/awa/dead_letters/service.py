@@ -33,7 +33,7 @@ from awa.core.options import check_run_at
 from awa.core.paging import BY_TIME_AND_JOB
 from awa.core.query.advising import remarks
 from awa.core.query.finding.variants import Variant, variants
-from awa.core.query.hiding import copies
+from awa.core.query.redaction import copies
 from awa.core.rows import Result, StoredJob
 from awa.core.units.formatting import Count
 from awa.toolkit import merge

@@ -17,7 +17,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.fleet.gather import gather
 from awa.core.paging import Cursor
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.units.formatting import NONE_SAMPLED, STATES, Count
 from awa.jobs import fleet
 from awa.jobs.read import Page

@@ -34,11 +34,11 @@ from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import suspects
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
-from awa.core.query.hiding.shown import KEYS, shown
 from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.redaction.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.redaction.shown import KEYS, shown
 from awa.core.query.sql import Predicate, compile_filter
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 from awa.toolkit import selection
 
 COLUMNS: Final = (
@@ -162,7 +162,7 @@ class Export:
     async def _pages(self, name: str) -> AsyncIterator[bytes]:
         """Yield the JSON lines of one database, without holding a connection."""
         ids = await self._ids(name)
-        pace = Pace(
+        pace = AdaptiveBatchSize(
             PAGE_TARGET_S, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX
         )
         after = 0

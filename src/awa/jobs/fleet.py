@@ -20,7 +20,7 @@ from awa.core.query.advising import history, near_matches, remarks
 from awa.core.query.advising.listed_jobs import KnownJobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes, count, walk
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.searching import search
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.units.formatting import Count, totals_by_key

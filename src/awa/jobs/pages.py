@@ -30,7 +30,7 @@ from awa.core.query.searching import search, search_text, search_words
 from awa.core.states import WAITING_STATES
 from awa.core.units.formatting import Count, total
 from awa.jobs import change as jobs
-from awa.jobs import continuing, fleet, headings, read, table, wait_reasons, whereabouts
+from awa.jobs import continuing, fleet, headings, live_status, read, table, wait_reasons
 from awa.jobs.causes.panels import Panels, panels_of
 from awa.jobs.continuing import PAGE_ROWS
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
@@ -346,7 +346,7 @@ async def retry(request: Request, conn: Connection, job_id: int, form: Form) -> 
 @_action("stack")
 async def request_stack(request: Request, conn: Connection, job_id: int, form: Form) -> str:
     """Ask the worker for the stack of the handler."""
-    await whereabouts.request_stack(conn, job_id)
+    await live_status.request_stack(conn, job_id)
     return ""
 
 
@@ -416,8 +416,8 @@ async def _job_page(
         detail = await read.detail(conn, job_id, mask=mask_of(request), logs_url=logs_url)
         job: dict[str, Any] = detail["job"]
         rule = await rules.holding(conn, job_id) if job["state"] in WAITING_STATES else None
-        wait = await whereabouts.wait_of(conn, job)
-        stack = await whereabouts.stack_of(conn, job)
+        wait = await live_status.wait_of(conn, job)
+        stack = await live_status.stack_of(conn, job)
         workflow = await workflows.of_job(conn, job, cursor=steps, mask=mask_of(request))
         children = [step["children"] for step in workflow["steps"]] if workflow else []
         child_ids = [child["first_id"] for child in children if child]

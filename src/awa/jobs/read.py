@@ -20,10 +20,10 @@ from awa.core.query.advising.listed_jobs import KnownJobs
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import with_ids
 from awa.core.query.finding.walk import NARROW_HINT, Walk
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
-from awa.core.query.hiding.shown import shown
 from awa.core.query.recorded_changes import EDITED, RecordedChange
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import DEFAULT_MASK, Mask
+from awa.core.query.redaction.shown import shown
 from awa.core.rows import StoredJob
 from awa.jobs import change, timeline
 from awa.jobs.origin import Origin, origin_of

@@ -6,7 +6,7 @@ from typing import Any
 from awa import workflows
 from awa.core.db.run import Connection
 from awa.core.job import parent_in
-from awa.core.query.hiding.masking import MASKED, Mask
+from awa.core.query.redaction.masking import MASKED, Mask
 
 
 async def without_hidden_steps(conn: Connection, job: Mapping[str, Any], mask: Mask) -> Any:

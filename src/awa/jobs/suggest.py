@@ -4,7 +4,7 @@ from typing import Final
 
 from awa.core.db.run import Connection
 from awa.core.query.advising.history import wider_search
-from awa.core.query.hiding.masking import MASKED, hidden_in_output
+from awa.core.query.redaction.masking import MASKED, hidden_in_output
 from awa.core.query.searching.search import Search
 from awa.core.query.searching.search_text import write
 from awa.jobs.read import list_jobs

@@ -10,8 +10,8 @@ from awa.core.db.run import Connection, Row
 from awa.core.paging import BY_JOB
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import Narrowed, narrow
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.sql import Split, compile_filter
 from awa.jobs.read import Page
 

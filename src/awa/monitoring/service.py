@@ -12,8 +12,8 @@ from awa.core.engine.observing import metrics as engine
 from awa.core.engine.observing import statistics
 from awa.core.engine.working import runtimes
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.count import Counting, merged
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.finding.count import FilterCounter, merged
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.units.formatting import STATES, Count, total
 from awa.monitoring.diagnosing import diagnosis, queue_findings
 from awa.monitoring.figures import metrics
@@ -106,7 +106,7 @@ async def overview(
 ) -> Overview:
     """Return the overview. A caller that repeats it passes the same `finished`. Raises TooSlow."""
     finished = finished or FinishedCounts()
-    counting = Counting(JobFilter())
+    counting = FilterCounter(JobFilter())
     places = counting.elsewhere()
     if cached := finished.current():
         del places["finished"]

@@ -16,7 +16,7 @@ __all__ = [
 ]
 
 if TYPE_CHECKING:
-    from awa.queues.makeup import dominating_tag
+    from awa.queues.composition import dominating_tag
     from awa.queues.read import (
         Backlog,
         Flow,
@@ -30,7 +30,7 @@ else:
     __getattr__, __dir__ = lazy.exports(
         globals(),
         {
-            "awa.queues.makeup": ["dominating_tag"],
+            "awa.queues.composition": ["dominating_tag"],
             "awa.queues.read": [
                 "Backlog",
                 "Flow",

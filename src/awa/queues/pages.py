@@ -20,7 +20,7 @@ from awa.core.units.formatting import Count, limit_words, rate_words, total
 from awa.core.units.rates import read_rate
 from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
-from awa.queues.makeup import makeup
+from awa.queues.composition import composition
 from awa.queues.service import queue_limits
 from awa.toolkit.console import failures
 from awa.toolkit.console.context import database_url, operation_url, queue_url
@@ -112,7 +112,7 @@ async def queue_page(request: Request, name: str) -> Response:
     async with reading(request) as conn:
         queue = await read.detail(conn, name)
         in_force = await rules.in_force(conn, queue=name)
-        shares = await makeup(conn, name)
+        shares = await composition(conn, name)
         breaker_fits = await rules.breaker_fits(conn, name)
     history = await history_card(request, timeline.marks, queue=name)
     due = queue["depth"]["available"]
@@ -124,7 +124,7 @@ async def queue_page(request: Request, name: str) -> Response:
         "queues/queue.html",
         rules=in_force,
         breaker_fits=breaker_fits,
-        makeup=shares,
+        composition=shares,
         ahead=ahead,
         new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
         queue=queue,

@@ -19,7 +19,7 @@ from awa.core.engine.working import runtimes
 from awa.core.paging import BY_NAME
 from awa.core.query.finding import count, sample
 from awa.core.query.finding.sample import Counts
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.units.formatting import STATES, ZERO, Bound, Count
 from awa.queues import service
 from awa.queues.service import QueueSettings

@@ -9,7 +9,7 @@ from awa.core.checks import PAGE_MAX_ROWS
 from awa.core.command import Command
 from awa.core.db.reading import omitting_large, snapshot
 from awa.core.query.advising import reruns
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.states import state_in_words
 from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.output import Column, Output, short_time

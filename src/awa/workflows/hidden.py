@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection
-from awa.core.query.hiding.masking import QUOTED_MAX_VALUES, Mask
+from awa.core.query.redaction.masking import QUOTED_MAX_VALUES, Mask
 from awa.workflows.journal import Journal
 
 VALUE_MAX_BYTES: Final = 16 * 1024

@@ -17,7 +17,7 @@ from awa.core.errors import NotFound
 from awa.core.fleet.gather import gather
 from awa.core.paging import BY_JOB
 from awa.core.query.advising import reruns
-from awa.core.query.hiding.masking import MASKED, NO_MASK, Mask
+from awa.core.query.redaction.masking import MASKED, NO_MASK, Mask
 from awa.core.states import JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import quantity

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
 
 from awa.core import context, lazy
-from awa.core.arguments.arrival import PASS_DUMP
+from awa.core.arguments.changed_values import PASS_DUMP
 from awa.core.checks import check_actor, check_kind
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array

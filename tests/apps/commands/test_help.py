@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from awa.apps.commands import older
+from awa.apps.commands import former_spellings
 from awa.batch.cli.bulk_options import options_of_kind
-from awa.batch.cli.spelling import command_name
+from awa.batch.cli.equivalent_command import command_name
 from awa.batch.kinds import KINDS
 from tests.docs.commands import check_command, commands
 
@@ -52,7 +52,7 @@ def test_examples_are_accepted(awa):
     for words in examples("awa"):
         check_command(words)
     for name in map(command_name, KINDS):
-        if f"bulk {name}" not in older.COMMANDS:
+        if f"bulk {name}" not in former_spellings.COMMANDS:
             (words,) = examples(f"awa bulk {name}")
             assert awa(*words[1:], "--preview").code == 0, words
 

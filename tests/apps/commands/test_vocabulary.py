@@ -7,18 +7,18 @@ from pathlib import Path
 import pytest
 
 import awa as package
-from awa.apps.commands import older
+from awa.apps.commands import former_spellings
 from tests.docs.commands import commands
 
 SOURCE = Path(package.__file__).parent
 OLDER = re.compile(
-    "|".join(rf"(?<![/\w]){re.escape(name)}(?![\w/-])" for name in older.COMMANDS)
+    "|".join(rf"(?<![/\w]){re.escape(name)}(?![\w/-])" for name in former_spellings.COMMANDS)
     + r"|retry-from-dlq|purge-dlq|--to-queue|--(spread|shift)-seconds"
     + r"|operations (are )?on hold|(Hold|Release) all operations|Cancel this operation"
 )
 # They define the older commands, or recognise them.
 EXEMPT = (
-    "apps/commands/older.py",
+    "apps/commands/former_spellings.py",
     "apps/commands/table.py",
     "toolkit/hints.py",
     "dead_letters/cli.py",
@@ -31,7 +31,7 @@ EXEMPT = (
 SHOWN = {
     path: command
     for path, command in commands()
-    if not any(f"{path} ".startswith(f"awa {name} ") for name in older.COMMANDS)
+    if not any(f"{path} ".startswith(f"awa {name} ") for name in former_spellings.COMMANDS)
 }
 
 
@@ -77,7 +77,7 @@ def test_help_has_sentences_and_one_name_for_each_option():
 def test_older_commands_are_not_listed(bare, group):
     listed = re.findall(r"^  ([a-z][\w-]+)  ", bare(*group.split(), "--help").out, re.MULTILINE)
     assert listed
-    assert not {f"{group} {name}".strip() for name in listed} & older.COMMANDS.keys()
+    assert not {f"{group} {name}".strip() for name in listed} & former_spellings.COMMANDS.keys()
 
 
 def test_older_option_is_the_same_option(awa):

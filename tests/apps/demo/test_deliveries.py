@@ -7,8 +7,8 @@ import orjson
 from awa.apps.demo.load import (
     FLOOD,
     SIGNATURE_KEY,
+    InjectedFault,
     Plan,
-    Trouble,
     canonical,
     deliveries,
     jobs,
@@ -30,16 +30,16 @@ def test_signatures_are_valid_except_the_forged_ones() -> None:
     for number, job in enumerate(jobs(SECRET, "webhooks", range(1_000))):
         body = canonical(orjson.loads(job.args_json))
         fits = job.options["metadata"][SIGNATURE_KEY] == sign(body, SECRET)
-        assert fits == (trouble(number) is not Trouble.FORGED)
+        assert fits == (trouble(number) is not InjectedFault.FORGED)
 
 
 def test_failures_have_fixed_shares() -> None:
     counts = Counter(trouble(number) for number in range(1_000))
     assert counts == {
-        Trouble.NONE: 989,
-        Trouble.FAILS_ONCE: 5,
-        Trouble.BUSY: 5,
-        Trouble.FORGED: 1,
+        InjectedFault.NONE: 989,
+        InjectedFault.FAILS_ONCE: 5,
+        InjectedFault.BUSY: 5,
+        InjectedFault.FORGED: 1,
     }
 
 

@@ -85,7 +85,7 @@ async def test_idle_worker_and_leader_find_jobs_without_a_notification(
     monkeypatch.setattr(idle.Sleeper, "_wait_for_notification", noting)
     monkeypatch.setattr(idle, "ANNOUNCED_SLEEP_S", 3600.0)
     monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 3600.0)
-    monkeypatch.setattr(rounds, "RHYTHM", idle.Rhythm(3, 1, 0.01))
+    monkeypatch.setattr(rounds, "POLL_POLICY", idle.PollPolicy(3, 1, 0.01))
     await fleet["eu"].start([("default", 1)])
     await eventually(lambda: asleep >= {"default", rounds.LEADER_QUEUE})
     for delay in (None, 0.2):

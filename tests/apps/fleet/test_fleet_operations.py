@@ -10,7 +10,7 @@ import awa
 from awa.batch import service
 from awa.batch.previewing.outline import outline
 from awa.batch.watching import webhook
-from awa.core.query.hiding.masking import Mask, masking
+from awa.core.query.redaction.masking import Mask, masking
 from tests.apps.fleet.conftest import Line, fill
 from tests.apps.fleet.operations import MAIL, by_database
 from tests.fixtures.plans import unbounded

@@ -4,7 +4,7 @@ import pytest
 
 import awa
 from awa.core.fleet import leaving
-from awa.cron import many
+from awa.cron import bulk_changes
 from awa.monitoring.doctor import examine
 
 JOB = awa.Draft({}, kind="report")
@@ -59,7 +59,7 @@ async def test_confirmation_leaves_out_a_database_that_was_not_previewed(fleet):
     for name in fleet.databases:
         await fleet.set_cron_job(f"r-{name}", "@daily", JOB, database=name)
     reached = {"eu": fleet._databases["eu"]}
-    plan = await many.apply(reached, many.Change("remove", "report"), preview=True)
+    plan = await bulk_changes.apply(reached, bulk_changes.Change("remove", "report"), preview=True)
     done = await fleet.remove_cron_jobs(kind="report", plan_token=plan["plan_token"])
     assert (done["count"], "us" in await holders(fleet)) == (1, True)
 

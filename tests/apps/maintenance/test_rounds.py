@@ -15,7 +15,7 @@ from psycopg import AsyncConnection
 from awa.apps.maintenance import rounds
 from awa.apps.maintenance.leader import Term
 from awa.apps.maintenance.maintenance import maintenance_tasks
-from awa.apps.maintenance.rounds import Plan, Rounds, leader_sleeper, run_bounded
+from awa.apps.maintenance.rounds import Rounds, TaskSchedule, leader_sleeper, run_bounded
 from awa.core.db import run
 from awa.core.db.pool import Pool
 from awa.core.db.run import Connection
@@ -191,7 +191,7 @@ async def test_maintenance_task_that_found_nothing_runs_again_when_a_job_is_due(
 ) -> None:
     monkeypatch.setattr(rounds, "SHARED_MAX_S", shared_max_s)
     monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 3_600.0)
-    never_polls = Sleeper("", 3_600.0, 3_600.0, rounds.RHYTHM)
+    never_polls = Sleeper("", 3_600.0, 3_600.0, rounds.POLL_POLICY)
     await conn.execute("SELECT awa.enqueue('later', run_at => now() + interval '1 hour')")
     await conn.execute("UPDATE awa.deferred_jobs SET run_at = now()")
     probe = Probe()
@@ -200,7 +200,7 @@ async def test_maintenance_task_that_found_nothing_runs_again_when_a_job_is_due(
 
 
 def test_statistics_are_recorded_more_often_until_the_first_job_has_ended() -> None:
-    plan = Plan(statistics_task.TASK, alone=False)
+    plan = TaskSchedule(statistics_task.TASK, alone=False)
     waits = []
     for ended_jobs in (0, 0, 3, 0):
         plan.ended(0.0, ended_jobs)

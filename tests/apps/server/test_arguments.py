@@ -15,7 +15,7 @@ from awa.batch.submitting.submit import submit
 from awa.core.db.pool import Pool
 from awa.core.engine.change import get_job
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import DEFAULT_MASK, Mask
+from awa.core.query.redaction.masking import DEFAULT_MASK, Mask
 from awa.core.query.searching import search_text
 from awa.dead_letters import service as dead_letters
 from tests.batch.kit import new_runner, run_to_end

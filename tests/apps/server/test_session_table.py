@@ -24,7 +24,7 @@ from awa.toolkit.http import context, sse
 from awa.toolkit.http.access import Right, right_of
 from awa.toolkit.http.errors import all_routes
 from awa.toolkit.http.sessions import CHECK_INTERVAL_S
-from awa.toolkit.http.throttle import Recent
+from awa.toolkit.http.throttle import ResultCache
 from awa.toolkit.http.tokens import hash_token, parse_tokens
 from tests.apps.server.logins import OPERATOR, log_in, signed
 from tests.fixtures.api import MOVE, TOKENS, NewApi, error_of
@@ -52,7 +52,7 @@ def clock() -> Clock:
 
 def server(pool: Pool, clock: Clock, **options: Any) -> FastAPI:
     app = create_app(pool, tokens=TOKENS, **options)
-    app.state.served.recent = Recent(clock=clock)
+    app.state.served.recent = ResultCache(clock=clock)
     return app
 
 

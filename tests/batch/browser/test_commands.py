@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from starlette.requests import Request
 
-from awa.batch.pages.check import Command, submit_commands
+from awa.batch.pages.check import Snippet, submit_commands
 from tests.fixtures.api import LOCAL_TOKEN
 from tests.fixtures.site import TOKENS, Site, site_of
 
@@ -41,7 +41,7 @@ OPERATIONS: list[dict[str, Any]] = [
 ]
 
 
-def commands_for(site: Site, operation: dict[str, Any]) -> dict[str, Command]:
+def commands_for(site: Site, operation: dict[str, Any]) -> dict[str, Snippet]:
     """Return the three commands as a page of this site shows them."""
     host = site.url.removeprefix("http://").rstrip("/")
     scope = {

@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from awa.batch.cli.spelling import bulk_words
+from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.kinds import KINDS
 
 

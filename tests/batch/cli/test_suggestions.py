@@ -99,7 +99,9 @@ async def test_command_for_dead_letters_keeps_the_search(world, printed, follow)
     await add_in_state(world, "dead", kind="other")
     await add_in_state(world, "failed", kind="k")
     text = await printed("bulk discard kind:k --preview")
-    await follow(text, "the dead letters:", source="batch/cli/letters.py", changes=letters)
+    await follow(
+        text, "the dead letters:", source="batch/cli/dead_letter_option.py", changes=letters
+    )
 
 
 @pytest.mark.parametrize(("lead", "nth"), [("To undo it", 0), ("the remaining jobs", 1)])

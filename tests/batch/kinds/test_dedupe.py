@@ -8,7 +8,7 @@ from awa.batch.records import read
 from awa.batch.submitting.submit import submit
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.errors import Forbidden, ValidationError
-from awa.core.query.hiding.masking import DEFAULT_MASK, masking
+from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from tests.batch.kinds.states import jobs_in_every_state
 from tests.batch.kit import (
     add_jobs,

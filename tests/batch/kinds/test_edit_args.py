@@ -15,7 +15,7 @@ from awa.batch.undoing.undo import preview_undo
 from awa.core.engine.inserting.enqueue import enqueue_many
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.core.errors import Forbidden, ValidationError
-from awa.core.query.hiding.masking import DEFAULT_MASK, MASKED, masking
+from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, masking
 from awa.core.tasks.task import Tasks
 from tests.batch.kinds.states import end, jobs_in_every_state
 from tests.batch.kit import Conn, add_jobs, claim_jobs, operate, pictures, rows, undone, value

@@ -6,7 +6,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 from awa.batch import wording
-from awa.batch.running import pace
+from awa.batch.running import step_sizes
 from awa.core.errors import Conflict, NotFound
 from awa.cron import service as schedules
 from tests.batch.kinds.states import jobs_in_every_state
@@ -32,7 +32,7 @@ async def names(conn, table):
 
 async def test_an_erasure_names_the_places_that_keep_its_value(conn, runner, world, monkeypatch):
     for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS"):
-        monkeypatch.setattr(pace, name, 2)
+        monkeypatch.setattr(step_sizes, name, 2)
     others = [
         *await world.enqueue(args_json=json.dumps({"cc": ADA})),
         *await world.enqueue(tags=[f"by:{ADA}"]),

@@ -7,7 +7,7 @@ import pytest
 from awa.batch import wording
 from awa.batch.previewing.preview import preview
 from awa.batch.records import read
-from awa.batch.records.since import since
+from awa.batch.records.later_outcomes import since
 from awa.batch.running.runner import Runner
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo

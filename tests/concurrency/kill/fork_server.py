@@ -19,7 +19,7 @@ import awa
 from awa.apps.maintenance.leader import Timing
 from awa.apps.worker.attempts import crash_decision
 from awa.core.db import catalog
-from awa.core.engine.working import crashing
+from awa.core.engine.working import crash_limits
 from awa.core.settings import Settings
 
 log = logging.getLogger("fork_server")
@@ -61,7 +61,7 @@ def _run_child(role: str, url: str, work: Callable[[str], Coroutine[Any, Any, No
     # Among hundreds of random kills, four can hit one job, which would then fail as a culprit.
     crash_decision.ALONE_FROM_CRASHES = 1000
     # Two of them can also hit a trial of the kind, which is then held back.
-    crashing.HOLD_MAX_S = 0.2
+    crash_limits.HOLD_MAX_S = 0.2
     logging.basicConfig(level=logging.WARNING, format=f"{os.getpid()} {role}: %(message)s")
     try:
         asyncio.run(work(url) if role == "worker" else _lead(url))

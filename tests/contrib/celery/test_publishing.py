@@ -15,7 +15,7 @@ from sqlalchemy.orm import Session
 
 import awa
 from awa.contrib.celery import publish_through
-from awa.core.query.hiding.masking import DEFAULT_MASK
+from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.core.units.formatting import attempts
 from awa.cron.schedule import explain
 from awa.cron.ticks import next_ticks

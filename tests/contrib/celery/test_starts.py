@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
-from awa.contrib.celery.start_checks import Starts
+from awa.contrib.celery.start_checks import StartRecorder
 
 
 @pytest.fixture
@@ -16,7 +16,7 @@ def ledger(world):
 
 @pytest.fixture
 def starts(conn):
-    return Starts(lambda: nullcontext(conn))
+    return StartRecorder(lambda: nullcontext(conn))
 
 
 @pytest.fixture
@@ -60,7 +60,7 @@ async def test_a_worker_is_not_declared_dead_while_it_records_a_start(connect, c
     worker, leader = await connect(), await connect()
     rescue = "SELECT runtimes_declared_dead FROM awa.rescue(-1, 10)"
     async with worker.transaction():
-        assert await Starts(lambda: nullcontext(worker)).record(claimed[0])
+        assert await StartRecorder(lambda: nullcontext(worker)).record(claimed[0])
         assert await (await leader.execute(rescue)).fetchone() == (0,)
     assert await (await leader.execute(rescue)).fetchone() == (1,)
 

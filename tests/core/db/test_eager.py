@@ -5,7 +5,7 @@ from selectors import EVENT_READ, EVENT_WRITE
 
 import pytest
 
-from awa.core.db import eager
+from awa.core.db import large_results
 from awa.core.db.pool import connect_like
 
 
@@ -17,14 +17,16 @@ from awa.core.db.pool import connect_like
     ],
 )
 def test_only_waits_for_input_that_has_arrived_are_skipped(monkeypatch, has_input, waits):
-    monkeypatch.setattr(eager, "has_input", lambda conn: has_input)
+    monkeypatch.setattr(large_results, "has_input", lambda conn: has_input)
     steps = (wanted for wanted in [EVENT_READ] * 3 + [EVENT_WRITE] + [EVENT_READ] * 40)
-    assert list(eager._reading_on(steps, None)) == waits
+    assert list(large_results._reading_on(steps, None)) == waits
 
 
 async def test_large_result_arrives_whole_and_psycopg_uses_the_wrapper(client, monkeypatch):
-    asked, has_input = [], eager.has_input
-    monkeypatch.setattr(eager, "has_input", lambda conn: asked.append(conn) or has_input(conn))
+    asked, has_input = [], large_results.has_input
+    monkeypatch.setattr(
+        large_results, "has_input", lambda conn: asked.append(conn) or has_input(conn)
+    )
     async with await connect_like(client.pool) as conn:
         cursor = await conn.execute("SELECT repeat('x', n) FROM generate_series(9000, 9299) n")
         assert [len(text) for (text,) in await cursor.fetchall()] == list(range(9000, 9300))

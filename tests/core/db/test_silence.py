@@ -10,7 +10,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 import awa
-from awa.core.db import lifeline, listener, run, silence
+from awa.core.db import dead_connections, listener, reserved_connection, run
 from awa.core.db.pool import connect, connection, first_in_line
 from awa.core.db.run import Connection
 from tests.fixtures.pools import fill, open_pool
@@ -33,7 +33,7 @@ class Proxy:
         self._hung: set[asyncio.StreamWriter] = set()
 
     def hang(self) -> None:
-        silence.SILENT_AFTER_S = 0.2  # until now, a slow server must not count as silent
+        dead_connections.SILENT_AFTER_S = 0.2  # until now, a slow server must not count as silent
         self._hung.update(self.writers)
 
     def or_directly(self) -> str:
@@ -66,8 +66,8 @@ class Proxy:
 async def proxy(
     database_url: str, conn: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[Proxy]:
-    monkeypatch.setattr(silence, "CHECK_INTERVAL_S", 0.1)
-    monkeypatch.setattr(silence, "SILENT_AFTER_S", 3600)
+    monkeypatch.setattr(dead_connections, "CHECK_INTERVAL_S", 0.1)
+    monkeypatch.setattr(dead_connections, "SILENT_AFTER_S", 3600)
     made = Proxy(conn.info.host, conn.info.port)
     server = await asyncio.start_server(made.serve, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
@@ -89,9 +89,11 @@ async def test_late_heartbeat_replaces_all_connections_of_a_worker(
     budget: int,
     fails_over: bool,
 ) -> None:
-    monkeypatch.setattr(silence, "CHECK_INTERVAL_S", 3600)
-    monkeypatch.setattr(silence, "RESPONSE_MAX_S", 5)  # of a connection that is being opened
-    monkeypatch.setattr(lifeline, "SILENT_S", 0.1)
+    monkeypatch.setattr(dead_connections, "CHECK_INTERVAL_S", 3600)
+    monkeypatch.setattr(
+        dead_connections, "RESPONSE_MAX_S", 5
+    )  # of a connection that is being opened
+    monkeypatch.setattr(reserved_connection, "SILENT_S", 0.1)
     settings = awa.Settings(heartbeat_interval_s=0.1, runtime_stale_s=2, max_connections=budget)
     url = make_conninfo(proxy.or_directly(), connect_timeout=2) if fails_over else proxy.url
     async with awa.AsyncClient(url, settings=settings) as worker:
@@ -134,13 +136,15 @@ async def test_worker_stays_alive_while_its_connections_wait_for_the_first_host(
 async def test_recovery_spares_a_statement_that_waits_for_a_lock(
     database_url: str, conn: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lifeline, "SILENT_S", -1.0)
+    monkeypatch.setattr(reserved_connection, "SILENT_S", -1.0)
     await conn.execute("SELECT pg_advisory_lock(1)")
     async with open_pool(database_url) as pool, connection(pool) as slow, connection(pool) as idle:
         waiting = asyncio.create_task(slow.execute("SELECT pg_advisory_lock(1)"))
         blockers = f"SELECT unnest(pg_blocking_pids({slow.info.backend_pid}))"
         await eventually(lambda: run.rows_of(conn, blockers))
-        async with lifeline.Lifeline(pool, pool, is_bounded=False).recover(60, lambda: None):
+        async with reserved_connection.ReservedConnection(pool, pool, is_bounded=False).recover(
+            60, lambda: None
+        ):
             await conn.execute("SELECT pg_advisory_unlock(1)")
         await waiting
         with pytest.raises(awa.DatabaseError):
@@ -167,12 +171,12 @@ async def test_one_call_fails_and_idle_connections_are_replaced(
         async with connection(pool) as lost:
             await lost.execute("SELECT pg_advisory_lock(1)")
             if pooler:
-                silence.backend_start_s[lost] = None
+                dead_connections.backend_start_s[lost] = None
             proxy.hang()
             with pytest.raises(awa.DatabaseError):
                 await run.rows(lost, "db/now")
         assert "hasn't responded" in caplog.text
-        silence.SILENT_AFTER_S = 3600
+        dead_connections.SILENT_AFTER_S = 3600
         async with connection(pool) as new:
             await new.execute("SELECT")
         if not pooler:  # the lost session has ended
@@ -183,24 +187,24 @@ async def test_one_call_fails_and_idle_connections_are_replaced(
 async def test_statement_that_waits_for_a_lock_continues(
     proxy: Proxy, conn: Connection, monkeypatch: pytest.MonkeyPatch, pooler: bool
 ) -> None:
-    decide, decisions = silence.unused_session, asyncio.Queue[object]()
+    decide, decisions = dead_connections.unused_session, asyncio.Queue[object]()
 
     async def recorded(*args: Any) -> object:
         decisions.put_nowait(lost := await decide(*args))
         return lost
 
-    monkeypatch.setattr(silence, "unused_session", recorded)
+    monkeypatch.setattr(dead_connections, "unused_session", recorded)
     await conn.execute("SELECT pg_advisory_lock(1)")
     async with open_pool(proxy.url) as pool, connection(pool) as slow:
         if pooler:
-            silence.backend_start_s[slow] = None
+            dead_connections.backend_start_s[slow] = None
         blockers = f"SELECT unnest(pg_blocking_pids({slow.info.backend_pid}))"
         waiting = asyncio.create_task(slow.execute("SELECT pg_advisory_lock(1)"))
         while not await run.rows_of(conn, blockers):
             pass
-        monkeypatch.setattr(silence, "SILENT_AFTER_S", 0.2)
+        monkeypatch.setattr(dead_connections, "SILENT_AFTER_S", 0.2)
         assert not await decisions.get()
-        monkeypatch.setattr(silence, "SILENT_AFTER_S", 3600)
+        monkeypatch.setattr(dead_connections, "SILENT_AFTER_S", 3600)
         await conn.execute("SELECT pg_advisory_unlock(1)")
         await waiting
 
@@ -213,7 +217,7 @@ async def test_session_with_a_reused_process_id_is_not_ended(conn: Connection) -
 async def test_connecting_fails_if_only_the_login_succeeds(
     proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(silence, "RESPONSE_MAX_S", 0.1)
+    monkeypatch.setattr(dead_connections, "RESPONSE_MAX_S", 0.1)
     proxy.hang_at = b"begin_session"
     with pytest.raises(awa.DatabaseError):
         await connect(proxy.url)
@@ -225,7 +229,7 @@ async def test_idle_listener_notices_the_silence(
     idle = listener.Listener(lambda: connect(proxy.url), lambda *_: None)
     await idle.open("worker/listen")
     monkeypatch.setattr(listener, "PING_INTERVAL_S", 0.1)
-    monkeypatch.setattr(silence, "RESPONSE_MAX_S", 0.1)
+    monkeypatch.setattr(dead_connections, "RESPONSE_MAX_S", 0.1)
     proxy.hang()
     await idle.wait_until_lost()
     assert not idle.connected

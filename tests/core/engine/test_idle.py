@@ -9,10 +9,10 @@ import pytest
 
 from awa.core.db.listener import Listener
 from awa.core.engine.working import idle
-from awa.core.engine.working.idle import Rhythm, Sleeper
+from awa.core.engine.working.idle import PollPolicy, Sleeper
 from awa.core.support.waiting import Backoff
 
-RHYTHM = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.001)
+POLL_POLICY = PollPolicy(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.001)
 
 
 class Session:
@@ -48,7 +48,7 @@ def session() -> Session:
 @pytest.fixture
 def wake(session: Session, monkeypatch: pytest.MonkeyPatch) -> Sleeper:
     monkeypatch.setattr(idle, "ANNOUNCED_SLEEP_S", 0.016)
-    wake = Sleeper("q", 0.001, 0.008, RHYTHM)
+    wake = Sleeper("q", 0.001, 0.008, POLL_POLICY)
     wake.listen(cast("Listener", session))
     return wake
 
@@ -59,7 +59,7 @@ async def empty_claim(wake: Sleeper) -> None:
 
 
 async def until_idle(wake: Sleeper) -> None:
-    for _ in range(RHYTHM.idle_after_sleeps + 1):
+    for _ in range(POLL_POLICY.idle_after_sleeps + 1):
         await empty_claim(wake)
     assert wake.idle
 
@@ -67,7 +67,7 @@ async def until_idle(wake: Sleeper) -> None:
 async def test_queue_becomes_idle_after_a_few_empty_claims_and_claims_once_more(
     wake: Sleeper, session: Session
 ) -> None:
-    for _ in range(RHYTHM.idle_after_sleeps):
+    for _ in range(POLL_POLICY.idle_after_sleeps):
         await empty_claim(wake)
         assert session.statements == []
     await empty_claim(wake)  # returns at once: jobs inserted before the lock sent no notification
@@ -97,7 +97,7 @@ async def test_notification_during_a_claim_is_not_lost(wake: Sleeper) -> None:
 
 async def test_queue_with_occasional_jobs_stays_idle(wake: Sleeper, session: Session) -> None:
     await until_idle(wake)
-    for _ in range(3 * RHYTHM.busy_after_finds):
+    for _ in range(3 * POLL_POLICY.busy_after_finds):
         wake.begin()
         wake.found()
         await wake.sleep()
@@ -106,7 +106,7 @@ async def test_queue_with_occasional_jobs_stays_idle(wake: Sleeper, session: Ses
 
 async def test_queue_with_continuous_work_becomes_busy(wake: Sleeper, session: Session) -> None:
     await until_idle(wake)
-    for _ in range(RHYTHM.busy_after_finds):
+    for _ in range(POLL_POLICY.busy_after_finds):
         wake.begin()
         wake.found()
         wake.notify()
@@ -117,7 +117,7 @@ async def test_queue_with_continuous_work_becomes_busy(wake: Sleeper, session: S
 
 async def test_queue_with_full_claims_becomes_busy(wake: Sleeper, session: Session) -> None:
     await until_idle(wake)
-    for _ in range(RHYTHM.busy_after_finds):
+    for _ in range(POLL_POLICY.busy_after_finds):
         wake.begin()
         wake.found()
         await wake.stay_busy()
@@ -141,7 +141,7 @@ async def test_queue_polls_if_the_session_of_the_listener_is_broken(
     wake: Sleeper, session: Session
 ) -> None:
     session.broken = True
-    for _ in range(RHYTHM.idle_after_sleeps + 2):
+    for _ in range(POLL_POLICY.idle_after_sleeps + 2):
         await empty_claim(wake)
     assert not wake.idle
     assert session.lost.is_set()
@@ -149,7 +149,7 @@ async def test_queue_polls_if_the_session_of_the_listener_is_broken(
 
 async def test_queue_polls_until_it_gets_its_lock(wake: Sleeper, session: Session) -> None:
     session.locked_by_others = True
-    for _ in range(RHYTHM.idle_after_sleeps + 5):
+    for _ in range(POLL_POLICY.idle_after_sleeps + 5):
         await empty_claim(wake)
     assert not wake.idle
     assert wake.poll.next_s == wake.poll.longest_s
@@ -165,7 +165,7 @@ async def test_queue_does_not_become_idle_if_the_session_is_lost_meanwhile(
     """Another queue has noticed the loss first."""
     session.broken = broken
     session.meanwhile = lambda: wake.listen(None)
-    for _ in range(RHYTHM.idle_after_sleeps + 2):
+    for _ in range(POLL_POLICY.idle_after_sleeps + 2):
         await empty_claim(wake)
     assert not wake.idle
 

@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from awa.core.engine.working.claim import Claimed, Held
+from awa.core.engine.working.claim import Claimed, ClaimThrottle
 from awa.core.errors import ValidationError
 from awa.core.units.formatting import rate_words
 from awa.core.units.rates import read_rate
@@ -25,8 +25,8 @@ async def test_claims_never_exceed_the_limit_of_running_jobs(
     mine = await world.claim_call(limit=2)
     assert (len(mine.jobs), mine.held) == (2, None)
     theirs = await other.claim_call(limit=5)
-    assert (len(theirs.jobs), theirs.held) == (1, Held("max_running", None))
-    assert await world.claim_call() == Claimed([], False, Held("max_running", None))
+    assert (len(theirs.jobs), theirs.held) == (1, ClaimThrottle("max_running", None))
+    assert await world.claim_call() == Claimed([], False, ClaimThrottle("max_running", None))
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ async def test_claims_never_exceed_the_rate_limit(world: World, connect: Connect
     assert (await world.claim_call()).jobs == []
     await world.conn.execute(LATER, [600])
     assert len(await world.claim()) == 3
-    assert (await world.claim_call()).held == Held("rate", pytest.approx(400, abs=60))  # type: ignore[arg-type]
+    assert (await world.claim_call()).held == ClaimThrottle("rate", pytest.approx(400, abs=60))  # type: ignore[arg-type]
 
 
 @pytest.mark.lanes
@@ -167,7 +167,7 @@ async def test_carried_claims_count_once_towards_the_limits(world: World) -> Non
     await world.limit(rate_limit=10, rate_period_seconds=1000, max_running=3)
     await world.enqueue(10)
     served = await world.claim_call()
-    assert (len(served.jobs), served.held) == (1, Held("max_running", None))
+    assert (len(served.jobs), served.held) == (1, ClaimThrottle("max_running", None))
     await world.limit(max_running=None)
     # Two of the four earlier claims were deleted with their slot, because no limit counted that far
     # back.

@@ -8,7 +8,7 @@ import pytest
 
 from awa.core.errors import Forbidden
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import NO_MASK, masking
+from awa.core.query.redaction.masking import NO_MASK, masking
 from awa.core.query.sql import compile_filter
 from tests.batch.kit import new_runner, operate, value
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 import awa
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import DEFAULT_MASK, masking
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.queues import dominating_tag
 from tests.batch.kit import claim_jobs, new_runner, operate
 from tests.concurrency.markers.readers import caller

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from awa.core.query.advising import history
-from awa.core.query.hiding.masking import DEFAULT_MASK, masking
+from awa.core.query.redaction.masking import DEFAULT_MASK, masking
 from awa.core.query.searching import search
 from tests.fixtures.deploys import ADA, pass_days
 

@@ -4,7 +4,7 @@ import pytest
 
 import awa
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import Mask, hidden_from_filters
+from awa.core.query.redaction.masking import Mask, hidden_from_filters
 from awa.core.query.sql import compile_filter
 
 

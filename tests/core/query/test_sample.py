@@ -8,7 +8,7 @@ from awa.core.engine.working import runtimes
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes, count, sample
 from awa.core.units.formatting import STATES, Count
-from awa.jobs import whereabouts
+from awa.jobs import live_status
 from awa.monitoring import service
 from awa.monitoring.figures import kinds
 from awa.queues import read as queues
@@ -100,7 +100,7 @@ async def test_estimate_never_exceeds_its_total(
         monkeypatch.setattr(count, "AT_MOST_PARSED_JOBS", size)
         monkeypatch.setattr(sample, "SAMPLE_JOBS", size)
         monkeypatch.setattr(causes, "SAMPLE_JOBS", size)
-        wait = await whereabouts.wait_of(conn, await world.job(waiting[-1]))
+        wait = await live_status.wait_of(conn, await world.job(waiting[-1]))
         assert wait is not None
         for parts in (
             await count.counts_by_state(conn, parsed),

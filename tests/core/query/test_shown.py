@@ -1,7 +1,7 @@
 """`shown` hides the secrets of a document, and leaves the rest as it is."""
 
-from awa.core.query.hiding.masking import DEFAULT_MASK, MASKED, NO_MASK, masking
-from awa.core.query.hiding.shown import shown
+from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, NO_MASK, masking
+from awa.core.query.redaction.shown import shown
 
 KEYS = {"concurrency_key": "tenant-7", "concurrency": {"key": "tenant-7", "limit": 2}}
 

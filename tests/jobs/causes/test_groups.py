@@ -11,7 +11,7 @@ from awa.core.db import reading
 from awa.core.errors import TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.matches import Matches
-from awa.core.query.hiding.masking import DEFAULT_MASK
+from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search import parse
 from awa.jobs.causes import groups

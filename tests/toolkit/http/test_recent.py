@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from awa.toolkit.http.throttle import KEYS_MAX, Recent
+from awa.toolkit.http.throttle import KEYS_MAX, ResultCache
 
 
 class Clock:
@@ -28,7 +28,7 @@ class Counted:
 
 
 async def test_concurrent_requests_share_one_result() -> None:
-    recent, produce = Recent(), Counted()
+    recent, produce = ResultCache(), Counted()
     asking = [asyncio.create_task(recent.get("key", 1, produce)) for _ in range(30)]
     await asyncio.sleep(0)
     produce.go.set()
@@ -37,7 +37,7 @@ async def test_concurrent_requests_share_one_result() -> None:
 
 async def test_age_of_a_result_counts_from_its_start() -> None:
     clock = Clock()
-    recent, produce = Recent(clock=clock), Counted()
+    recent, produce = ResultCache(clock=clock), Counted()
     produce.go.set()
     assert await recent.get("key", 2, produce) == 1
     clock.now = 1.9
@@ -48,7 +48,7 @@ async def test_age_of_a_result_counts_from_its_start() -> None:
 
 
 async def test_failure_reaches_all_waiting_requests_and_is_not_cached() -> None:
-    recent = Recent()
+    recent = ResultCache()
 
     async def fails() -> int:
         await asyncio.sleep(0)
@@ -65,7 +65,7 @@ async def test_failure_reaches_all_waiting_requests_and_is_not_cached() -> None:
 
 
 async def test_result_survives_the_cancellation_of_the_first_request() -> None:
-    recent, produce = Recent(), Counted()
+    recent, produce = ResultCache(), Counted()
     first = asyncio.create_task(recent.get("key", 1, produce))
     await asyncio.sleep(0)
     second = asyncio.create_task(recent.get("key", 1, produce))
@@ -78,7 +78,7 @@ async def test_result_survives_the_cancellation_of_the_first_request() -> None:
 
 
 async def test_cache_size_is_limited() -> None:
-    recent = Recent(clock=Clock())
+    recent = ResultCache(clock=Clock())
 
     async def works() -> int:
         return 1

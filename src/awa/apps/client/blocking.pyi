@@ -28,9 +28,9 @@ from awa.core.settings import Settings
 from awa.core.states import JobState
 from awa.core.tasks.task import Event, H, Handler, L, TaskOptions, UnknownArgs
 from awa.cron.backfill import Backfill
+from awa.cron.bulk_changes import CronChange
 from awa.cron.client import _LEFT_OUT
 from awa.cron.history import CronHistory
-from awa.cron.many import CronChange
 from awa.cron.schedule import Missed
 from awa.cron.service import CronJob
 from awa.dead_letters.service import DeadLetter, Depth, DlqSetting

@@ -14,9 +14,9 @@ from rich.padding import Padding
 from rich.text import Text
 
 from awa.apps.demo.demo import Demo
+from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.dev import MAIL_QUEUE, MISSPELLED_QUEUE, Running, run_dev, run_night
 from awa.apps.demo.load import Plan
-from awa.apps.demo.stage import Stage
 from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, install_hint
@@ -47,7 +47,7 @@ def demo(
     """Run a demo: move a flood of jobs while a worker runs, kill the worker, undo the move, and
     check that no job is lost.
     """
-    stage = Stage(_begin(context, "the demo"))
+    stage = DemoOutput(_begin(context, "the demo"))
     try:
         # These commands are for reading, as their database is temporary.
         with respelling(PLAIN.apply):
@@ -61,7 +61,7 @@ def demo(
     stage.out.say("\nTo solve an incident yourself in the web console, run: awa dev", style="bold")
 
 
-def _play(stage: Stage, rounds: int) -> bool:
+def _play(stage: DemoOutput, rounds: int) -> bool:
     from awa.embedded.temporary import temporary_server
 
     with temporary_server() as server, TemporaryDirectory(prefix="awa-demo-") as folder:

@@ -79,7 +79,7 @@ def replace_for_suspects(client: RunMethods, link: SupervisorLink) -> None:
 def crash_replies(client: RunMethods) -> dict[str, Callable[..., Any]]:
     """Return the supervisor's requests about its other processes. Call it on the event loop."""
     loop = asyncio.get_running_loop()
-    return _replies(lambda work: _on_lifelines(_workers(client), loop, work))
+    return _replies(lambda work: _on_reserved_connections(_workers(client), loop, work))
 
 
 def stand_in(client: RunMethods, link: SupervisorLink) -> None:
@@ -115,14 +115,16 @@ async def _store(reports: Sequence[Mapping[str, Any]], stored: list[str], conn: 
                 metrics.DECLARED_DEAD.add(1)
 
 
-def _on_lifelines(workers: Sequence[Worker], loop: asyncio.AbstractEventLoop, work: _Work) -> None:
+def _on_reserved_connections(
+    workers: Sequence[Worker], loop: asyncio.AbstractEventLoop, work: _Work
+) -> None:
     """Run statements from the link's thread, which must not wait for a blocked event loop."""
     if not workers:
         return
     if any(worker.watchdog.blocked_s for worker in workers):
-        asyncio.run(_in_each_database([worker.lifeline.from_thread for worker in workers], work))
+        asyncio.run(_in_each_database([worker.reserved.from_thread for worker in workers], work))
         return
-    borrows = [worker.lifeline.connection for worker in workers]
+    borrows = [worker.reserved.connection for worker in workers]
     future = asyncio.run_coroutine_threadsafe(_in_each_database(borrows, work), loop)
     # A block or the end of this process has just begun, and the supervisor asks again.
     with suppress(TimeoutError, CancelledError):

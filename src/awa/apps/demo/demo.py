@@ -14,9 +14,9 @@ from typing import Final
 
 from awa.apps.client.client import AsyncClient
 from awa.apps.demo import accounts
+from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
-from awa.apps.demo.stage import Stage
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
@@ -46,7 +46,7 @@ class Demo:
     workers.
     """
 
-    def __init__(self, url: str, folder: Path, stage: Stage, plan: Plan) -> None:
+    def __init__(self, url: str, folder: Path, stage: DemoOutput, plan: Plan) -> None:
         self._folder = folder
         self._stage = stage
         self._plan = plan

@@ -9,7 +9,7 @@ from typing import Any, Final
 from awa.apps.client.client import AsyncClient
 from awa.apps.demo import load
 from awa.apps.demo.accounts import HANDLED, REFUSED, Ledger
-from awa.apps.demo.load import Trouble
+from awa.apps.demo.load import InjectedFault
 from awa.core.job import Job
 from awa.core.outcome import RetryAfter, TerminalError
 
@@ -28,10 +28,10 @@ async def handle(job: Job[dict[str, Any]]) -> RetryAfter | None:
     if not hmac.compare_digest(signature, load.sign(body, _secret)):
         _ledger.write(job.id, REFUSED)
         raise TerminalError("the signature doesn't match the body")
-    match load.trouble(job.metadata[load.DELIVERY_KEY]) if job.attempt == 1 else Trouble.NONE:
-        case Trouble.FAILS_ONCE:
+    match load.trouble(job.metadata[load.DELIVERY_KEY]) if job.attempt == 1 else InjectedFault.NONE:
+        case InjectedFault.FAILS_ONCE:
             raise ConnectionError("the statistics store did not respond")
-        case Trouble.BUSY:
+        case InjectedFault.BUSY:
             return RetryAfter(BUSY_DELAY_S)
     await asyncio.sleep(_pace_s)  # a real handler would wait for a service here
     _ledger.write(job.id, HANDLED)

@@ -16,7 +16,7 @@ from typing import Any, Final
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.demo.load import PACE_VARIABLE, QUEUE, Trouble, due, jobs, trouble
+from awa.apps.demo.load import PACE_VARIABLE, QUEUE, InjectedFault, due, jobs, trouble
 from awa.apps.demo.night import Night
 from awa.apps.demo.processes import Children
 from awa.core.db import run
@@ -79,7 +79,7 @@ async def run_dev(
             queue = {row["queue"]: row for row in await client.queue_stats()}.get(MISSPELLED_QUEUE)
             stuck = queue["available"] if queue else 0
             announce(Running(url, address, address, token, link, seeded, pid, workflow.id, stuck))
-            faultless = (number for number in count() if trouble(number) is Trouble.NONE)
+            faultless = (number for number in count() if trouble(number) is InjectedFault.NONE)
             endless = jobs(SECRET.encode(), QUEUE, faultless)
             while True:
                 children.check()

@@ -26,7 +26,7 @@ DELIVERY_KEY: Final = "delivery"
 _WRONG_SECRET: Final = b"not the secret that was agreed on"
 
 
-class Trouble(StrEnum):
+class InjectedFault(StrEnum):
     """The deliberate faults of deliveries."""
 
     NONE = "none"
@@ -48,16 +48,16 @@ class Delivery:
     signature_input: bytes
 
 
-def trouble(number: int) -> Trouble:
+def trouble(number: int) -> InjectedFault:
     """Return what is wrong with a delivery: 1 in 1,000 fails, 2 in 200 are retried."""
     if number % 1000 == 500:
-        return Trouble.FORGED
+        return InjectedFault.FORGED
     match number % 200:
         case 7:
-            return Trouble.FAILS_ONCE
+            return InjectedFault.FAILS_ONCE
         case 107:
-            return Trouble.BUSY
-    return Trouble.NONE
+            return InjectedFault.BUSY
+    return InjectedFault.NONE
 
 
 @cache
@@ -82,7 +82,7 @@ def jobs(secret: bytes, queue: str, numbers: Iterable[int]) -> Iterator[NewJob]:
     signed = [(delivery, sign(delivery.signature_input, secret)) for delivery in deliveries()]
     for number in numbers:
         delivery, signature = signed[number % len(signed)]
-        if trouble(number) is Trouble.FORGED:
+        if trouble(number) is InjectedFault.FORGED:
             signature = sign(delivery.signature_input, _WRONG_SECRET)
         options = {
             "kind": delivery.kind,
@@ -124,7 +124,7 @@ class Plan:
 
     @property
     def forged(self) -> int:
-        return sum(trouble(number) is Trouble.FORGED for number in range(self.total))
+        return sum(trouble(number) is InjectedFault.FORGED for number in range(self.total))
 
     @property
     def width(self) -> int:

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from awa.apps.client.client import AsyncClient
+from awa.core.db.dead_connections import ServerWatch
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection
-from awa.core.db.silence import ServerWatch
 from awa.core.errors import AwaError
 from awa.core.fleet.gather import named_errors, no_response, with_name
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from awa import batch
 from awa.apps.client.client import AsyncClient
 from awa.apps.fleet.members import FleetMembers, first_successes, log
-from awa.apps.fleet.sharing import MemberWorker, Shared
+from awa.apps.fleet.sharing import MemberWorker, SharedCapacity
 from awa.apps.node import Node
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.runtime import FINAL_REPORT_S, Worker
@@ -46,7 +46,7 @@ class FleetNode:
         """Raises ValidationError for invalid queues or roles."""
         self._fleet = fleet
         self._members = members
-        self._shared = Shared(fleet.tasks, fleet.settings, len(members.served), max_workers)
+        self._shared = SharedCapacity(fleet.tasks, fleet.settings, len(members.served), max_workers)
         self._new_node = partial(
             Node,
             queues=queues,

@@ -34,7 +34,7 @@ RESERVE_MIN_S: Final = 0.5
 RESERVE_MAX_S: Final = 3.0
 
 
-class Shared:
+class SharedCapacity:
     """The slots, threads and processes that the workers of a fleet share."""
 
     def __init__(
@@ -52,7 +52,7 @@ class Shared:
 class MemberWorker(Worker):
     """The worker of one database. In a fleet of one, it has the queues of a plain worker."""
 
-    def __init__(self, shared: Shared, *args: Any, **options: Any) -> None:
+    def __init__(self, shared: SharedCapacity, *args: Any, **options: Any) -> None:
         self._shared = shared
         super().__init__(*args, **options)
 
@@ -98,7 +98,7 @@ class MemberWorker(Worker):
 class SharedQueue:
     """The slots and the rate of one queue. Reserved slots count as held."""
 
-    def __init__(self, options: QueueOptions, shared: Shared) -> None:
+    def __init__(self, options: QueueOptions, shared: SharedCapacity) -> None:
         self.total = shared.total
         self.slots = Slots(
             options.max_workers, self.total, weight=options.weight, least=options.min_workers

@@ -64,7 +64,7 @@ async def keep_operations(term: Term, pool: Pool, settings: Settings, due: async
 class Maintenance:
     """The maintenance role of a node.
 
-    `identity` returns the current runtime id, and `lifeline` lends the connection for the lease.
+    `identity` returns the current runtime id, and `reserved` lends the connection for the lease.
     """
 
     def __init__(
@@ -73,13 +73,13 @@ class Maintenance:
         identity: Callable[[], UUID],
         settings: Settings,
         *,
-        lifeline: Borrow | None = None,
+        reserved: Borrow | None = None,
         table: Sequence[MaintenanceTask] | None = None,
         sleeper: Sleeper | None = None,
         operations_due: asyncio.Event | None = None,
     ) -> None:
         self._pool = pool
-        self._lifeline = lifeline
+        self._reserved = reserved
         self._identity = identity
         self._settings = settings
         self._timing = Timing.of(settings)
@@ -89,7 +89,7 @@ class Maintenance:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Run maintenance whenever this process is the leader, until `stop` is set."""
-        leader = Leader(self._lifeline or self._pool, self._identity, self._timing)
+        leader = Leader(self._reserved or self._pool, self._identity, self._timing)
         alarm = WriteAlarm(self._pool, self._settings, lambda: leader.led_since_s)
         watching = asyncio.create_task(alarm.run(stop), name="awa-write-alarm")
         try:

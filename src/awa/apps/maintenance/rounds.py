@@ -20,7 +20,7 @@ from awa.core.db.pool import Pool, connection
 from awa.core.db.run import Connection, Row
 from awa.core.engine.maintaining.leases import STATEMENT_MAX_MS, LeaseLost, MaintenanceTask
 from awa.core.engine.observing import metrics
-from awa.core.engine.working.idle import ANNOUNCED_SLEEP_S, Rhythm, Sleeper
+from awa.core.engine.working.idle import ANNOUNCED_SLEEP_S, PollPolicy, Sleeper
 from awa.core.settings import Settings
 from awa.core.support.waiting import Backoff, wait
 
@@ -34,7 +34,7 @@ QUIET_INTERVAL_S: Final = 10.0
 # How often the leader checks for work while it is woken all the time, or gets no notifications.
 CHECK_MIN_S: Final = 0.2
 CHECK_MAX_S: Final = 1.0
-RHYTHM: Final = Rhythm(busy_after_finds=3, idle_after_sleeps=25, short_sleep_s=CHECK_MIN_S)
+POLL_POLICY: Final = PollPolicy(busy_after_finds=3, idle_after_sleeps=25, short_sleep_s=CHECK_MIN_S)
 # The leader listens like a worker of this queue, which can't have jobs.
 LEADER_QUEUE: Final = ""
 BATCH_OPERATIONS: Final = "batch-operations"
@@ -45,16 +45,16 @@ TERM_END_GRACE_S: Final = 5.0
 
 def leader_sleeper() -> Sleeper:
     """Return the sleeper that the triggers `wake_leader` wake."""
-    return Sleeper(LEADER_QUEUE, CHECK_MIN_S, CHECK_MAX_S, RHYTHM)
+    return Sleeper(LEADER_QUEUE, CHECK_MIN_S, CHECK_MAX_S, POLL_POLICY)
 
 
 def runner_sleeper() -> Sleeper:
     """Return the sleeper whose signal the trigger `wake_runner` sets."""
-    return Sleeper("\toperations", CHECK_MIN_S, CHECK_MAX_S, RHYTHM)
+    return Sleeper("\toperations", CHECK_MIN_S, CHECK_MAX_S, POLL_POLICY)
 
 
 @dataclass(slots=True)
-class Plan:
+class TaskSchedule:
     """When a maintenance task runs next, by this process's monotonic clock."""
 
     task: MaintenanceTask
@@ -108,7 +108,9 @@ class Rounds:
         operations_due: asyncio.Event | None = None,
     ) -> None:
         self.operations_due = operations_due or asyncio.Event()
-        self._plans = [Plan(task, task.statement_max_ms != STATEMENT_MAX_MS) for task in table]
+        self._plans = [
+            TaskSchedule(task, task.statement_max_ms != STATEMENT_MAX_MS) for task in table
+        ]
         self._term = term
         self._pool = pool
         self._sleeper = sleeper
@@ -154,8 +156,8 @@ class Rounds:
 
     async def _round(self) -> float:
         """Run the maintenance tasks that are due, and return when the next one is."""
-        current: Plan | None = None
-        alone: list[Plan] = []
+        current: TaskSchedule | None = None
+        alone: list[TaskSchedule] = []
         try:
             async with connection(self._pool) as conn, conn.transaction():
                 await self._term.enter(conn)
@@ -201,7 +203,7 @@ class Rounds:
         if isinstance(self._pool, OwnPool):
             self._pool.expect_work()
 
-    def _due(self) -> list[Plan]:
+    def _due(self) -> list[TaskSchedule]:
         now_s = time.monotonic()
         return [
             plan
@@ -209,7 +211,7 @@ class Rounds:
             if plan.running is None and plan.next_s - plan.early_s <= now_s
         ]
 
-    async def _run_alone(self, plan: Plan) -> None:
+    async def _run_alone(self, plan: TaskSchedule) -> None:
         """Run a maintenance task in its own transactions until it has nothing to do."""
         while plan.alone and not self._term.is_over:
             began_s = time.monotonic()
@@ -238,7 +240,7 @@ class Rounds:
         await self._sleeper.wake_up()
 
 
-async def _run_shared(plan: Plan, conn: Connection) -> bool:
+async def _run_shared(plan: TaskSchedule, conn: Connection) -> bool:
     """Run a maintenance task in the transaction of a round. Returns whether it found work."""
     began_s = time.monotonic()
     async with asyncio.timeout(STATEMENT_MAX_MS / 1000 + HANGING_EXTRA_S):

@@ -16,7 +16,7 @@ from starlette.routing import BaseRoute
 
 from awa.apps.server import reference, schedules, session_api, session_pages
 from awa.batch.api import items, operations
-from awa.batch.pages import lists, missing, new, undo
+from awa.batch.pages import lists, missing_databases, new, undo
 from awa.batch.pages import operation as pages
 from awa.callbacks import api as callbacks
 from awa.core.callback import Signer
@@ -48,7 +48,7 @@ from awa.toolkit.http import admission, errors, openapi
 from awa.toolkit.http.access import Access, Authenticate
 from awa.toolkit.http.context import ServerContext
 from awa.toolkit.http.errors import response_to
-from awa.toolkit.http.middleware import Envelope
+from awa.toolkit.http.middleware import OuterMiddleware
 from awa.toolkit.http.origin import host_name
 from awa.toolkit.http.paths import SelectDatabase
 from awa.toolkit.http.tokens import TokenTable, tokens_from_environment
@@ -86,7 +86,7 @@ _PAGES = (
     new.router,  # before /operations/{id}
     lists.router,
     undo.router,
-    missing.router,
+    missing_databases.router,
     pages.router,
     rules_pages.router,
     timeline_pages.router,
@@ -157,7 +157,7 @@ def create_app(
     openapi.describe(app)
     if isinstance(database, Mapping):
         app.add_middleware(SelectDatabase, frozenset(database))
-    app.add_middleware(Envelope)
+    app.add_middleware(OuterMiddleware)
     return app
 
 

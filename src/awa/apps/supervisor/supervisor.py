@@ -20,7 +20,7 @@ from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
 from awa.apps.supervisor.link import MAINTENANCE, STAND_IN, ProcessConfig
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
-from awa.apps.supervisor.silence import Silence
+from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
 from awa.core.logs import Log
@@ -115,7 +115,7 @@ class Supervisor:
         self.current.pop(MAINTENANCE, None)  # left over from before a reload
         first = await self._launch(1, announce=True)
         # A job can silence or kill the process before it has reported its start.
-        silence = Silence(self.processes, self._command, self._policy.blocked_max_s)
+        silence = UnresponsiveProcesses(self.processes, self._command, self._policy.blocked_max_s)
         vouching = self._spawn(silence.run())
         while not await first.start() and not first.started_jobs:
             if not first.killed or self._is_stopping:

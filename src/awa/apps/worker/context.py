@@ -11,9 +11,9 @@ from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.support.lifetime import Lifetime
 from awa.apps.worker.support.pacing import ClaimBarrier
 from awa.apps.worker.support.threads import Threads
-from awa.core.db.lifeline import Lifeline
 from awa.core.db.own_pool import OwnPool
-from awa.core.engine.working.runtimes import Trouble
+from awa.core.db.reserved_connection import ReservedConnection
+from awa.core.engine.working.runtimes import WorkerProblems
 from awa.core.settings import Settings
 from awa.core.tasks.task import Tasks
 
@@ -22,7 +22,7 @@ class WorkerContext(Protocol):
     """The worker, as its heartbeat, queue loops and pending follow-ups see it."""
 
     pool: OwnPool
-    lifeline: Lifeline
+    reserved: ReservedConnection
     tasks: Tasks
     settings: Settings
     threads: Threads
@@ -44,7 +44,7 @@ class WorkerContext(Protocol):
     def watch_closely(self) -> None:
         """Watch for a blocked event loop, because handlers are about to run."""
 
-    def trouble(self) -> Trouble:
+    def trouble(self) -> WorkerProblems:
         """Return what keeps this worker from running jobs."""
         ...
 

@@ -25,7 +25,7 @@ from awa.apps.worker.attempts.attempt import (
 from awa.apps.worker.attempts.cancellation import drop, read_control
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.idle_check import check_idle_queues
-from awa.apps.worker.claiming.listening import Events, Listening
+from awa.apps.worker.claiming.listening import Events, ListenerLoop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
 from awa.apps.worker.claiming.slots import SharedSlots
@@ -59,7 +59,7 @@ from awa.core.engine.working import runtimes
 from awa.core.engine.working.idle import Sleeper
 from awa.core.errors import AwaError
 from awa.core.logs import Log, enable_loggers
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.settings import Settings
 from awa.core.support.waiting import end_tasks
 from awa.core.tasks.task import Event, Hook, Tasks
@@ -99,7 +99,7 @@ class Worker:
     ) -> None:
         self._connections = Connections(pool, settings, len(queues), roles)
         self.pool = self._connections.pool
-        self.lifeline = self._connections.lifeline
+        self.reserved = self._connections.reserved
         self.tasks = tasks
         self.settings = settings
         self.roles = tuple(roles)
@@ -128,7 +128,9 @@ class Worker:
         self.stopping = False
         self.end_s = math.inf  # monotonic clock, when a shutdown must be over
         events = Events(self._ready, self._control, self._listening)
-        self._listener = Listening(connect, self.lifeline, events, is_elsewhere=listens_elsewhere)
+        self._listener = ListenerLoop(
+            connect, self.reserved, events, is_elsewhere=listens_elsewhere
+        )
         self._declares = app, schedules
         self._beating: list[asyncio.Task[None]] = []
         self._services: list[asyncio.Task[None]] = []
@@ -279,7 +281,7 @@ class Worker:
         self.pool.expect_work()
         self.watchdog.wake()
 
-    def trouble(self) -> runtimes.Trouble:
+    def trouble(self) -> runtimes.WorkerProblems:
         """Return what keeps this worker from running jobs."""
         return self.watchdog.trouble
 
@@ -373,7 +375,7 @@ class Worker:
     async def _unregister(self, runtime_id: UUID, timeout_s: float) -> None:
         """Unregister. If that fails, a rescue ends the runtime later."""
         with contextlib.suppress(AwaError, TimeoutError):
-            async with asyncio.timeout(timeout_s), self.lifeline.connection() as conn:
+            async with asyncio.timeout(timeout_s), self.reserved.connection() as conn:
                 await runtimes.stop(conn, runtime_id)
                 await follow_workers(conn)
 

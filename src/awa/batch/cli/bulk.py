@@ -11,10 +11,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from awa.batch.cli import letters, operations
+from awa.batch.cli import dead_letter_option, operations
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
+from awa.batch.cli.equivalent_command import command_name
 from awa.batch.cli.flags import SubmitFlags, rare_option
-from awa.batch.cli.spelling import command_name
 from awa.batch.cli.submit import preview_operation, read_filter, submit_operation
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.selecting.plan import ParsedOperation
@@ -82,7 +82,7 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
         refuse_repeated(context, "--filter", "--spec", "--dead-letters")
         out = Output(as_json=options_of(context).as_json)
         choice = option_values.pop("dead_letters", None)
-        chosen = letters.chosen_kind(kind, choice, option_values)
+        chosen = dead_letter_option.chosen_kind(kind, choice, option_values)
         if kind.name == "signal" and option_values["spec_name"] is None and as_json.spec is None:
             words, option_values["spec_name"] = _split_signal(words or [])
         spec = _spec(out, chosen, option_values, as_json.spec, flags.reason)
@@ -93,16 +93,16 @@ def _command(kind: type[Kind]) -> Callable[..., None]:
             stop = Command.of("bulk", "stop", selected.text)
             out.warn([f"This cancels jobs. To stop an operation: {stop}"])
         if kind.for_dead_letters and choice in (None, "include"):
-            letters.submit_both(context, operation, flags, bool(choice), only_preview)
+            dead_letter_option.submit_both(context, operation, flags, bool(choice), only_preview)
         elif only_preview:
             preview_operation(context, operation)
         else:
             submit_operation(context, operation, flags)
 
     context, words, *shared, _ = inspect.signature(change).parameters.values()
-    spec_parameters = [option.parameter() for option in options_of_kind(kind)] + letters.parameters(
-        kind
-    )
+    spec_parameters = [
+        option.parameter() for option in options_of_kind(kind)
+    ] + dead_letter_option.parameters(kind)
     return with_flags(with_parameters(change, [context, words, *spec_parameters, *shared]))
 
 

@@ -14,7 +14,7 @@ from awa.batch.cli.flags import Flags, Follow
 from awa.batch.cli.lists import unmatched
 from awa.batch.cli.submit import bound, confirm_and_submit
 from awa.batch.operation import ItemState, OperationState
-from awa.batch.watching import misses
+from awa.batch.watching import unmatched_values
 from awa.core.units.formatting import brief, quantity
 from awa.toolkit.cli.flags import Limit, Yes
 from awa.toolkit.cli.fleet import DATABASE_COLUMN
@@ -57,7 +57,7 @@ async def show(session: Session, operation_id: OperationId) -> None:
     if session.out.as_json:
         session.out.json({**row, "events": events, "since": fates and asdict(fates)})
     else:
-        missed = await session.call(misses.sentences, row)
+        missed = await session.call(unmatched_values.sentences, row)
         session.out.show(render.operation_page(row, events, fates, missed))
         await render.show_remaining(session, row)
 

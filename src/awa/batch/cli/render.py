@@ -21,12 +21,12 @@ from awa.batch.operation import (
     wait_in_words,
 )
 from awa.batch.records import chains
+from awa.batch.records.later_outcomes import Since
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
-from awa.batch.records.since import Since
 from awa.batch.rows import Event, Hold, Operation
 from awa.batch.undoing.undo import why_not_undoable
-from awa.batch.watching import misses
+from awa.batch.watching import unmatched_values
 from awa.batch.watching.outages import outlasting
 from awa.core.command import Command
 from awa.core.errors import AwaError, TooSlow, ValidationError
@@ -239,7 +239,7 @@ def _missed(row: Operation, missed: Sequence[str]) -> list[RenderableType]:
     if not missed:
         return []
     return [
-        Text(f"{misses.TITLE}:", "bold yellow"),
+        Text(f"{unmatched_values.TITLE}:", "bold yellow"),
         *(Text(f"  {sentence}", "yellow") for sentence in missed),
         Text(f"  To print the values without a job to change: awa bulk unmatched {row['id']}"),
     ]
@@ -381,7 +381,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
         session.out.json(row)
     else:
         fates = await read_fates(session, row) if row["trial"] else None
-        missed = await session.call(misses.sentences, row)
+        missed = await session.call(unmatched_values.sentences, row)
         is_paused = row["state"] == OperationState.PAUSED
         session.out.show(
             (operation_page if is_paused else result_page)(row, fates=fates, missed=missed)

@@ -12,12 +12,12 @@ import orjson
 import typer
 
 from awa.batch import kinds, service, wording
+from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
 from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
-from awa.batch.cli.spelling import bulk_words
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS

@@ -29,7 +29,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import as_databases, gather
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.states import JobState
 from awa.toolkit.fleet import Target
 

@@ -22,7 +22,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import EVERYWHERE
 from awa.core.query.finding.walk import next_range
 from awa.core.query.sql import compile_filter
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 
 FIRST_PAGE_ROWS: Final = 2_000
 COPIES_PAGE_JOBS: Final = 1_000
@@ -40,7 +40,7 @@ class _Progress(TypedDict):
     tries: NotRequired[int]  # how often a locked job has made it repeat the current page
 
 
-async def is_done(conn: Connection, operation: BatchOperation, pace: Pace) -> bool:
+async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBatchSize) -> bool:
     """Do one page of the phase, and return whether the operation may complete."""
     if not KINDS.get(operation.op_kind, Kind).erases_records:
         return True

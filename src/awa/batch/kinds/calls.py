@@ -11,10 +11,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
-from awa.batch.kinds.fitting import CallForm, Misfit, Path, misfits_of_call, names_at
+from awa.batch.kinds.argument_mismatches import (
+    ArgumentMismatch,
+    CallForm,
+    Path,
+    misfits_of_call,
+    names_at,
+)
 from awa.core.errors import nearest
 from awa.core.json import loads
-from awa.core.query.hiding.masking import hidden_in_output
+from awa.core.query.redaction.masking import hidden_in_output
 from awa.core.query.searching import search_text
 from awa.core.tasks.parameters import Accepted
 from awa.core.units.formatting import quantity
@@ -132,7 +138,7 @@ class Comparison:
 
     def _misfits(self, to: str | None, written: list[Path], sources: list[Path]) -> Iterator[str]:
         """Describe arguments that don't fit the task, except old misfits that aren't edited."""
-        by_misfit: dict[tuple[str, Misfit], list[_Call]] = defaultdict(list)
+        by_misfit: dict[tuple[str, ArgumentMismatch], list[_Call]] = defaultdict(list)
         for call in self._calls:
             kind = to or call.kind
             before = self._tasks.get(call.kind)

@@ -10,7 +10,7 @@ from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import DUPLICATES
 from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_field
 from awa.core.pydantic_errors import checked_by
-from awa.core.query.hiding.masking import hidden_from_filters
+from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden
 
 ALL_ARGS: Final = "args"

@@ -20,7 +20,7 @@ from awa.core.errors import FieldProblem, Forbidden, invalid_field
 from awa.core.json import STRICT, dumps, loads, loads_strictly
 from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by
-from awa.core.query.hiding.masking import hidden_from_filters, hidden_in_output
+from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.states import WAITING_STATES, JobState
 
 PATHS_MAX_COUNT: Final = 100

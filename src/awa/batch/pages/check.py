@@ -15,7 +15,7 @@ from fastapi import Request, Response
 
 from awa.batch import fleet, service, wording
 from awa.batch.api.operations import confirmed, options_of
-from awa.batch.cli.spelling import bulk_words
+from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
 from awa.batch.pages import python_code
@@ -30,11 +30,11 @@ from awa.batch.pages.form import (
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.previewing.preview import about_running
 from awa.batch.rows import Operation, Preview
+from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
-from awa.batch.selecting.spelling import search_words
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
 from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.command import Command as ShellCommand
+from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
@@ -229,7 +229,7 @@ _DEFAULT_OPTIONS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class Snippet:
     """An equivalent command for the shell, curl or Python."""
 
     name: str
@@ -237,7 +237,7 @@ class Command:
     note: str = ""
 
 
-def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Command]:
+def submit_commands(request: Request, operation: Mapping[str, Any]) -> list[Snippet]:
     """Return the commands that submit the same operation."""
     subject = {name: operation[name] for name in ("op_kind", "filter", "spec")}
     options = _changed_options(operation)
@@ -256,7 +256,7 @@ def undo_commands(
     filter: Row,
     also_ran: bool,
     like: Mapping[str, Any] = _PLAIN,
-) -> list[Command]:
+) -> list[Snippet]:
     """Return the commands that undo an operation, with the options of the undo `like`."""
     id_text = str(operation_id)
     options = _changed_options(like)
@@ -270,7 +270,7 @@ def undo_commands(
 
 def continuation_commands(
     request: Request, operation_id: UUID | str, like: Mapping[str, Any] = _PLAIN
-) -> list[Command]:
+) -> list[Snippet]:
     """Return the commands that continue an operation, with the options of the operation `like`."""
     id_text = str(operation_id)
     options = _changed_options(like)
@@ -282,12 +282,12 @@ def continuation_commands(
 def _commands(
     request: Request,
     operation: Mapping[str, Any],
-    line: ShellCommand,
+    line: Command,
     path: str,
     *,
     body: Row,
     python: str,
-) -> list[Command]:
+) -> list[Snippet]:
     """Return the three commands. `path` follows `/api/batch-ops`."""
     database = _database(request, operation)
     path = database_url(request, database, f"/api/batch-ops{path}")
@@ -298,20 +298,20 @@ def _commands(
         f"-d {_quoted_json(body)}",
     )
     return [
-        Command(
+        Snippet(
             "Command line",
             for_console(str(line), database),
             "Shows the preview and asks for confirmation. Add --yes to skip the question.",
         ),
-        Command(
+        Snippet(
             "curl", " \\\n  ".join(curl), "AWA_TOKEN holds an API token with the role operator."
         ),
-        Command("Python", python),
+        Snippet("Python", python),
     ]
 
 
-def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> ShellCommand:
-    command = ShellCommand.of(*arguments)
+def _cli(arguments: list[str], options: Row, priority: str = "--priority") -> Command:
+    command = Command.of(*arguments)
     for name, value in options.items():
         if name == "reason":
             command = command.plus_option("--reason", value)

@@ -19,7 +19,7 @@ from awa.core.formats.files import File
 from awa.core.lists.list_files import ListReader
 from awa.core.lists.list_reading import Reading
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.searching import search_text
 from awa.toolkit.console.pages import PageRoute
 from awa.toolkit.console.render import render

@@ -19,14 +19,14 @@ from awa.batch.api.operations import (
 from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
-from awa.batch.pages.check import Command, continuation_commands, submit_commands, undo_commands
+from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.pages.next_steps import after_operation, why_not_continue
 from awa.batch.records import chains
 from awa.batch.records.parts import as_known, parts_of
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
-from awa.batch.watching import misses
+from awa.batch.watching import unmatched_values
 from awa.batch.watching.progress import OperationStatus, fleet_status, operation_status
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
@@ -204,12 +204,12 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
         "title": approval.title(operation),
         "approval_words": approval.in_words(operation["approval"]),
-        "missed": await misses.sentences(target, operation),
+        "missed": await unmatched_values.sentences(target, operation),
         "remaining": after_operation(request, chain, operation),
         "cannot_continue": why_not_continue(request, operation),
         "follow_up": chain.offer(operation),
         "chain": chain,
-        "missed_title": misses.TITLE,
+        "missed_title": unmatched_values.TITLE,
         "trial_words": trial.of_operation(operation),
         "definition": KINDS.get(operation["op_kind"], Kind),
         "why_not_undoable": why_not_undoable(operation, operation["undos"]),
@@ -229,7 +229,7 @@ async def _since(target: Target, operation: Operation) -> dict[str, Any]:
         return {"since": None, "since_slow": error}
 
 
-def _commands(request: Request, operation: Operation) -> list[Command]:
+def _commands(request: Request, operation: Operation) -> list[Snippet]:
     """Return the equivalent commands."""
     shown_filter = with_named_ids(operation["filter"])
     if operation["undo_of"] is not None:

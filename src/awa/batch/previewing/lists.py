@@ -17,7 +17,7 @@ from awa.core.formats.tables import CSV
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import MASKED, hidden_from_filters
+from awa.core.query.redaction.masking import MASKED, hidden_from_filters
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
 from awa.toolkit.fleet import Target

@@ -66,7 +66,7 @@ from awa.core.fleet.gather import (
 from awa.core.query.advising import remarks
 from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
 from awa.core.query.finding import causes
-from awa.core.query.hiding.stored_filters import masked_spec
+from awa.core.query.redaction.stored_filters import masked_spec
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
 from awa.core.states import JobState

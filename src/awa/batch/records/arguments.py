@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from awa.core.db.run import Connection, Row
 from awa.core.json import loads
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.marks import texts_in
-from awa.core.query.hiding.masking import DEPTH_MAX, MASKED, Mask, hidden_in_output
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.marks import texts_in
+from awa.core.query.redaction.masking import DEPTH_MAX, MASKED, Mask, hidden_in_output
 
 CHANGES_MAX_COUNT: Final = 20
 # The fields of a job, and of its `before` and `after`, that can repeat its secrets.

@@ -128,13 +128,13 @@ def _approval(parts: list[Row]) -> Row | None:
     return parts[0] | {name: total(parts, name) for name in sums}
 
 
-class Known(Operation):
+class MergedOperation(Operation):
     """An operation as people see it. The parts in the `unknown` databases can't be reached."""
 
     unknown: NotRequired[list[str]]
 
 
-def as_known(operation: Operation) -> Known:
+def as_known(operation: Operation) -> MergedOperation:
     """Return an operation with the state of its reachable parts, and the `unknown` databases.
 
     Programs wait for unreachable parts. But people would see every past operation as running.
@@ -142,7 +142,7 @@ def as_known(operation: Operation) -> Known:
     away = operation.get("unreachable", ())
     unknown = [name for name in away if name not in operation["missing"]]
     if not unknown:
-        return cast("Known", dict(operation))
+        return cast("MergedOperation", dict(operation))
     state = _combined(list(operation["databases"].values()))["state"]
     return {**operation, "state": state, "unknown": unknown}
 

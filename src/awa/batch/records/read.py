@@ -25,7 +25,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict, NotFound, invalid_field
 from awa.core.paging import BY_JOB, BY_TIME
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.settings import Settings
 
 DAY_S = 86_400.0

@@ -46,7 +46,7 @@ SAMPLE_RUN_ITEMS: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
-class Excess:
+class ExceededLimit:
     """An exceeded limit: the name of its signal, and what was measured, as a clause."""
 
     signal: str
@@ -65,7 +65,7 @@ class DispatchGuard:
 
     def _reset(self) -> None:
         self.rest = 0.0
-        self._excess: Excess | None = None
+        self._excess: ExceededLimit | None = None
         self._usual_ms: dict[tuple[str, int], float] | None = None
         self._own_queues: set[str] = set()
         self._wal: Row | None = None
@@ -111,7 +111,7 @@ class DispatchGuard:
                 message = "the dispatch guard has %s operation %s, because %s"
                 log.warning(message, row["action"], row["id"], params["reason"])
 
-    async def _measure(self, conn: Connection, active: Row) -> Excess | None:
+    async def _measure(self, conn: Connection, active: Row) -> ExceededLimit | None:
         """Return the first exceeded limit. A signal that can't be read doesn't stop operations."""
         settings = self._settings
         excesses = []
@@ -123,7 +123,7 @@ class DispatchGuard:
         ):
             try:
                 if limit and (reason := await measure(conn, limit, active)):
-                    excesses.append(Excess(signal, reason))
+                    excesses.append(ExceededLimit(signal, reason))
             except AwaError as error:
                 if is_lost_connection(error):
                     raise

@@ -21,9 +21,9 @@ from awa.batch.running import steps, trial
 from awa.batch.running.chunk import ChunkDone
 from awa.batch.running.dispatch_guard import CHECK_INTERVAL_S, DispatchGuard
 from awa.batch.running.order import Order
-from awa.batch.running.pace import CHUNK_START_ROWS, chunk_pace, page_pace
 from awa.batch.running.slow_steps import SlowSteps
-from awa.batch.running.steps import StepContext, Turn
+from awa.batch.running.step_sizes import CHUNK_START_ROWS, chunk_pace, page_pace
+from awa.batch.running.steps import LockedOperation, StepContext
 from awa.batch.running.time_shares import TimeShares
 from awa.core.db import run
 from awa.core.db.commits import commit_with
@@ -37,7 +37,7 @@ from awa.core.errors import AwaError, TooSlow
 from awa.core.fleet.gather import Borrow
 from awa.core.logs import Log
 from awa.core.settings import Settings
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 from awa.core.support.waiting import Backoff, wait
 
 log = Log("awa.operations")
@@ -79,10 +79,12 @@ class Runner:
         self._borrow = pool if callable(pool) else partial(connection, pool)
         self._guard = guard
         self._settings = settings
-        self._chunks: dict[UUID, Pace] = defaultdict(
+        self._chunks: dict[UUID, AdaptiveBatchSize] = defaultdict(
             partial(chunk_pace, settings.batch_chunk_ms, first_rows)
         )
-        self._pages: dict[UUID, Pace] = defaultdict(partial(page_pace, settings.batch_chunk_ms))
+        self._pages: dict[UUID, AdaptiveBatchSize] = defaultdict(
+            partial(page_pace, settings.batch_chunk_ms)
+        )
         self._busy: dict[UUID, int] = defaultdict(int)
         self._only = only
         self._dispatch = DispatchGuard(settings)
@@ -199,7 +201,7 @@ class Runner:
                 self._judge_at_s = began_s + OUTAGE_REST_FACTOR * (time.monotonic() - began_s)
 
     async def _run_step(
-        self, conn: Connection, turn: Turn, context: StepContext, travel_s: float
+        self, conn: Connection, turn: LockedOperation, context: StepContext, travel_s: float
     ) -> None:
         """Run and commit a step of the locked operation, whose round trips take `travel_s`."""
         operation = turn.operation
@@ -291,8 +293,8 @@ class Runner:
         self, conn: Connection, operation_id: UUID, context: StepContext, error: AwaError
     ) -> None:
         """The database was busy: use smaller steps, and serve others first."""
-        self._chunks[operation_id].calm()
-        self._pages[operation_id].calm()
+        self._chunks[operation_id].shrink()
+        self._pages[operation_id].shrink()
         self._busy[operation_id] += 1
         if self._busy[operation_id] % BUSY_LOG_STEPS == 0:
             log.warning(

@@ -35,7 +35,7 @@ from psycopg import sql
 from awa.batch.consequences.change import Change
 from awa.batch.erasing import traces
 from awa.batch.operation import BatchOperation
-from awa.batch.running import oldest, unmatched
+from awa.batch.running import sequential_order, unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import matching, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
@@ -67,7 +67,7 @@ Cursor = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Walked:
+class ScannedPage:
     """The result of one page: rows read, items added, and the next position (None: the phase is
     over).
     """
@@ -131,7 +131,7 @@ class Scan:
         most = self._operation.max_jobs
         return None if most is None else most - (self._operation.total_matched or 0) - self._listed
 
-    async def page(self, cursor: Cursor, rows: int) -> Walked:
+    async def page(self, cursor: Cursor, rows: int) -> ScannedPage:
         """Read up to `rows` rows from the cursor on. Returns a cursor of None at the end, or after
         `max_jobs` jobs.
         """
@@ -139,20 +139,20 @@ class Scan:
             next_cursor = await unmatched.page(
                 self._conn, self._operation, self._filter, cursor, rows
             )
-            return Walked(rows if next_cursor else 0, 0, next_cursor)
+            return ScannedPage(rows if next_cursor else 0, 0, next_cursor)
         self._later_in_page = 0
         walked = await self._walk(cursor, rows)
         self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
         self._listed += walked.listed
         if self.left == 0:
-            await oldest.for_limit(self._conn, self._operation, self._spec, self._filter)
+            await sequential_order.for_limit(self._conn, self._operation, self._spec, self._filter)
         following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
         if following is None:
             await unchecked.store_total(self._conn, self._operation.id, self._filter)
         following = following or await unmatched.begin(self._conn, self._operation, self._filter)
-        return Walked(walked.rows, walked.listed, following)
+        return ScannedPage(walked.rows, walked.listed, following)
 
-    async def _walk(self, cursor: Cursor, rows: int) -> Walked:
+    async def _walk(self, cursor: Cursor, rows: int) -> ScannedPage:
         match cursor["phase"]:
             case "ids":
                 return await self._ids(cursor, self._list_ids)
@@ -166,13 +166,15 @@ class Scan:
                 return await self._compared()
             case "mentions":
                 await traces.erase_mentions(self._conn, self._operation.id)
-                return Walked(0, 0, None)
+                return ScannedPage(0, 0, None)
             case "edits":
                 erasure = self._operation.id
                 next_cursor = await traces.erase_edits(
                     self._conn, erasure, self._filter, cursor, rows
                 )
-                return Walked(rows if next_cursor and next_cursor["after"] else 0, 0, next_cursor)
+                return ScannedPage(
+                    rows if next_cursor and next_cursor["after"] else 0, 0, next_cursor
+                )
             case "deferred":
                 parked_only = self._filter.state is JobState.AVAILABLE
                 return await self._by_id(
@@ -203,19 +205,19 @@ class Scan:
         page = self._sorted_ids[first : first + IDS_PAGE_ROWS]
         return page, max(page, default=None)
 
-    async def _ids(self, cursor: Cursor, add: Callable[[list[int]], Awaitable[int]]) -> Walked:
+    async def _ids(self, cursor: Cursor, add: Callable[[list[int]], Awaitable[int]]) -> ScannedPage:
         page, position = await self._next_ids(cursor.get("id", 0))
         if position is None:
-            return Walked(0, 0, None)
+            return ScannedPage(0, 0, None)
         listed = await add(page) if page else 0
         if listed < len(page) and self._filter.ids is not None:
             await unmatched.note_ids(self._conn, self._operation, self._filter, page)
-        return Walked(len(page), listed, cursor | {"id": position})
+        return ScannedPage(len(page), listed, cursor | {"id": position})
 
     async def _list_ids(self, ids: list[int]) -> int:
         return int((await self._list("running/scan_ids", {"ids": ids}))["listed"])
 
-    async def _stored(self, cursor: Cursor, rows: int) -> Walked:
+    async def _stored(self, cursor: Cursor, rows: int) -> ScannedPage:
         job_filter = self._filter
         after = cursor.get("id", 0)
         if is_by_id(job_filter):
@@ -234,7 +236,7 @@ class Scan:
             ids = await suspects.in_range(self._conn, prefilter, after + 1, page["last_id"] + 1)
         listed = await self._list_stored(ids) if ids else 0
         following = cursor | {"id": page["last_id"], "by_lanes": page["by_lanes"]}
-        return Walked(page["walked"], listed, following if page["walked"] == rows else None)
+        return ScannedPage(page["walked"], listed, following if page["walked"] == rows else None)
 
     async def _list_stored(self, ids: list[int]) -> int:
         """List the matching jobs among these, and return their number."""
@@ -246,7 +248,7 @@ class Scan:
             await traces.erase_copies(self._conn, self._operation.id, unlisted)
         return int(scanned["listed"])
 
-    async def _compared(self) -> Walked:
+    async def _compared(self) -> ScannedPage:
         """List the jobs that the comparison of the kind selects. Raises `TooSlow`."""
         ids = self._filter.ids
         jobs = matching(self._spec, self._filter)
@@ -261,17 +263,17 @@ class Scan:
             scanned = await self._list("running/scan_compared", params, places=selected)
         if ids is not None:
             await unmatched.note_ids(self._conn, self._operation, self._filter, self._sorted_ids)
-        return Walked(0, scanned["listed"], None)
+        return ScannedPage(0, scanned["listed"], None)
 
-    async def _moved(self, cursor: Cursor) -> Walked:
+    async def _moved(self, cursor: Cursor) -> ScannedPage:
         """Look up jobs that may have evaded the earlier phases, wherever they are now."""
         after = cursor.get("id", 0)
         is_ruled = cursor["phase"] == "ruled"
         page = await (self._held_ids(after) if is_ruled else self._unsteady_ids(after, cursor))
         if not page:
-            return Walked(0, 0, None)
+            return ScannedPage(0, 0, None)
         scanned = await self._list("running/scan_ids", {"ids": page})
-        return Walked(len(page), scanned["listed"], {**cursor, "id": page[-1]})
+        return ScannedPage(len(page), scanned["listed"], {**cursor, "id": page[-1]})
 
     async def _unsteady_ids(self, after: int, cursor: Cursor) -> list[int]:
         params = {
@@ -290,7 +292,7 @@ class Scan:
         ids: list[int] = await run.value(self._conn, "running/held_ids", params)
         return ids
 
-    async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> Walked:
+    async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> ScannedPage:
         params = {
             "after": cursor.get("id", 0),
             "queue": self._filter.queue,
@@ -301,10 +303,12 @@ class Scan:
         }
         scanned = await self._list(name, params, places=PLACES.get(cursor["phase"]))
         if scanned["walked"] < rows:
-            return Walked(scanned["walked"], scanned["listed"], None)
-        return Walked(scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]})
+            return ScannedPage(scanned["walked"], scanned["listed"], None)
+        return ScannedPage(
+            scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]}
+        )
 
-    async def _undone(self, cursor: Cursor, rows: int) -> Walked:
+    async def _undone(self, cursor: Cursor, rows: int) -> ScannedPage:
         params = {
             "undo_of": self._operation.undo_of,
             "after": cursor.get("id", 0),
@@ -312,10 +316,12 @@ class Scan:
         }
         scanned = await self._list("running/scan_undone", params)
         if scanned["walked"] < rows:
-            return Walked(scanned["walked"], scanned["listed"], None)
-        return Walked(scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]})
+            return ScannedPage(scanned["walked"], scanned["listed"], None)
+        return ScannedPage(
+            scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]}
+        )
 
-    async def _lanes(self, cursor: Cursor, rows: int) -> Walked:
+    async def _lanes(self, cursor: Cursor, rows: int) -> ScannedPage:
         job_filter = self._filter
         params = {
             "queues": job_filter.queues if job_filter.queue is None else [job_filter.queue],
@@ -333,7 +339,7 @@ class Scan:
             "running/scan_lanes", params, walk=f"running/walk_{cursor['phase']}"
         )
         position = scanned["position"]
-        return Walked(scanned["walked"], scanned["listed"], position and cursor | position)
+        return ScannedPage(scanned["walked"], scanned["listed"], position and cursor | position)
 
     async def _list(
         self,

@@ -37,7 +37,7 @@ from awa.core.db.run import Connection
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import ValidationError
 from awa.core.query.operations import check_kept
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 
 COUNT_MAX_MS: Final = 60_000
 ERROR_BUDGET_ITEMS: Final = 50
@@ -88,7 +88,7 @@ class StepContext:
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class LockedOperation:
     """A locked operation, whether it passes others, and the operations that are ahead of it."""
 
     operation: BatchOperation
@@ -102,7 +102,7 @@ async def enter(
     shares: TimeShares,
     only: UUID | None,
     stepping: Collection[UUID] = (),
-) -> Turn | None:
+) -> LockedOperation | None:
     """Begin a step, and lock the operation whose turn it is. Returns None if none is due."""
     params = shares.params() | {"only": only, "stepping": list(stepping), "now": context.now}
     *_, due_rows = await context.guard.enter(
@@ -114,7 +114,9 @@ async def enter(
     )
     if not due_rows:
         return None
-    return Turn(operation_from_row(due_rows[0]), due_rows[0]["has_passed"], due_rows[0]["earlier"])
+    return LockedOperation(
+        operation_from_row(due_rows[0]), due_rows[0]["has_passed"], due_rows[0]["earlier"]
+    )
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:
@@ -170,7 +172,11 @@ async def _needs_approval_now(
 
 
 async def scan(
-    conn: Connection, operation: BatchOperation, context: StepContext, pace: Pace, travel_s: float
+    conn: Connection,
+    operation: BatchOperation,
+    context: StepContext,
+    pace: AdaptiveBatchSize,
+    travel_s: float,
 ) -> None:
     """List jobs of a scanning operation for about the time of one chunk.
 
@@ -218,7 +224,11 @@ async def scan(
 
 
 async def change(
-    conn: Connection, operation: BatchOperation, context: StepContext, rows: int, pages: Pace
+    conn: Connection,
+    operation: BatchOperation,
+    context: StepContext,
+    rows: int,
+    pages: AdaptiveBatchSize,
 ) -> ChunkDone | None:
     """Change one chunk of a running operation. Completes the operation after the last one, and
     fails it after too many errors.
@@ -246,7 +256,11 @@ async def change(
 
 
 async def fail_first_item(
-    conn: Connection, operation: BatchOperation, context: StepContext, error: str, pages: Pace
+    conn: Connection,
+    operation: BatchOperation,
+    context: StepContext,
+    error: str,
+    pages: AdaptiveBatchSize,
 ) -> None:
     """Record the error of the first item of a running operation, and continue after it."""
     job_id = await first_pending(conn, operation)
@@ -285,7 +299,7 @@ async def _without_conflicts(conn: Connection, operation: BatchOperation) -> Bat
 
 
 async def _end_if_due(
-    conn: Connection, operation: BatchOperation, context: StepContext, pages: Pace
+    conn: Connection, operation: BatchOperation, context: StepContext, pages: AdaptiveBatchSize
 ) -> bool:
     """Fail or complete the operation if it can't continue. Returns whether it has ended."""
     if _too_many_errors(operation) and _too_many_errors(await _without_conflicts(conn, operation)):

@@ -12,7 +12,7 @@ from awa.batch.gates.trial import Verdict
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.records import read
 from awa.batch.rows import TrialError, TrialProgress
-from awa.batch.running import oldest
+from awa.batch.running import sequential_order
 from awa.batch.running.chunk import ChunkDone, run_chunk
 from awa.batch.running.steps import StepContext
 from awa.batch.selecting.plan import ParsedOperation
@@ -109,7 +109,7 @@ async def _sample(
     job_id = await run.value(conn, "running/trial_next", params)
     # Without an item, the next draw begins again at the first one.
     changes = {"sample": sample, "draws": draws + 1, "left": items_left - skip - 1 if job_id else 0}
-    chosen = await oldest.for_trial(conn, operation, job_id) if job_id else 1
+    chosen = await sequential_order.for_trial(conn, operation, job_id) if job_id else 1
     await trial.store(conn, operation, changes, cursor={"after": chosen - 1, "drawn": job_id})
     return chunk
 

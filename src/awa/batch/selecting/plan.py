@@ -28,7 +28,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict, DatabaseError, FieldProblem, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, as_only, is_fleet
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.marks import refuse_marks
+from awa.core.query.redaction.marks import refuse_marks
 from awa.core.settings import PlanLimits
 from awa.core.states import WAITING_STATES, JobState
 

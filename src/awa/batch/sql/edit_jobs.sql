@@ -40,7 +40,7 @@ END;
 
 -- Returns the part of an item's `before` that may be shown. Digests would confirm a guess, and a
 -- concurrency key may contain a hidden value. An edit of arguments is returned whole, because
--- core/query/hiding/shown.py recognises it by its digest, and masks it.
+-- core/query/redaction/shown.py recognises it by its digest, and masks it.
 CREATE OR REPLACE FUNCTION awa.shown_before(p_before jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE
     RETURN CASE WHEN p_before ? 'args' THEN p_before

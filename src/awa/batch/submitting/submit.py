@@ -76,7 +76,7 @@ async def submit(
     prepare = partial(submission_of, op_kind=op_kind, filter=filter, spec=spec, options=options)
     if is_fleet(databases):
         refuse_old_ids(databases, filter)
-        row = await Rounds(databases, new_id(options), prepare).submit(databases, options)
+        row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, without=row["unreachable"])
         return await _reported(databases, row, of_request + warnings)
     async with sole(databases) as conn:
@@ -93,7 +93,7 @@ async def submit_to(
 ) -> Operation:
     """Submit an undo or a continuation to the `databases` that have the earlier operation."""
     if is_fleet(databases):
-        rounds = Rounds(as_databases(target), new_id(options), prepare)
+        rounds = FleetSubmission(as_databases(target), new_id(options), prepare)
         return await _reported(target, await rounds.submit(databases, options), [])
     async with sole(databases) as conn:
         async with conn.transaction():  # `prepare` locks the earlier operation
@@ -175,7 +175,7 @@ class _PartsNote(TypedDict):
 
 
 @dataclass(frozen=True, slots=True)
-class Rounds:
+class FleetSubmission:
     """Submits the parts of a fleet's operation under one id."""
 
     databases: Databases

@@ -17,8 +17,8 @@ from awa.core.db.run import Row
 from awa.core.engine.observing import metrics
 from awa.core.json import to_json
 from awa.core.logs import Log
-from awa.core.query.hiding.masking import Mask, masking
-from awa.core.query.hiding.shown import shown
+from awa.core.query.redaction.masking import Mask, masking
+from awa.core.query.redaction.shown import shown
 from awa.core.settings import VERSION, Settings
 from awa.core.support.waiting import wait
 

@@ -29,7 +29,7 @@ from awa.contrib.celery.internals.application import Application, Limits
 from awa.contrib.celery.internals.beat import SEND_TASK
 from awa.contrib.celery.internals.reports import Call, Report
 from awa.contrib.celery.messages import BODY, KEY, TICK, celery_metadata, time_of
-from awa.contrib.celery.start_checks import Marks, RateLimit, Starts, meta_of
+from awa.contrib.celery.start_checks import RateLimit, RevokedAndProbes, StartRecorder, meta_of
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound
@@ -66,8 +66,8 @@ class Handlers:
         self._client = client
         self._celery = celery
         self._in_process = Tasks().add(dict, process.run, kind=KEY, executor="process")
-        self._marks = Marks(client.connection)
-        self._starts = Starts(client.connection)
+        self._marks = RevokedAndProbes(client.connection)
+        self._starts = StartRecorder(client.connection)
         self._limits: dict[str, tuple[Limits, RateLimit | None]] = {}
         self._kinds: set[str] = set()
         self.add_tasks()

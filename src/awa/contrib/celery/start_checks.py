@@ -28,7 +28,7 @@ _UNREPORTED: Final = frozenset({"RuntimeLost", "Stranded", "UnknownJobKind"})
 Borrow = Callable[[], AbstractAsyncContextManager[Connection]]
 
 
-class Marks:
+class RevokedAndProbes:
     """Tracks which claimed tasks are revoked, and which are circuit breaker probes."""
 
     def __init__(self, connection: Borrow) -> None:
@@ -76,7 +76,7 @@ class Marks:
         self._probes = {seq for (seq,) in probes}
 
 
-class Starts:
+class StartRecorder:
     """Records each task before it starts. Tasks that start together share a statement.
 
     If the worker dies, the record distinguishes started tasks from tasks that it had only claimed.

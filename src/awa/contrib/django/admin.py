@@ -35,7 +35,7 @@ from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect
 from awa.core.errors import AwaError, Conflict, Forbidden, NotFound, ValidationError
 from awa.core.json import to_text
-from awa.core.query.hiding.masking import Mask, masking
+from awa.core.query.redaction.masking import Mask, masking
 from awa.core.query.searching import search, search_text
 from awa.core.settings import Settings
 from awa.core.states import JobState

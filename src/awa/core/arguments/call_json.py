@@ -25,12 +25,12 @@ import pydantic
 from pydantic_core import from_json, to_json
 from typing_extensions import TypedDict
 
-from awa.core.arguments import arrival
-from awa.core.arguments.arrival import are_equal, is_plain
-from awa.core.arguments.hints import is_json
-from awa.core.arguments.places import at_place, explained, place_of_crash
+from awa.core.arguments import changed_values
+from awa.core.arguments.changed_values import are_equal, is_plain
+from awa.core.arguments.field_paths import at_place, explained, place_of_crash
 from awa.core.arguments.schemas import KEEPS_UNKNOWN, adapter_of, with_lists
 from awa.core.arguments.stable_types import Check
+from awa.core.arguments.type_hints import is_json
 from awa.core.arguments.unset import Keys, UnsetFields, read_without
 from awa.core.errors import invalid_field, invalid_fields
 from awa.core.json import LARGE_MIN_BYTES, refuse_not_finite
@@ -42,7 +42,9 @@ _HIDDEN_SECRET: Final = b'"**********"'  # what pydantic writes for a SecretStr
 
 # Arguments as a worker reads them, their JSON, their changes, the arguments before they were
 # written, and the keys that a worker leaves out. A named tuple would slow each enqueue down.
-Trip: TypeAlias = tuple[dict[str, Any], bytes, list[arrival.Change], dict[str, Any], Keys | None]
+Trip: TypeAlias = tuple[
+    dict[str, Any], bytes, list[changed_values.Change], dict[str, Any], Keys | None
+]
 
 
 def write(adapter: pydantic.TypeAdapter[Any], values: Mapping[str, Any]) -> bytes:
@@ -88,7 +90,7 @@ class Codec:
             problems = field_problems(problem.errors(include_url=False), show_values=False)
             error = invalid_fields(f"arguments of {self.name}", problems)
             # With `decode`, an object was accepted, but its own JSON is invalid.
-            error.hint = None if decode is None else arrival.PASS_DUMP
+            error.hint = None if decode is None else changed_values.PASS_DUMP
             raise error from None
         except (TypeError, ValueError) as problem:
             reason = (
@@ -108,14 +110,14 @@ class Codec:
         ):
             return read, text, [], values, omitted
         if not are_equal(values, read):
-            for loss, hint in arrival.confusions(values, read):
+            for loss, hint in changed_values.confusions(values, read):
                 raise invalid_field("args", f"{self.name} would receive {loss}", hint=hint)
         if not _SETS.isdisjoint(map(type, values.values())):
             text = _with_sorted_sets(values, text)
-        changes = list(arrival.named_changes({name: values[name] for name in passed}, read))
+        changes = list(changed_values.named_changes({name: values[name] for name in passed}, read))
         for name, value in passed.items():
             if value is not values[name]:
-                changes += arrival.losses(value, values[name], name)
+                changes += changed_values.losses(value, values[name], name)
         return read, text, changes, values, omitted
 
     def adapter(

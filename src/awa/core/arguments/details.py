@@ -20,7 +20,14 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 import orjson
 
-from awa.core.arguments.arrival import Change, are_equal, follows_rules, is_plain, per_class, report
+from awa.core.arguments.changed_values import (
+    Change,
+    are_equal,
+    follows_rules,
+    is_plain,
+    per_class,
+    report,
+)
 from awa.core.arguments.factories import is_computed
 
 Details: TypeAlias = dict[str, Any]

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import orjson
 
 from awa.core import json, lazy
-from awa.core.arguments.arrival import (
+from awa.core.arguments.changed_values import (
     PASS_DUMP,
     Change,
     changes,
@@ -34,12 +34,12 @@ from awa.core.errors import FieldProblem, ValidationError
 if TYPE_CHECKING:
     import pydantic
 
-    from awa.core.arguments import places, schemas, unset
+    from awa.core.arguments import field_paths, schemas, unset
     from awa.core.arguments.details import details_of, restore
     from awa.core.arguments.stable_types import check_of_class
 else:
     pydantic = lazy.module("pydantic")
-    places = lazy.module("awa.core.arguments.places")
+    field_paths = lazy.module("awa.core.arguments.field_paths")
     schemas = lazy.module("awa.core.arguments.schemas")
     unset = lazy.module("awa.core.arguments.unset")
     details_of = lazy.name("awa.core.arguments.details", "details_of")
@@ -76,7 +76,7 @@ def _model(args: pydantic.BaseModel) -> bytes:
     try:
         text = args.model_dump_json(by_alias=True).encode()
     except ValueError as problem:
-        raise _unsupported(args, places.explained(problem, args)) from problem
+        raise _unsupported(args, field_paths.explained(problem, args)) from problem
     nan_mode = args.model_config.get("ser_json_inf_nan", "null")
     if (nan_mode == "null" and b"null" in text) or nan_mode == "constants":
         try:
@@ -90,7 +90,7 @@ def _write(args: object) -> bytes:
     try:
         return json.dumps(args, _plain)
     except orjson.JSONEncodeError as problem:
-        reason = places.explained(problem, args, partial(orjson.dumps, default=_plain))
+        reason = field_paths.explained(problem, args, partial(orjson.dumps, default=_plain))
         raise _unsupported(args, reason) from problem
 
 

@@ -43,8 +43,8 @@ from typing import (
 )
 
 from awa.core import lazy
-from awa.core.arguments.arrival import ZONE_LOST, are_equal, named_changes, report
-from awa.core.arguments.hints import is_basic, is_job, is_untyped, locals_of_caller
+from awa.core.arguments.changed_values import ZONE_LOST, are_equal, named_changes, report
+from awa.core.arguments.type_hints import is_basic, is_job, is_untyped, locals_of_caller
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 from awa.core.errors import ValidationError, invalid_field, invalid_fields
 from awa.core.job import Job

@@ -2,7 +2,7 @@
 
 Comparing each value with what is read back would make `insert_many` several times slower. These
 checks take one field of all jobs at once, mostly without a loop in Python. If one doesn't succeed,
-`arrival` compares the values.
+`changed_values` compares the values.
 """
 
 from __future__ import annotations
@@ -21,7 +21,13 @@ from uuid import UUID
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from awa.core.arguments.arrival import PLAIN, follows_rules, has_text_keys, is_plain, per_class
+from awa.core.arguments.changed_values import (
+    PLAIN,
+    follows_rules,
+    has_text_keys,
+    is_plain,
+    per_class,
+)
 from awa.core.arguments.decorators import decorators_of
 from awa.core.json import are_exact
 

@@ -23,7 +23,7 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 import pydantic
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.arrival import are_equal, confusions, per_class
+from awa.core.arguments.changed_values import are_equal, confusions, per_class
 from awa.core.arguments.details import SHAPE_MAX_BYTES, is_model, parts_of
 from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of

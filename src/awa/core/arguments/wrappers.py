@@ -19,7 +19,7 @@ from textwrap import dedent
 from types import CodeType, FunctionType, MethodType
 from typing import Any, Final
 
-from awa.core.arguments.hints import is_untyped
+from awa.core.arguments.type_hints import is_untyped
 from awa.core.errors import invalid_field
 
 LAYERS_MAX: Final = 100

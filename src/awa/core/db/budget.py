@@ -1,7 +1,8 @@
 """Divide AWA_MAX_CONNECTIONS among the processes of one `awa worker run`.
 
 Each process gets a fixed share, so they needn't coordinate. One connection of a share is the
-process's lifeline, and the others are its pool. See docs/internals/workers.md#connection-budget.
+process's reserved connection, and the others are its pool.
+See docs/internals/workers.md#connection-budget.
 """
 
 from contextvars import ContextVar

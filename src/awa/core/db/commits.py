@@ -13,9 +13,9 @@ from weakref import WeakSet, ref
 import psycopg
 
 from awa.core.db import run
+from awa.core.db.dead_connections import disconnect
 from awa.core.db.errors import unknown_outcome
 from awa.core.db.run import Connection, Row, Statement
-from awa.core.db.silence import disconnect
 from awa.core.errors import DatabaseError
 
 # The warning has no code of its own, and its text is translated.

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 import psycopg
 
 from awa.core.db import prepared, run
-from awa.core.db.silence import disconnect, response_limit
+from awa.core.db.dead_connections import disconnect, response_limit
 from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
 

@@ -23,11 +23,11 @@ from psycopg_pool import AsyncConnectionPool, PoolTimeout
 from awa.core.db import disk, own_pool, prepared, run
 from awa.core.db.arrays import register_dumpers
 from awa.core.db.commits import take_unreplicated_error, watch_commits
-from awa.core.db.eager import EagerConnection
+from awa.core.db.dead_connections import backend_start_s, has_input, response_limit
 from awa.core.db.errors import NoUrl, is_read_only, is_refusal, mapped_errors, translate
+from awa.core.db.large_results import EagerConnection
 from awa.core.db.loaders import register_loaders
 from awa.core.db.own_pool import Configure, FailFastPool, OwnPool, application_configure
-from awa.core.db.silence import backend_start_s, has_input, response_limit
 from awa.core.db.urls import checked
 from awa.core.support.waiting import in_daemon_thread
 

@@ -15,7 +15,7 @@ NAMED_MAX_TABLES: Final = 5
 NAME_IS_TAKEN: Final = "AW004"  # the SQLSTATE of the refusals
 
 
-class Flaw(NamedTuple):
+class Misconfiguration(NamedTuple):
     """A misconfiguration that doesn't stop the schema working. `repair` is an SQL statement."""
 
     code: str
@@ -41,7 +41,7 @@ async def check_not_foreign(conn: Connection) -> None:
         raise SchemaNotMigrated(error.message, hint=error.hint) from error
 
 
-async def flaws(conn: Connection) -> list[Flaw]:
+async def flaws(conn: Connection) -> list[Misconfiguration]:
     """Return what is wrong around an existing schema."""
     with mapped_errors():
         async with conn.transaction(force_rollback=True):
@@ -51,7 +51,7 @@ async def flaws(conn: Connection) -> list[Flaw]:
     return [*map(_of_search_path, shadowing), *map(_of_owner, owners)]
 
 
-def _of_search_path(row: Row) -> Flaw:
+def _of_search_path(row: Row) -> Misconfiguration:
     tables = ", ".join(row["tables"][:NAMED_MAX_TABLES])
     if not tables:
         detail = "Its new tables go into Awa's schema, where names such as jobs are taken."
@@ -61,11 +61,11 @@ def _of_search_path(row: Row) -> Flaw:
         detail = f"Once it may use the schema, Awa's tables and views hide {tables} from it."
     title = f"The schema awa comes first in the search_path of the role {row['role']}"
     next_step = "Move it to the end, and restart the programs of that role."
-    return Flaw("search_path", row["role"], title, detail, next_step, row["repair"])
+    return Misconfiguration("search_path", row["role"], title, detail, next_step, row["repair"])
 
 
-def _of_owner(row: Row) -> Flaw:
-    return Flaw(
+def _of_owner(row: Row) -> Misconfiguration:
+    return Misconfiguration(
         "schema_owner",
         row["role"],
         f"The role {row['role']} has created Awa's tables, but doesn't own their schema",

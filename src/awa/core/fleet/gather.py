@@ -31,14 +31,14 @@ from awa.core.errors import (
 from awa.core.support.waiting import end_tasks
 
 if TYPE_CHECKING:
+    from awa.core.db.dead_connections import disconnect
     from awa.core.db.errors import mapped_errors
     from awa.core.db.run import Connection
-    from awa.core.db.silence import disconnect
     from awa.core.settings import Settings
 else:
     mapped_errors = lazy.name("awa.core.db.errors", "mapped_errors")
     Connection = lazy.hint("awa.core.db.run", "Connection")
-    disconnect = lazy.name("awa.core.db.silence", "disconnect")
+    disconnect = lazy.name("awa.core.db.dead_connections", "disconnect")
     Settings = lazy.name("awa.core.settings", "Settings")
 
 T = TypeVar("T")

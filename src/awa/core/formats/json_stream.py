@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from awa.core.errors import ValidationError
 from awa.core.formats.files import BLOCK_BYTES, MARK, File
-from awa.core.json import STRICT, Unfaithful
+from awa.core.json import STRICT, LossyJsonError
 
 _BLANK: Final = re.compile(rf"[\s{MARK}\x1a]*")  # DOS programs end a file with Ctrl-Z
 _NEXT_IN_FILE: Final = re.compile(r"\s*(?=\{)")
@@ -122,7 +122,7 @@ class _Reader:
                 decoded = STRICT.raw_decode(self._text, self._at)
         except json.JSONDecodeError as error:
             raise self._syntax_error(error) from None
-        except Unfaithful as error:
+        except LossyJsonError as error:
             raise self._file.error(f"it has a {error}", line=self.line) from None
         except ValueError:
             raise self.error("it has an integer with thousands of digits") from None

@@ -22,7 +22,7 @@ _BLANKS: Final = "".join(filter(str.isspace, map(chr, range(0x3001)))) + "".join
 _DIGIT: Final = re.compile(r"\d")
 
 
-class Doubtful(str):
+class UnusableCell(str):
     """A cell that can't be used as a value. It doesn't matter in other columns."""
 
     __slots__ = ("problem",)

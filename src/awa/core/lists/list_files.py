@@ -249,7 +249,7 @@ class ListReader:
 
     def _value(self, line: int, cell: str) -> str:
         """Return a cell as it is compared, without what protects it from being a formula."""
-        if isinstance(cell, cells.Doubtful):
+        if isinstance(cell, cells.UnusableCell):
             raise self.file.error(cell.problem, line=line)
         text = _PROTECTED.sub(lambda match: match[1] or "", cells.trimmed(cell))
         if doubt := cells.CUT_OFF if text in cells.ELLIPSES else listed.doubt_about(text):

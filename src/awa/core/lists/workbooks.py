@@ -14,7 +14,7 @@ from zipfile import ZipFile
 
 from awa.core.errors import ValidationError, install_hint
 from awa.core.formats.files import File
-from awa.core.lists.cells import Doubtful, Row
+from awa.core.lists.cells import Row, UnusableCell
 from awa.core.query.listed import key_of
 
 UNPACKED_MAX_BYTES: Final = 128 * 1024 * 1024
@@ -111,7 +111,7 @@ def _rows(file: File, data: bytes, archive: ZipFile, sheet: Any) -> Iterator[Row
             for at, (cell, source) in enumerate(zip(row, written, strict=False)):
                 # A result that is an empty text has the type of a text.
                 if source.data_type == "f" and cell.data_type == "n" and cell.value in no_results:
-                    texts[at] = Doubtful.of("=", _NO_RESULT)
+                    texts[at] = UnusableCell.of("=", _NO_RESULT)
             if texts:
                 yield line, texts
 
@@ -145,7 +145,7 @@ def _text(cell: Any) -> str:
         text = f"{value:E}"  # which a list refuses as rounded
     else:
         text = key_of(value).zfill(0 if cell.number_format.strip("0") else len(cell.number_format))
-    return Doubtful.of(text, _STRUCK) if cell.font.strike else text
+    return UnusableCell.of(text, _STRUCK) if cell.font.strike else text
 
 
 @contextmanager

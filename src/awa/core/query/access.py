@@ -2,13 +2,13 @@
 
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import (
+from awa.core.query.redaction.masking import (
     Mask,
     hidden_from_filters,
     hidden_in_output,
     may_search_anywhere,
 )
-from awa.core.query.hiding.stored_filters import names_hidden_key
+from awa.core.query.redaction.stored_filters import names_hidden_key
 
 
 def refuse_hidden_fields(job_filter: JobFilter) -> None:

@@ -42,7 +42,7 @@ from awa.core.units.times import InvalidTime, read_time
 NAMES_MAX_COUNT: Final = 1_000
 ERROR_CONTAINS_MAX_CHARS: Final = 1_000
 ARGS_CONTAINS_MAX_BYTES: Final = 64 * 1024
-# Lower than the depth to which secrets are masked (`awa.core.query.hiding.masking.DEPTH_MAX`).
+# Lower than the depth to which secrets are masked (`awa.core.query.redaction.masking.DEPTH_MAX`).
 ARGS_CONTAINS_MAX_LEVELS: Final = 64
 ATTEMPT_MAX: Final = 32_767
 EXCLUSIONS_MAX_COUNT: Final = 20

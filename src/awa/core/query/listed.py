@@ -15,7 +15,7 @@ from uuid import UUID
 import orjson
 
 from awa.core.pydantic_errors import refused
-from awa.core.query.hiding.masking import is_placeholder
+from awa.core.query.redaction.masking import is_placeholder
 
 LIST_MAX_COUNT: Final = 100_000
 # More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.

@@ -10,9 +10,9 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
-from awa.core.query.hiding.url_secrets import without_open_password
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
+from awa.core.query.redaction.url_secrets import without_open_password
 from awa.core.units.formatting import quantity
 
 PER_MAX_CHARS: Final = 200
@@ -99,7 +99,9 @@ async def hide_values(conn: Connection, rows: Iterable[tuple[UUID | str, Row]]) 
         "max_rows": RECENT_MAX_JOBS,
         "max_chars": STORED_MAX_CHARS,
     }
-    job_ids = [job["job_id"] for job in await run.rows(conn, "hiding/jobs_of_rule_values", params)]
+    job_ids = [
+        job["job_id"] for job in await run.rows(conn, "redaction/jobs_of_rule_values", params)
+    ]
     secrets = await copies.secrets_of(conn, filter(None, job_ids))
     for (_, per, row), job_id in zip(valued, job_ids, strict=True):
         hide = partial(_without_secrets, mask=mask, spellings=secrets.by_job.get(job_id, ()))

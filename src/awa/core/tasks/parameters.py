@@ -30,9 +30,9 @@ from uuid import UUID
 
 import orjson
 
-from awa.core.arguments.arrival import per_class
+from awa.core.arguments.changed_values import per_class
 from awa.core.arguments.decorators import decorators_of
-from awa.core.arguments.hints import is_job
+from awa.core.arguments.type_hints import is_job
 from awa.core.arguments.wrappers import POSITIONAL, VARIADIC, layers, signature_of, wrapping
 from awa.core.tasks.task import Task
 

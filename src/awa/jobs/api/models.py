@@ -33,7 +33,7 @@ from awa.core.query.advising import near_matches
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter, Moment
-from awa.core.query.hiding.masking import NO_MASK, Mask
+from awa.core.query.redaction.masking import NO_MASK, Mask
 from awa.core.query.searching.search import SEARCH_MAX_CHARS, parse
 from awa.core.states import JobState
 from awa.jobs import fleet, read

@@ -7,7 +7,7 @@ from fastapi import Depends, Query, Request, Response
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.query.advising import remarks
 from awa.jobs.api.models import Counted, filter_fields, from_query
-from awa.jobs.causes import groups, hints, why
+from awa.jobs.causes import grouping_advice, groups, why
 from awa.jobs.causes.panels import counting_mask
 from awa.toolkit.http.access import Right, needs
 from awa.toolkit.http.context import with_etag
@@ -100,7 +100,9 @@ async def count_jobs_by(
         mask = counting_mask(request)
         counted = await groups.count_by(target, job_filter, by, mask=mask, limit=limit, exact=exact)
         gaps = unreachable(request)
-        warnings = await hints.about_groups(target, job_filter, counted, mask=mask, without=gaps)
+        warnings = await grouping_advice.about_groups(
+            target, job_filter, counted, mask=mask, without=gaps
+        )
     return with_etag(request, with_gaps(request, dict(remarks.added(counted, warnings))))
 
 

@@ -17,9 +17,9 @@ from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import COMPLETED_SAMPLE_JOBS
-from awa.core.query.hiding.copies import Secrets
-from awa.core.query.hiding.masking import Mask
 from awa.core.query.listed import PATH_MAX_CHARS, VALUE_MAX_CHARS, key_of
+from awa.core.query.redaction.copies import Secrets
+from awa.core.query.redaction.masking import Mask
 from awa.core.units.formatting import Count
 from awa.jobs.causes.contrast import Attempt, Trait
 

@@ -7,7 +7,7 @@ import typer
 
 from awa.core.command import Command
 from awa.core.query.advising import remarks
-from awa.core.query.hiding.masking import Mask, hidden_in_output
+from awa.core.query.redaction.masking import Mask, hidden_in_output
 from awa.core.query.rule_values import one_line
 from awa.core.settings import Settings
 from awa.core.units.formatting import counted, quantity, share
@@ -35,7 +35,7 @@ def count(
     ] = False,
 ) -> None:
     """Count the jobs of a search by kind, tag, argument, release or cause."""
-    from awa.jobs.causes import hints  # slow to import, and `awa why` doesn't need it
+    from awa.jobs.causes import grouping_advice  # slow to import, and `awa why` doesn't need it
 
     job_filter = read_search(context, words)
     groups.check_by(by, _mask())
@@ -47,7 +47,7 @@ def count(
                 groups.count_by, job_filter, by, mask=mask, limit=limit, exact=exact
             )
             warnings = await session.call(
-                hints.about_groups, job_filter, counts, mask=mask, without=session.errors
+                grouping_advice.about_groups, job_filter, counts, mask=mask, without=session.errors
             )
         if session.out.as_json:
             session.out.json(remarks.added(counts, warnings))

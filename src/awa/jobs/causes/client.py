@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Any
 
 from awa.core import lazy
 from awa.core.checks import JOB_ID_MAX, check_whole_number
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
 if TYPE_CHECKING:
     from awa.core.query.advising import remarks
     from awa.core.query.filter import JobFilter
-    from awa.jobs.causes import groups, hints, why
+    from awa.jobs.causes import grouping_advice, groups, why
     from awa.jobs.causes.groups import Group
     from awa.jobs.causes.why import Explanation
     from awa.toolkit import selection
 else:
     selection = lazy.module("awa.toolkit.selection")
     remarks = lazy.module("awa.core.query.advising.remarks")
-    hints = lazy.module("awa.jobs.causes.hints")
+    grouping_advice = lazy.module("awa.jobs.causes.grouping_advice")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
     groups = lazy.module("awa.jobs.causes.groups")
     why = lazy.module("awa.jobs.causes.why")
@@ -83,7 +83,7 @@ class CauseMethods(ClientBase):
             counts = await count(exact=True)
         if isinstance(filter, str):
             unreachable = counts.get("unreachable", ())
-            warnings = await hints.about_groups(
+            warnings = await grouping_advice.about_groups(
                 self._databases, job_filter, counts, mask=mask, without=unreachable
             )
             remarks.log(warnings)

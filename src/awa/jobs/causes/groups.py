@@ -18,9 +18,9 @@ from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import SAMPLE_JOBS
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import MASKED, Mask
-from awa.core.query.hiding.url_secrets import without_open_password
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import MASKED, Mask
+from awa.core.query.redaction.url_secrets import without_open_password
 from awa.core.query.rule_values import (
     SHOWN_MAX_CHARS,
     check_per,

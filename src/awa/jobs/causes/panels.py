@@ -9,11 +9,11 @@ from fastapi import Request
 from awa.core.db.run import Row
 from awa.core.errors import AwaError, TooSlow, ValidationError
 from awa.core.query.advising import near_matches
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search import Search
 from awa.core.units.formatting import Count
-from awa.jobs.causes import groups, hints, why
+from awa.jobs.causes import grouping_advice, groups, why
 from awa.toolkit.fleet import Target
 from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.fleet import target_of
@@ -69,7 +69,7 @@ async def panels_of(request: Request, search: Search, jobs: Sequence[Row]) -> Pa
     """
     query = request.query_params
     mask = mask_of(request)
-    choices = [*(by for by in groups.NAMED if by != "state"), *hints.names_in(jobs, mask)]
+    choices = [*(by for by in groups.NAMED if by != "state"), *grouping_advice.names_in(jobs, mask)]
     panels = Panels(choices, query.get("by", "").strip(), since=query.get("since", ""))
     is_cause = jobs and search.filter.error_fingerprint and "cursor" not in query
     panels.explains = not panels.by and bool(query.get("why") or is_cause)
@@ -101,7 +101,9 @@ async def _groups(
     )
     warnings = []
     if counts["items"]:  # otherwise the list has the same ones
-        warnings = await hints.about_groups(target, search.filter, counts, mask=mask, without=())
+        warnings = await grouping_advice.about_groups(
+            target, search.filter, counts, mask=mask, without=()
+        )
     lines = [
         GroupLine(
             label=group.get("error") or groups.label(group["value"]),

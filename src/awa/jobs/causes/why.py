@@ -15,9 +15,9 @@ from awa.core.fleet.gather import Gathered, as_databases, gather, is_fleet
 from awa.core.query import operations
 from awa.core.query.advising import reruns
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import NO_MASK, Mask
-from awa.core.query.hiding.stored_filters import masked_filter
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import NO_MASK, Mask
+from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.narrowing import narrowed
 from awa.core.query.searching.search_text import write
 from awa.core.units.formatting import Count, counted, quantity, share, total

@@ -20,8 +20,8 @@ from awa.core.json import to_text
 from awa.core.query import operations
 from awa.core.query.advising import history, remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import hidden_in_output
-from awa.core.query.hiding.shown import shown
+from awa.core.query.redaction.masking import hidden_in_output
+from awa.core.query.redaction.shown import shown
 from awa.core.states import WAITING_STATES, JobState
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import attempts, brief, quantity, with_zone
@@ -29,7 +29,7 @@ from awa.jobs import change as jobs_change
 from awa.jobs import fleet
 from awa.jobs.causes.cli import count
 from awa.jobs.change import UniqueKey
-from awa.jobs.cli import edit, export, whereabouts
+from awa.jobs.cli import edit, export, live_status
 from awa.jobs.cli.causes import OnlyKind, OnlyQueue, list_causes
 from awa.jobs.cli.stored_jobs import UnneededYes
 from awa.jobs.cli.unique import UniqueBy, unique_opts
@@ -255,7 +255,7 @@ async def show(
         key = await jobs_change.key_document(conn, job_id, job.queue, job.state)
         rule = await rules.holding(conn, job_id) if job.state in WAITING_STATES else None
     async with session.connection() as conn:
-        situation = await whereabouts.read(conn, job_id, with_stack=stack)
+        situation = await live_status.read(conn, job_id, with_stack=stack)
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
         more = {"unique": key, "result": _result(job), "origin": situation["origin"]}
@@ -263,7 +263,7 @@ async def show(
         session.out.json({**where, **job_document(job), **more})
     else:
         session.out.show(job_page(job, key, **where))
-        whereabouts.show(session.out, job_id, job.state, situation)
+        live_status.show(session.out, job_id, job.state, situation)
         if WORKFLOW_KEY in job.metadata:
             session.out.say(f"For its steps and what it waits for: awa workflow show {job_id}")
     if rule is not None and not session.out.as_json:

@@ -9,8 +9,8 @@ import typer
 from awa.core.callback import RESULT_KEY
 from awa.core.checkpoint import without_checkpoint
 from awa.core.options import JOB_OPTIONS
-from awa.core.query.hiding.marks import texts_in
-from awa.core.query.hiding.masking import CUT, MASKED, is_placeholder
+from awa.core.query.redaction.marks import texts_in
+from awa.core.query.redaction.masking import CUT, MASKED, is_placeholder
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import quantity
 from awa.toolkit.cli.output import Output

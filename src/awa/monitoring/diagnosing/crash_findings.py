@@ -8,7 +8,7 @@ from typing import Any, Final
 from awa.core.db import run
 from awa.core.db.reading import Query
 from awa.core.db.run import Connection, Row
-from awa.core.engine.working.crashing import hold_s
+from awa.core.engine.working.crash_limits import hold_s
 from awa.core.query.searching.search_words import word
 from awa.core.units.formatting import format_span, quantity
 from awa.monitoring.findings import Finding, Severity, some

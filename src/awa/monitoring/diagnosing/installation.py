@@ -99,7 +99,7 @@ async def examine(conn: Connection) -> list[Finding]:
     return findings
 
 
-def _flaw(flaw: schema_name.Flaw) -> Finding:
+def _flaw(flaw: schema_name.Misconfiguration) -> Finding:
     command = f"{PSQL} -c {shlex.quote(flaw.repair)}"
     words = flaw.title, flaw.detail, flaw.next_step
     return Finding(flaw.code, Severity.WARNING, *words, command, subject=flaw.role)

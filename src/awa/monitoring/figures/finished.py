@@ -7,7 +7,7 @@ from typing import Final
 from awa.core.db.reading import Query
 from awa.core.db.run import Row
 from awa.core.query.filter import JobFilter
-from awa.core.query.finding.count import PLACES, Counting
+from awa.core.query.finding.count import PLACES, FilterCounter
 from awa.core.query.finding.sample import Counts
 
 # A count is kept as long as it would take to read its rows at this rate. So small counts are
@@ -29,7 +29,7 @@ class FinishedCounts:
 
     def query(self) -> Query[Counts]:
         """Return the query that counts again."""
-        query = Counting(JobFilter()).in_place("finished")
+        query = FilterCounter(JobFilter()).in_place("finished")
 
         def convert(rows: list[Row]) -> Counts:
             self.keep_s = rows[0]["looked"] // COUNTED_ROWS_PER_S

@@ -20,7 +20,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.engine.maintaining.leases import Guard, LeaseLost
 from awa.core.engine.observing import metrics
 from awa.core.logs import Log
-from awa.core.query.hiding.masking import DEFAULT_MASK, Mask, masking
+from awa.core.query.redaction.masking import DEFAULT_MASK, Mask, masking
 from awa.core.query.rule_values import outage_words
 from awa.core.settings import Settings
 from awa.core.support.waiting import wait

@@ -12,9 +12,9 @@ from urllib.parse import quote, quote_plus
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.hiding.copies import without_copies
-from awa.core.query.hiding.masking import MASKED, Mask
-from awa.core.query.hiding.url_secrets import secret_spans
+from awa.core.query.redaction.copies import without_copies
+from awa.core.query.redaction.masking import MASKED, Mask
+from awa.core.query.redaction.url_secrets import secret_spans
 from awa.monitoring.findings import Finding
 
 EXAMINED_MAX_JOBS: Final = 1_000

@@ -10,8 +10,8 @@ from awa.core.errors import FieldProblem, ValidationError, invalid_field, invali
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.marks import refuse_marks
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.marks import refuse_marks
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import is_hidden
 from awa.core.query.searching import search_text
 from awa.core.settings import Settings

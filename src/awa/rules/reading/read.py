@@ -8,7 +8,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.reading import Query, run_query
 from awa.core.db.run import Connection, Row
-from awa.core.query.hiding.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.rows import Result
 from awa.core.telemetry.metrics import Gauge
 from awa.core.units.formatting import quantity

@@ -34,7 +34,7 @@ async def activity(out: Output, label: str) -> AsyncIterator[None]:
             await showing
 
 
-async def _show(label: str, searched: progress.Searched, ended: asyncio.Event) -> None:
+async def _show(label: str, searched: progress.SearchProgress, ended: asyncio.Event) -> None:
     began_s = monotonic()
 
     def text() -> str:

@@ -27,7 +27,7 @@ from awa.core.command import Command
 from awa.core.errors import NotConfirmed
 from awa.core.json import to_text
 from awa.core.query.advising import remarks
-from awa.core.query.hiding.shown import shown as without_secrets
+from awa.core.query.redaction.shown import shown as without_secrets
 from awa.core.units.formatting import with_zone
 from awa.toolkit.cli.logs import JsonFormatter
 from awa.toolkit.cli.options import without_passwords

@@ -37,8 +37,8 @@ from awa.core.errors import AwaError, DatabaseError, ValidationError
 from awa.core.fleet.config import from_context_file
 from awa.core.fleet.gather import Borrow, Databases, gather, only, unnamed
 from awa.core.fleet.nodes import locate
-from awa.core.query.hiding.marks import refuse_marks
-from awa.core.query.hiding.masking import Mask, masking
+from awa.core.query.redaction.marks import refuse_marks
+from awa.core.query.redaction.masking import Mask, masking
 from awa.core.settings import Settings
 from awa.toolkit.cli.errors import Interrupted
 from awa.toolkit.cli.flags import with_parameters

@@ -10,7 +10,7 @@ from awa.core import json
 from awa.core.checks import ARGS_MAX_BYTES
 from awa.core.errors import FieldProblem, ValidationError
 from awa.core.formats.files import STDIN, File, with_known_names
-from awa.core.query.hiding.marks import refuse_marks
+from awa.core.query.redaction.marks import refuse_marks
 from awa.core.units.times import (
     DURATION_EXAMPLES,
     InvalidTime,
@@ -56,7 +56,7 @@ def json_value(text: str, option: str, *, only_object: bool = False) -> Any:
     hint = _IDS_HINT if option == "--filter" and _IDS.match(text) else None
     try:
         value = json.loads_strictly(text)
-    except json.Unfaithful as error:
+    except json.LossyJsonError as error:
         problem = f"has a {error}"
         hint = ""
     except MemoryError:

@@ -23,8 +23,8 @@ from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.json import to_json
 from awa.core.query.advising.remarks import KNOWN_MAX_ROWS, NewNames
-from awa.core.query.hiding.masking import NO_MASK, Mask, masking
-from awa.core.query.hiding.shown import shown
+from awa.core.query.redaction.masking import NO_MASK, Mask, masking
+from awa.core.query.redaction.shown import shown
 from awa.core.settings import Settings
 from awa.core.support.waiting import wait
 from awa.toolkit.connector import Connector
@@ -32,7 +32,7 @@ from awa.toolkit.hints import for_database, in_document
 from awa.toolkit.http.access import Access, Caller
 from awa.toolkit.http.paths import MEMBER_PATH
 from awa.toolkit.http.shares import Shares, Use, shares_for
-from awa.toolkit.http.throttle import Recent, Throttle
+from awa.toolkit.http.throttle import ResultCache, Throttle
 from awa.toolkit.http.tokens import Actor, Role
 from awa.toolkit.http.watch import WatchRegistry
 
@@ -68,7 +68,7 @@ class ServerContext:
     settings: Settings
     connector: Connector | None = None
     live: WatchRegistry = field(default_factory=WatchRegistry)
-    recent: Recent = field(default_factory=Recent)
+    recent: ResultCache = field(default_factory=ResultCache)
     finished_counts: dict[str, Any] = field(default_factory=dict)
     """What the live overview has last counted, by database."""
     throttle: Throttle = field(default_factory=Throttle)

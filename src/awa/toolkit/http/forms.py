@@ -11,7 +11,7 @@ from fastapi import Request
 from starlette.exceptions import HTTPException
 
 from awa.core.errors import invalid_field
-from awa.core.query.hiding.marks import refuse_marks
+from awa.core.query.redaction.marks import refuse_marks
 from awa.toolkit.http.access import ANONYMOUS
 from awa.toolkit.http.context import served
 from awa.toolkit.http.shares import Share

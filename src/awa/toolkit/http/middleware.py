@@ -37,7 +37,7 @@ _HEADERS = [
 _QUIET = frozenset({"/healthz", "/readyz", "/metrics"})
 
 
-class Envelope:
+class OuterMiddleware:
     """The outermost middleware of the app."""
 
     def __init__(self, app: ASGIApp) -> None:

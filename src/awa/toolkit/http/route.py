@@ -19,10 +19,10 @@ from starlette.exceptions import HTTPException
 from awa.core.checks import JOB_ID_MAX, PAGE_MAX_ROWS
 from awa.core.errors import FieldProblem, NotFound, ValidationError, invalid_fields
 from awa.core.formats import files
-from awa.core.json import Unfaithful, loads_strictly
+from awa.core.json import LossyJsonError, loads_strictly
 from awa.core.pydantic_errors import PROBLEMS_MAX_COUNT, field_problems, unknown_field
-from awa.core.query.hiding.marks import refuse_marks
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.marks import refuse_marks
+from awa.core.query.redaction.masking import Mask
 from awa.toolkit.http.access import Right, right_of
 from awa.toolkit.http.admission import admit
 from awa.toolkit.http.context import served, shown_to
@@ -114,7 +114,7 @@ class _BoundedRequest(Request):
 def _parse(body: bytes, model: type[BaseModel] | None, is_foreign: bool) -> Any:
     try:
         value = loads_strictly(text := files.decode(body))
-    except Unfaithful as problem:
+    except LossyJsonError as problem:
         raise _refused("body", f"has a {problem}") from None
     except ValueError as problem:
         raise _refused("body", f"is not JSON: {problem}") from None

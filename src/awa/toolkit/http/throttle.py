@@ -36,7 +36,7 @@ class _Entry:
         return not failed and now < self.expires_at
 
 
-class Recent:
+class ResultCache:
     """Caches results by key. Callers that come while a result is being produced wait for it."""
 
     def __init__(self, *, clock: Callable[[], float] = time.monotonic) -> None:

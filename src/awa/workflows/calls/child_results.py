@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Protocol
 
-from awa.core.arguments.arrival import MODEL_DUMP
+from awa.core.arguments.changed_values import MODEL_DUMP
 from awa.core.tasks.task import Task
 from awa.workflows.calls.defaults import with_defaults
 from awa.workflows.errors import WorkflowError

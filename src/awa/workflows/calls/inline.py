@@ -48,7 +48,7 @@ from awa.workflows.values.identity import (
     successor,
     with_objects,
 )
-from awa.workflows.values.lost_changes import Held, watch
+from awa.workflows.values.lost_changes import CapturedObjects, watch
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.same_call import as_recorded
 from awa.workflows.values.storing import are_scalars, call_digest, omitted_in, reason_of, unwrapped
@@ -126,7 +126,7 @@ class Step(Call[T_co]):
         self._is_plain = cached is not None and not self._has_objects
         self._held = None if self._is_plain else held_values(function, (*args, *kwargs.values()))
         self._arguments: Snapshot | None = None  # before the step, while its changes are needed
-        self._objects: Held | None = None  # likewise
+        self._objects: CapturedObjects | None = None  # likewise
         self._compensates = replay.is_compensating()
         self._position = ""  # of the branch that starts it
         self._value: Any = _UNREAD

@@ -7,7 +7,7 @@ from typing import Any, NoReturn, cast
 
 import orjson
 
-from awa.core.arguments import arrival
+from awa.core.arguments import changed_values
 from awa.core.arguments.details import details_of, restore
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError, invalid_field
@@ -162,7 +162,7 @@ class _Continue(Call[NoReturn]):
             values, text, shape = signature.encode(arguments, shape, is_call=True)
             accepts = argument_annotation(signature).accepts
             for name, value in arguments.items():
-                is_plain = arrival.is_plain([value]) and arrival.has_text_keys(value)
+                is_plain = changed_values.is_plain([value]) and changed_values.has_text_keys(value)
                 read = values[name]
                 if not is_plain and not accepts(value, restore(read, details_of(value, read))):
                     raise invalid_field(name, f"its {type(value).__name__} would change in JSON")

@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, NoReturn, TypeVar, cast, overload
 
 from pydantic_core import to_json
 
-from awa.core.arguments.arrival import PASS_DUMP
+from awa.core.arguments.changed_values import PASS_DUMP
 from awa.core.checks import check_kind
 from awa.core.errors import ValidationError
 from awa.core.logs import Log

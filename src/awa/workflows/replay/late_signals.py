@@ -24,7 +24,7 @@ POLL_INTERVAL_S: Final = 1.0
 log = Log("awa.worker")
 
 
-class Listening:
+class AwaitedSignals:
     """The signals that a replay waits for, and those that it has given up."""
 
     def __init__(self) -> None:

@@ -42,7 +42,7 @@ from awa.workflows.replay.branches import Branch, Branches
 from awa.workflows.replay.cancelled_children import new_losers, stop_for_losers, wait_for_losers
 from awa.workflows.replay.deadlines import EXPIRED
 from awa.workflows.replay.events import Events
-from awa.workflows.replay.late_signals import Listening
+from awa.workflows.replay.late_signals import AwaitedSignals
 from awa.workflows.replay.names import is_named
 from awa.workflows.replay.originals import Originals
 from awa.workflows.replay.progress import Progress
@@ -127,7 +127,7 @@ class Replay:
         self.due_s = due_s
         self.host = host
         self.originals = originals
-        self.listening = Listening()
+        self.listening = AwaitedSignals()
         self.progress = Progress(job)
         self.events = Events(self, journal)
         self.branches = self.events.branches

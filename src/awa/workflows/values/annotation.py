@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from awa.core.arguments.arrival import are_equal, is_table
+from awa.core.arguments.changed_values import are_equal, is_table
 from awa.core.arguments.details import fields_of, is_model
 from awa.core.arguments.factories import is_computed
 from awa.core.arguments.schemas import nodes_of

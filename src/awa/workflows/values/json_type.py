@@ -7,7 +7,7 @@ from typing import Any
 
 import pydantic
 
-from awa.core.arguments.places import at_place, place_of_crash
+from awa.core.arguments.field_paths import at_place, place_of_crash
 from awa.core.arguments.schemas import adapter_of, may_be_partial, with_lists
 from awa.core.arguments.unset import Keys, UnsetFields, read_without
 from awa.core.pydantic_errors import field_problems

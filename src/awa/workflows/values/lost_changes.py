@@ -54,7 +54,7 @@ def held_by(function: Any) -> dict[str, object]:
     return held
 
 
-def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
+def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> CapturedObjects | None:
     """Return a snapshot of a step's objects, unless `arguments` already covers them all."""
     if step.name in replay.workflow.warned:
         return None
@@ -62,7 +62,7 @@ def watch(replay: Replay, step: Any, arguments: Snapshot | None) -> Held | None:
     home = package_of(replay.workflow.signature.function)
     passed = arguments.objects() if arguments else {}
     if held or any(_has_attributes(value, home) for value in passed.values()):
-        return Held(replay, step, held, arguments)
+        return CapturedObjects(replay, step, held, arguments)
     return None
 
 
@@ -75,7 +75,7 @@ def _has_attributes(value: object, home: str) -> bool:
     return is_known and not hasattr(kind, _PRIVATE)
 
 
-class Held(Snapshot):
+class CapturedObjects(Snapshot):
     """The members of the objects that a step holds or gets, except the shared ones."""
 
     has_private = False  # they are members here

@@ -11,9 +11,9 @@ from typing import Any
 import pydantic
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.arrival import are_equal
+from awa.core.arguments.changed_values import are_equal
 from awa.core.arguments.details import details_of, is_model
-from awa.core.arguments.places import at_place
+from awa.core.arguments.field_paths import at_place
 from awa.core.arguments.unset import Keys, nested_parts
 from awa.core.engine.working.results import encode_result
 from awa.workflows.values.exact import classes_of, has_classes

@@ -22,9 +22,9 @@ from weakref import WeakKeyDictionary
 import pydantic
 from pydantic_core import PydanticSerializationError, from_json, to_json, to_jsonable_python
 
-from awa.core.arguments.arrival import MODEL_DUMP, are_equal, is_plain, report_tables
+from awa.core.arguments.changed_values import MODEL_DUMP, are_equal, is_plain, report_tables
 from awa.core.arguments.details import Details, details_of, restore, zone_of
-from awa.core.arguments.places import at_place, place_of
+from awa.core.arguments.field_paths import at_place, place_of
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys, readable_keys
 from awa.core.engine.working.results import UnstorableValue, encode_value

@@ -12,7 +12,7 @@ from typing import Any, Final
 import pydantic
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.arrival import are_equal
+from awa.core.arguments.changed_values import are_equal
 from awa.core.arguments.details import Details, class_name
 from awa.core.arguments.unset import Keys, without_constant_defaults
 from awa.core.engine.working.results import encode_result

@@ -10,8 +10,8 @@ import pytest
 import structlog
 
 import awa
-from awa.core.query.hiding.job_secrets import JobSecrets
-from awa.core.query.hiding.masking import DEFAULT_MASK
+from awa.core.query.redaction.job_secrets import JobSecrets
+from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.core.telemetry.log_records import hide_in_record
 from awa.toolkit.cli.logs import JsonFormatter
 

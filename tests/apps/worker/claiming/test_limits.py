@@ -9,7 +9,7 @@ import pytest
 import awa
 from awa.apps.worker.support import pacing
 from awa.apps.worker.support.pacing import MARGIN_S, LimitWait, Rate
-from awa.core.engine.working.claim import Held
+from awa.core.engine.working.claim import ClaimThrottle
 from awa.queues import service as queues
 from tests.fixtures.waiting import eventually
 
@@ -58,7 +58,7 @@ def test_rate_limit_below_one_allows_one_start_in_several_seconds(clock: Clock) 
 
 async def test_wait_for_a_limit_ends_when_a_job_of_this_worker_ends() -> None:
     holding = LimitWait(60.0, 60.0, asyncio.Event())
-    waiting = asyncio.create_task(holding.wait(Held("max_running", None), served=False))
+    waiting = asyncio.create_task(holding.wait(ClaimThrottle("max_running", None), served=False))
     await asyncio.sleep(0)
     assert not waiting.done()
     holding.release()
@@ -71,13 +71,13 @@ async def test_job_that_ends_during_a_claim_ends_the_next_wait() -> None:
     holding.begin_claim()
     holding.release()
     async with asyncio.timeout(60):
-        await holding.wait(Held("max_running", None), served=False)
+        await holding.wait(ClaimThrottle("max_running", None), served=False)
 
 
 async def test_wait_for_a_rate_limit_ends_at_shutdown() -> None:
     stopping = asyncio.Event()
     waiting = asyncio.create_task(
-        LimitWait(60.0, 60.0, stopping).wait(Held("rate", 60.0), served=True)
+        LimitWait(60.0, 60.0, stopping).wait(ClaimThrottle("rate", 60.0), served=True)
     )
     await asyncio.sleep(0)
     stopping.set()
@@ -169,7 +169,7 @@ async def test_worker_rarely_claims_while_a_limit_is_reached(
     done = 0
     wait = LimitWait.wait
 
-    async def counted(self: LimitWait, held: Held, *, served: bool) -> None:
+    async def counted(self: LimitWait, held: ClaimThrottle, *, served: bool) -> None:
         nonlocal queries
         queries += 1
         await wait(self, held, served=served)

@@ -13,7 +13,7 @@ import awa
 from awa.apps.maintenance import rounds
 from awa.apps.worker.runtime import Worker
 from awa.core.engine.working import idle
-from awa.core.engine.working.idle import Rhythm
+from awa.core.engine.working.idle import PollPolicy
 from tests.conftest import Connect
 from tests.fixtures.waiting import eventually
 
@@ -32,7 +32,7 @@ def _only_notifications(monkeypatch: pytest.MonkeyPatch) -> None:
     """An idle worker and leader make no queries without a reason."""
     monkeypatch.setattr(idle, "ANNOUNCED_SLEEP_S", 3600.0)
     monkeypatch.setattr(rounds, "QUIET_INTERVAL_S", 3600.0)
-    monkeypatch.setattr(rounds, "RHYTHM", Rhythm(3, 1, 0.01))
+    monkeypatch.setattr(rounds, "POLL_POLICY", PollPolicy(3, 1, 0.01))
 
 
 @pytest.fixture

@@ -13,11 +13,11 @@ import pytest
 
 import awa
 from awa.apps.worker.attempts import unknown_kinds
-from awa.apps.worker.claiming import turns
+from awa.apps.worker.claiming import round_robin
 from awa.core.db.listener import Listener
 from awa.core.engine.working import idle
-from awa.core.engine.working.claim import Claimed, Held
-from awa.core.engine.working.idle import Rhythm
+from awa.core.engine.working.claim import Claimed, ClaimThrottle
+from awa.core.engine.working.idle import PollPolicy
 from tests.fixtures.waiting import eventually
 
 HOUR_S = 3600.0
@@ -26,14 +26,14 @@ HOUR_S = 3600.0
 @pytest.fixture(autouse=True)
 def _no_timers(monkeypatch):
     monkeypatch.setattr(idle, "ANNOUNCED_SLEEP_S", HOUR_S)
-    monkeypatch.setattr(turns, "STAND_IN_MIN_S", HOUR_S)
-    monkeypatch.setattr(turns, "STAND_IN_MAX_S", 2 * HOUR_S)
-    monkeypatch.setattr(turns, "LINE_MAX_S", HOUR_S)
+    monkeypatch.setattr(round_robin, "STAND_IN_MIN_S", HOUR_S)
+    monkeypatch.setattr(round_robin, "STAND_IN_MAX_S", 2 * HOUR_S)
+    monkeypatch.setattr(round_robin, "LINE_MAX_S", HOUR_S)
 
 
-class Member(turns.Turns):
+class Member(round_robin.RoundRobinSleeper):
     def __init__(self, connect):
-        super().__init__("q", HOUR_S, HOUR_S, Rhythm(1, 0, HOUR_S))
+        super().__init__("q", HOUR_S, HOUR_S, PollPolicy(1, 0, HOUR_S))
         self.listener = Listener(connect, self.deliver)
         self.runtime_id = uuid4()
         self.barriers = asyncio.Queue()
@@ -100,14 +100,16 @@ async def line(conn, connect):
 
 @pytest.mark.parametrize("line_max_s", [HOUR_S, 0.0])
 async def test_each_job_wakes_the_next_worker_only(line, monkeypatch, line_max_s):
-    monkeypatch.setattr(turns, "LINE_MAX_S", line_max_s)
+    monkeypatch.setattr(round_robin, "LINE_MAX_S", line_max_s)
     for member in 2 * line:
         assert await line.enqueue() == [member]
         await member.claim(1)
         assert await line.woken() == []
 
 
-@pytest.mark.parametrize("result", [{"backlog": True}, {"held": Held("max_running", None)}])
+@pytest.mark.parametrize(
+    "result", [{"backlog": True}, {"held": ClaimThrottle("max_running", None)}]
+)
 async def test_claim_that_leaves_jobs_behind_wakes_all_workers_once(line, result):
     await line.enqueue()
     await line[0].claim(10, **result)
@@ -164,8 +166,8 @@ async def test_turn_is_passed_on_after_a_failed_claim_or_a_locked_lane(line, fai
 
 
 async def test_last_worker_stands_in_if_all_others_are_frozen(line, monkeypatch):
-    monkeypatch.setattr(turns, "STAND_IN_MIN_S", 0.0)
-    monkeypatch.setattr(turns, "STAND_IN_MAX_S", 0.01)
+    monkeypatch.setattr(round_robin, "STAND_IN_MIN_S", 0.0)
+    monkeypatch.setattr(round_robin, "STAND_IN_MAX_S", 0.01)
     await line.enqueue()
     assert await asyncio.wait_for(line[-1].signal.wait(), 60)
 
@@ -196,7 +198,7 @@ async def test_stand_in_of_a_paused_release_calls_off_nobody(line, world):
 
 
 async def test_line_has_no_killed_workers_and_none_of_older_releases(line, connect, monkeypatch):
-    monkeypatch.setattr(turns, "LINE_MAX_S", 0.0)
+    monkeypatch.setattr(round_robin, "LINE_MAX_S", 0.0)
     await (await connect()).execute("SELECT awa.mark_idle('q')")
     await line.conn.execute("SELECT pg_terminate_backend(%s, 60000)", [line.pop()._pid])
     await line.enqueue()

@@ -17,7 +17,7 @@ from awa.apps.worker.processes import kind as process_kind
 from awa.apps.worker.processes.channel import Child, frame
 from awa.apps.worker.processes.kind import KindProcesses
 from awa.apps.worker.running.execution import is_final
-from awa.core.engine.working import crashing
+from awa.core.engine.working import crash_limits
 from tests.apps.worker.crashes import contained
 from tests.fixtures.deploys import worker_of
 from tests.fixtures.failures import crash
@@ -99,7 +99,7 @@ async def test_backlog_of_a_held_kind_is_left_to_a_sound_release(client, conn, m
     monkeypatch.setattr(containment, "STAND_BACK_FROM_JOBS", 3)
     monkeypatch.setattr(containment, "STAND_BACK_S", 600.0)
     monkeypatch.setattr(crash_decision, "WAIT_MAX_S", 600.0)
-    monkeypatch.setattr(crashing, "HOLD_FIRST_S", 300.0)
+    monkeypatch.setattr(crash_limits, "HOLD_FIRST_S", 300.0)
     client.settings = replace(client.settings, release="v2")
     client.task(dict, kind="thumbnail")(lambda job: None)
     await worker_of(conn, "v1")

@@ -188,7 +188,7 @@ async def test_worker_polls_if_its_listener_receives_no_notifications(
     """Behind a pooler in transaction mode, LISTEN succeeds but has no effect."""
     monkeypatch.setattr("awa.apps.worker.claiming.listening.LISTEN_TEST_TIMEOUT_S", 0.05)
     monkeypatch.setattr(
-        "awa.apps.worker.claiming.listening.Listening._on_notification", lambda *_: None
+        "awa.apps.worker.claiming.listening.ListenerLoop._on_notification", lambda *_: None
     )
     ran = asyncio.Event()
 
@@ -208,7 +208,7 @@ async def test_connection_that_breaks_during_its_test_is_not_taken_for_a_pooler(
 ):
     monkeypatch.setattr(listening, "LISTEN_TEST_TIMEOUT_S", None)
     tested = asyncio.Queue()
-    deliver, dropped = listening.Listening._on_notification, []
+    deliver, dropped = listening.ListenerLoop._on_notification, []
 
     def drop_first_test(self, channel, payload):
         if dropped or self._token not in payload:
@@ -220,7 +220,7 @@ async def test_connection_that_breaks_during_its_test_is_not_taken_for_a_pooler(
     async def asleep():
         return worker_of(client).queues["default"].wake.idle
 
-    monkeypatch.setattr(listening.Listening, "_on_notification", drop_first_test)
+    monkeypatch.setattr(listening.ListenerLoop, "_on_notification", drop_first_test)
     await client.start([("default", 1)], roles=["worker"])
     await conn.execute("SELECT pg_terminate_backend(%s)", [await tested.get()])
     assert await eventually(asleep)
@@ -302,7 +302,7 @@ async def test_worker_polls_while_another_session_holds_the_lock_of_its_queue(
         wake = worker_of(client).queues["default"].wake
 
         async def wants_the_lock() -> bool:
-            return wake._sleeps >= queue_loop.RHYTHM.idle_after_sleeps and not wake.idle
+            return wake._sleeps >= queue_loop.POLL_POLICY.idle_after_sleeps and not wake.idle
 
         await eventually(wants_the_lock)
         await client.insert(Work())

@@ -28,8 +28,8 @@ from awa.core.engine.working.finish import AttemptError, AttemptOutcome
 from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CHECKPOINT_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
-from awa.core.query.hiding.job_secrets import JobSecrets
-from awa.core.query.hiding.masking import DEFAULT_MASK
+from awa.core.query.redaction.job_secrets import JobSecrets
+from awa.core.query.redaction.masking import DEFAULT_MASK
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task, Tasks
 from awa.core.telemetry import tracing

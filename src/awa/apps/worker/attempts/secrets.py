@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
-from awa.core.query.hiding.masking import hide_in_error
+from awa.core.query.redaction.masking import hide_in_error
 
 
 def without_secrets(attempt: Attempt, ending: AttemptResult) -> AttemptResult:

@@ -1,7 +1,7 @@
 """Keep the connection that receives notifications: open it, test it, and reopen it when it breaks.
 
 Behind a pooler in transaction mode, LISTEN succeeds but nothing arrives. So a new connection is
-tested with a message first. It stays open either way, because it is also the lifeline.
+tested with a message first. It stays open either way, because it is also the reserved connection.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ import psycopg
 from awa.apps.worker.attempts.cancellation import read_control
 from awa.apps.worker.support.pacing import Retry
 from awa.core.db import run
-from awa.core.db.lifeline import Lifeline
 from awa.core.db.listener import Connect, Listener
 from awa.core.db.pool import connect_like, connection
+from awa.core.db.reserved_connection import ReservedConnection
 from awa.core.engine.observing import metrics
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -44,19 +44,24 @@ class Events(NamedTuple):
     on_change: Callable[[Listener | None], None]
 
 
-class Listening:
+class ListenerLoop:
     """The listening connection of one worker.
 
-    Without `connect`, the connection is only the lifeline. `is_elsewhere` means that its URL
-    differs from the pool's. It then becomes the lifeline only after the test message has shown that
-    both URLs lead to the same database.
+    Without `connect`, it only keeps the reserved connection. `is_elsewhere` means that its URL
+    differs from the pool's. It then becomes the reserved connection only after the test message has
+    shown that both URLs lead to the same database.
     """
 
     def __init__(
-        self, connect: Connect | None, lifeline: Lifeline, events: Events, *, is_elsewhere: bool
+        self,
+        connect: Connect | None,
+        reserved: ReservedConnection,
+        events: Events,
+        *,
+        is_elsewhere: bool,
     ) -> None:
-        self._pool = pool = lifeline.pool
-        self._lifeline = lifeline
+        self._pool = pool = reserved.pool
+        self._reserved = reserved
         self._listens = connect is not None
         self._is_elsewhere = is_elsewhere and self._listens
         self._on_ready, self._on_control, self._on_change = events
@@ -64,14 +69,14 @@ class Listening:
         self._token = uuid4().hex
         self._test_arrived = asyncio.Event()
         self._arrived_in_call = self._has_warned = False
-        lifeline.listener = self._listener
+        reserved.listener = self._listener
 
     async def run(self) -> None:
         """Keep the connection open until cancelled."""
         retry = Retry("listening")
         try:
             while True:
-                while self._lifeline.is_lent:  # noqa: ASYNC110 (by another thread)
+                while self._reserved.is_lent:  # noqa: ASYNC110 (by another thread)
                     await asyncio.sleep(LENT_CHECK_S)
                 try:
                     await self._use_connection(retry)
@@ -85,10 +90,10 @@ class Listening:
         """Connect, and return when the connection is lost."""
         session = await self._listener.open("worker/listen" if self._listens else "db/now")
         if not self._is_elsewhere:
-            self._lifeline.use(session)
+            self._reserved.use(session)
         if self._listens:
             await self._wait_for_notifications(retry)
-            self._lifeline.use(session)
+            self._reserved.use(session)
             self._set_listener(self._listener)
         retry.succeeded()
         await self._listener.wait_until_lost()
@@ -102,7 +107,7 @@ class Listening:
         while self._listener.connected:
             try:
                 has_arrived = await self._test()
-            except AwaError as problem:  # a pool error, so the lifeline stays open
+            except AwaError as problem:  # a pool error, so the reserved connection stays open
                 await retry.after(problem, self._listener.lost)
                 continue
             retry.succeeded()

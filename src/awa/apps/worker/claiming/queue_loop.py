@@ -23,8 +23,8 @@ from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing
 from awa.apps.worker.claiming.contention import Contention
 from awa.apps.worker.claiming.handover import Handover
+from awa.apps.worker.claiming.round_robin import RoundRobinSleeper
 from awa.apps.worker.claiming.slots import SharedSlots, Slots
-from awa.apps.worker.claiming.turns import Turns
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.crashes.suspects import Admission
 from awa.apps.worker.running.runners import Runners
@@ -36,7 +36,7 @@ from awa.core.db.errors import RuntimeGone, may_have_committed
 from awa.core.db.pool import connection
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.claim import Claimed, UnconfirmedClaim, claim
-from awa.core.engine.working.idle import Rhythm
+from awa.core.engine.working.idle import PollPolicy
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.support.objects import create_all
@@ -51,7 +51,7 @@ BARRED_WAIT_S: Final = 0.05
 STUCK_CLAIM_S: Final = 15.0
 # The same as CLAIMED_AHEAD_MAX_S, for when the loop itself doesn't get to it.
 BUFFERED_MAX_S: Final = 60.0
-RHYTHM: Final = Rhythm(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
+POLL_POLICY: Final = PollPolicy(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
 _ARGS: Final = attrgetter("args")
 
 log = Log("awa.worker")
@@ -66,7 +66,7 @@ class QueueLoop:
         self.queue = options.queue
         self.options = options
         poll_s = worker.settings.poll_min_ms / 1e3, worker.settings.poll_max_ms / 1e3
-        self.wake = Turns(options.queue, *poll_s, RHYTHM)
+        self.wake = RoundRobinSleeper(options.queue, *poll_s, POLL_POLICY)
         self._handover = Handover(worker.pool)
         self._stopping = asyncio.Event()
         self.holding = LimitWait(*poll_s, self._stopping)

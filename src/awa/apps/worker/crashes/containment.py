@@ -32,7 +32,7 @@ from awa.core.db import run
 from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import connection
 from awa.core.db.run import Row
-from awa.core.engine.working.crashing import hold_s
+from awa.core.engine.working.crash_limits import hold_s
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.settings import Settings

@@ -35,7 +35,12 @@ from awa.core.db.pool import first_in_line
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
 from awa.core.engine.working.finish import Ending, finish
-from awa.core.engine.working.runtimes import HeartbeatResult, Trouble, heartbeat, report_trouble
+from awa.core.engine.working.runtimes import (
+    HeartbeatResult,
+    WorkerProblems,
+    heartbeat,
+    report_trouble,
+)
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.settings import Settings
@@ -71,7 +76,7 @@ class Heartbeat:
         self._may_block_keys = False
         self._to_verify: set[int] = set()
         self._retry = Retry("heartbeat")
-        self._reported: tuple[UUID, Trouble] | None = None
+        self._reported: tuple[UUID, WorkerProblems] | None = None
         self._reported_stopping: UUID | None = None
         self._record_after_s = min(RECORD_AFTER_S, worker.settings.heartbeat_interval_s)
 
@@ -112,7 +117,7 @@ class Heartbeat:
         ledger = self._worker.ledger
         sent_s = uptime_s()
         try:
-            async with self._worker.lifeline.connection() as conn:
+            async with self._worker.reserved.connection() as conn:
                 if (await heartbeat(conn, ledger.runtime_id, None, lock_ms=LOCK_MAX_MS)).alive:
                     allow_starts(ledger, sent_s, self._worker.settings)
                     ledger.confirmed_s = monotonic()
@@ -152,7 +157,7 @@ class Heartbeat:
         lock_ms = LOCK_MAX_MS if older else None
         if older:
             self._worker.pool.expect_work()
-        async with self._worker.lifeline.connection() as conn:
+        async with self._worker.reserved.connection() as conn:
             try:
                 response = await reports.send(conn, ledger.runtime_id, open_since, lock_ms)
             except AwaError as problem:
@@ -195,14 +200,15 @@ class Heartbeat:
         if not self._may_block_keys:
             return
         params = {"runtime": ledger.runtime_id}
-        async with self._worker.lifeline.connection() as conn:
+        async with self._worker.reserved.connection() as conn:
             awaited = {seq for (seq,) in await run.tuples(conn, "worker/stopping_handlers", params)}
         if not awaited - self._positions_in_use(ledger):
             return
         # The response to a claim may be on its way, with a job that was cancelled meanwhile.
         async with self._worker.barrier.emptied() as quiet:
             stopped = awaited - self._positions_in_use(ledger) if quiet else set()
-        # Not on the lifeline: its session marks this worker as idle, so it would wake nobody.
+        # Not on the reserved connection: its session marks this worker as idle, so it would wake
+        # nobody.
         async with first_in_line(self._worker.pool) as conn:
             await run.value(conn, "awa.release_turns", {**params, "seqs": sorted(stopped)})
 
@@ -224,20 +230,20 @@ class Heartbeat:
         """Store the requested stacks. A job whose handler isn't running gets an empty one."""
         self._stacks_wanted = False
         params = {"runtime": runtime_id}
-        async with self._worker.lifeline.connection() as conn:
+        async with self._worker.reserved.connection() as conn:
             requests = await run.tuples(conn, "worker/stack_requests", params)
         if requests:
             running = {a.row.job_id: a for a in self._worker.running() if not a.ended}
             ids = [job_id for (job_id,) in requests]
             captured = await asyncio.gather(*(stack_of_handler(running.get(i)) for i in ids))
             stacks = {str(i): s for i, s in zip(ids, captured, strict=True) if s is not None}
-            async with self._worker.lifeline.connection() as conn:
+            async with self._worker.reserved.connection() as conn:
                 await run.rows(conn, "worker/store_stacks", {**params, "stacks": Jsonb(stacks)})
 
     async def _report_trouble(self, conn: Connection, runtime_id: UUID) -> None:
         """Store what keeps this worker from running jobs, if that has changed."""
         current = runtime_id, self._worker.trouble()
-        if current != (self._reported or (runtime_id, Trouble())):
+        if current != (self._reported or (runtime_id, WorkerProblems())):
             await report_trouble(conn, *current)
             self._reported = current
 
@@ -279,7 +285,7 @@ class Heartbeat:
             since = ledger.unanswered_since
             if not quiet or since is None:
                 return
-            async with self._worker.lifeline.connection() as conn:
+            async with self._worker.reserved.connection() as conn:
                 open_attempts = await run.tuples(
                     conn, "worker/open_attempts", {"runtime": ledger.runtime_id, "since": since}
                 )

@@ -12,7 +12,7 @@ from typing import Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_handler
-from awa.core.engine.working.runtimes import BLOCKED_WINDOW_S, Trouble
+from awa.core.engine.working.runtimes import BLOCKED_WINDOW_S, WorkerProblems
 from awa.core.logs import Log
 from awa.core.units.formatting import format_span
 
@@ -34,13 +34,13 @@ class TroubleWatch:
         """Record a period during which the event loop was blocked."""
         self._blocks.append((monotonic(), seconds, place))
 
-    def check(self, running: list[Attempt], cancel_grace_s: float) -> Trouble:
+    def check(self, running: list[Attempt], cancel_grace_s: float) -> WorkerProblems:
         """Log new problems of the running handlers, and return what the database stores."""
         self._log_lost({attempt for attempt in running if attempt.is_lost(cancel_grace_s)})
         self._log_slow(running)
         lost = Counter(attempt.row.kind for attempt in self._lost)
         kinds = tuple(kind for kind, _ in lost.most_common(KINDS_MAX))
-        return Trouble(lost.total(), kinds, *self._recent_blocks())
+        return WorkerProblems(lost.total(), kinds, *self._recent_blocks())
 
     def _log_lost(self, lost: set[Attempt]) -> None:
         for attempt in lost - self._lost:

@@ -30,7 +30,7 @@ from awa.apps.worker.health.stuck_handlers import TroubleWatch
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import runtimes
 from awa.core.engine.working.finish import Ending, finish
-from awa.core.engine.working.runtimes import Trouble
+from awa.core.engine.working.runtimes import WorkerProblems
 from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.units.formatting import quantity
@@ -70,7 +70,7 @@ class Watchdog:
         self._blocked_since_s: float | None = None
         self._reports = BlockReports()
         self._troubles = TroubleWatch()
-        self.trouble = Trouble()
+        self.trouble = WorkerProblems()
         """The latest state, for the heartbeat."""
 
     @property
@@ -105,7 +105,7 @@ class Watchdog:
         ledger = self._worker.ledger
         rows = [attempt.row for attempt in ledger]
         endings = [Ending(row.lane_id, row.claim_no, row.lane_seq, "returned") for row in rows]
-        async with self._worker.lifeline.from_thread() as conn:
+        async with self._worker.reserved.from_thread() as conn:
             return len(await finish(conn, ledger.runtime_id, endings))
 
     def _watch(self) -> None:
@@ -204,10 +204,10 @@ class Watchdog:
         runtime_id = ledger.runtime_id
         sent_s = uptime_s()
         if self.blocked_s:
-            connecting = self._worker.lifeline.from_thread()
+            connecting = self._worker.reserved.from_thread()
         else:  # a silent host must leave time for the next one before the worker counts as dead
             host_timeout_s = self._worker.settings.runtime_stale_s / 10
-            connecting = self._worker.lifeline.recover(host_timeout_s, self._recovered.set)
+            connecting = self._worker.reserved.recover(host_timeout_s, self._recovered.set)
         async with asyncio.timeout(SIGN_TIMEOUT_S), connecting as conn:
             if (await runtimes.heartbeat(conn, runtime_id, None)).alive:
                 allow_starts(ledger, sent_s, self._worker.settings)

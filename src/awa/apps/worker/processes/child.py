@@ -39,7 +39,7 @@ from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB, Job
 from awa.core.options import JobOptions, check_metadata
 from awa.core.outcome import Outcome, checked_progress
-from awa.core.query.hiding.job_secrets import JobSecrets
+from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.support import waiting
 from awa.core.tasks.origin import Address
 from awa.core.tasks.prepare import Call, Draftable

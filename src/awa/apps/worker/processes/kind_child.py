@@ -39,8 +39,8 @@ from awa.core.engine.working.results import encode_result
 from awa.core.errors import AwaError, DatabaseError
 from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB
-from awa.core.query.hiding.job_secrets import JobSecrets
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.job_secrets import JobSecrets
+from awa.core.query.redaction.masking import Mask
 from awa.core.telemetry.job_logs import watch_logs
 
 if TYPE_CHECKING:

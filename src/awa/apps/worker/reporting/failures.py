@@ -25,7 +25,7 @@ from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import AwaError
 from awa.core.logs import Log, as_typed
 from awa.core.outcome import TerminalError
-from awa.core.query.hiding.masking import MASKED
+from awa.core.query.redaction.masking import MASKED
 from awa.core.units.formatting import attempt_limit, attempts, format_span, plural
 
 DETAILED_MAX_FAILURES: Final = 10

@@ -19,7 +19,7 @@ from awa.core.states import JobState
 
 if TYPE_CHECKING:
     from awa.apps.worker.attempts.attempt import Attempt
-    from awa.core.query.hiding.job_secrets import JobSecrets
+    from awa.core.query.redaction.job_secrets import JobSecrets
 
 
 A = TypeVar("A")

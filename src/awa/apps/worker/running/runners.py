@@ -24,7 +24,7 @@ from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import PARENT_KEY
 from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
-from awa.core.query.hiding.job_secrets import JobSecrets
+from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.tasks.task import Tasks
 from awa.core.telemetry.job_logs import watch_logs
 

@@ -11,9 +11,9 @@ from psycopg_pool import PoolTimeout
 from awa.core.db import run
 from awa.core.db.budget import LAYOUT, Layout
 from awa.core.db.errors import translate
-from awa.core.db.lifeline import Lifeline
 from awa.core.db.own_pool import OwnPool
 from awa.core.db.pool import Pool, pool_like
+from awa.core.db.reserved_connection import ReservedConnection
 from awa.core.db.run import Connection
 from awa.core.settings import Settings
 
@@ -26,7 +26,8 @@ MAINTENANCE_CONNECTIONS: Final = 8
 
 
 class Connections:
-    """A pool and a lifeline. They are separate from the client's pool, which handlers may exhaust.
+    """A pool and a reserved connection. They are separate from the client's pool, which handlers
+    may exhaust.
 
     Raises ValidationError if AWA_MAX_CONNECTIONS is too low.
     """
@@ -45,13 +46,13 @@ class Connections:
         self.pool.expects_work_until_s = 0.0
         if share is not None:  # waiting in line is normal now
             self.pool.timeout = max(self.pool.timeout, settings.pool_timeout_s)
-        self.lifeline = Lifeline(self.pool, client_pool, is_bounded=share is not None)
-        # The lifeline, and a short-lived connection of a thread.
+        self.reserved = ReservedConnection(self.pool, client_pool, is_bounded=share is not None)
+        # The reserved connection, and a short-lived connection of a thread.
         self._max_connections = self.pool.max_size + (2 if share is None else 1)
 
     async def open(self) -> None:
         """Connect. Raises DatabaseError."""
-        is_only_for_handlers = self._layout is not None or self.lifeline.is_bounded
+        is_only_for_handlers = self._layout is not None or self.reserved.is_bounded
         if is_only_for_handlers and isinstance(self._client_pool, OwnPool):
             await self._client_pool.release()
         try:

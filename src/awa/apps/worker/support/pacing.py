@@ -14,7 +14,7 @@ from awa.core.db.errors import is_lost_connection, is_read_only, is_transient
 from awa.core.db.pool import Pool, connection, is_exhausted
 from awa.core.db.run import Connection
 from awa.core.engine.observing import metrics
-from awa.core.engine.working.claim import Held
+from awa.core.engine.working.claim import ClaimThrottle
 from awa.core.errors import AwaError
 from awa.core.support.waiting import Backoff, wait
 
@@ -86,7 +86,7 @@ class LimitWait:
         """End the wait, because attempts of the queue have ended."""
         self._released.set()
 
-    async def wait(self, held: Held, *, served: bool) -> None:
+    async def wait(self, held: ClaimThrottle, *, served: bool) -> None:
         """Wait until another claim is worthwhile."""
         if held.again_s is not None:
             await self.rest(held.again_s * random.uniform(1.0, 1.1))

@@ -28,7 +28,7 @@ from awa.contrib.celery.internals.tracing import Tracer
 from awa.contrib.celery.messages import KEY, TICK
 from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import invalid_field
-from awa.core.query.hiding.job_secrets import argument_readers
+from awa.core.query.redaction.job_secrets import argument_readers
 
 
 class Limits(NamedTuple):

@@ -60,7 +60,7 @@ async def run_once(conn: Connection, now: datetime | None = None) -> int:
     since = state["since"]
     if since is not None and until <= since:
         return 0
-    notes = Notes()
+    notes = IntervalActivity()
     totals = _Totals()
     await _forget_emptied(conn, state)
     for slot, length in enumerate(state["lengths"]):
@@ -116,7 +116,7 @@ async def _ended(conn: Connection, slot: int, length: int, state: Row) -> list[R
     return scaled(await run.rows(conn, "awa.activity_ended", params))
 
 
-async def _note(conn: Connection, notes: "Notes", state: Row, seconds: float) -> None:
+async def _note(conn: Connection, notes: "IntervalActivity", state: Row, seconds: float) -> None:
     interval = {"since": state["since"], "until": state["until"]}
     sample = {"claims_max": SAMPLE_CLAIMS, "jobs_max": SAMPLE_JOBS}
     started = await run.rows(conn, "awa.activity_started", {**interval, **sample})
@@ -151,7 +151,7 @@ def scaled(rows: list[Row]) -> list[Row]:
 
 
 @dataclass(slots=True)
-class Note:
+class ActivityRow:
     """The statistics of one name."""
 
     arrived: float = 0
@@ -171,7 +171,7 @@ class Note:
         """Decides which names get statistics of their own."""
         return self.arrived + self.started + self.ended
 
-    def add(self, other: "Note") -> None:
+    def add(self, other: "ActivityRow") -> None:
         """Add other statistics to these."""
         self.arrived += other.arrived
         self.started += other.started
@@ -199,13 +199,13 @@ class Note:
         }
 
 
-class Notes:
+class IntervalActivity:
     """The statistics of one interval."""
 
     def __init__(self) -> None:
-        self.all = Note()
-        self.queues: dict[str, Note] = defaultdict(Note)
-        self.kinds: dict[str, Note] = defaultdict(Note)
+        self.all = ActivityRow()
+        self.queues: dict[str, ActivityRow] = defaultdict(ActivityRow)
+        self.kinds: dict[str, ActivityRow] = defaultdict(ActivityRow)
 
     def ended(self, rows: Iterable[Row]) -> None:
         """Add ended attempts."""
@@ -254,16 +254,16 @@ class Notes:
             rows += [note.json(scope, name) for name, note in _busiest(named)]
         return rows
 
-    def _notes_of(self, row: Row) -> Sequence[Note]:
+    def _notes_of(self, row: Row) -> Sequence[ActivityRow]:
         return self.all, self.queues[row["queue"]], self.kinds[row["kind"]]
 
 
-def _busiest(named: dict[str, Note]) -> list[tuple[str, Note]]:
+def _busiest(named: dict[str, ActivityRow]) -> list[tuple[str, ActivityRow]]:
     ordered = sorted(named.items(), key=lambda item: (-item[1].weight, item[0]))
     kept = ordered[:NAMES_MAX]
     rest = ordered[NAMES_MAX:]
     if rest:
-        others = Note()
+        others = ActivityRow()
         for _, note in rest:
             others.add(note)
         kept.append(("", others))

@@ -76,7 +76,7 @@ class ClaimedJob:
         )
 
 
-class Held(NamedTuple):
+class ClaimThrottle(NamedTuple):
     """A limit reduced the claim. `why` is rule, or a queue limit: busy, max_running or rate.
 
     `again_s` is the time until the next claim is worthwhile; None means until an attempt has ended.
@@ -94,7 +94,7 @@ class Claimed(NamedTuple):
 
     jobs: list[ClaimedJob]
     more: bool
-    held: Held | None = None
+    held: ClaimThrottle | None = None
     locked: bool = False
 
 
@@ -145,7 +145,7 @@ def _read_rows(rows: Sequence[tuple[Any, ...]]) -> Claimed:
     if last["kind"] == "locked":
         return Claimed(jobs, more=False, locked=True)
     until_s = last["run_at_s"]
-    held = Held(last["kind"], None if until_s is None else until_s - last["claimed_at_s"])
+    held = ClaimThrottle(last["kind"], None if until_s is None else until_s - last["claimed_at_s"])
     return Claimed(jobs, more=False, held=held)
 
 

@@ -42,7 +42,7 @@ log = Log("awa.worker")
 
 
 @dataclass(frozen=True, slots=True)
-class Rhythm:
+class PollPolicy:
     """When a sleeper becomes busy or idle. `short_sleep_s` is the interval of a busy one."""
 
     busy_after_finds: int
@@ -53,13 +53,15 @@ class Rhythm:
 class Sleeper:
     """The sleep of one queue, or of the maintenance leader."""
 
-    def __init__(self, name: str, poll_min_s: float, poll_max_s: float, rhythm: Rhythm) -> None:
+    def __init__(
+        self, name: str, poll_min_s: float, poll_max_s: float, poll_policy: PollPolicy
+    ) -> None:
         self.name = name
         self.is_checked = False  # its owner wakes it if a notification was lost
         self.asleep_since_s = math.inf  # while it relies on that
         self.idle = False  # the listener's session holds this sleeper's lock
         self.poll = Backoff(poll_min_s, poll_max_s)
-        self._rhythm = rhythm
+        self._poll_policy = poll_policy
         self._listener: Listener | None = None
         self.signal = asyncio.Event()
         self._marked_by: int | None = None  # transactions up to it may have sent no notification
@@ -118,9 +120,9 @@ class Sleeper:
                 await self._wait_for_notification(at_most_s)
             elif poll or not await self._is_announced():
                 await self._wait(min(at_most_s, self.poll.advance()))
-        elif self._sleeps < self._rhythm.idle_after_sleeps:
+        elif self._sleeps < self._poll_policy.idle_after_sleeps:
             self._sleeps += 1
-            await self._wait(min(at_most_s, self._rhythm.short_sleep_s))
+            await self._wait(min(at_most_s, self._poll_policy.short_sleep_s))
         elif not await self._mark(idle=True):
             # Another session probes the lock, so no notification will come. Poll instead.
             await self._wait(min(at_most_s, self.poll.advance()))
@@ -128,7 +130,7 @@ class Sleeper:
 
     async def stay_busy(self) -> None:
         """Continue without sleeping, because there is more to do. Become busy after a while."""
-        if self.idle and self._streak >= self._rhythm.busy_after_finds:
+        if self.idle and self._streak >= self._poll_policy.busy_after_finds:
             await self._mark(idle=False)
 
     async def wake_up(self) -> None:

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from pydantic_core import from_json, to_json
 
-from awa.core.arguments.places import at_place, place_of
+from awa.core.arguments.field_paths import at_place, place_of
 from awa.core.db import run
 from awa.core.db.arrays import int8_array, json_array
 from awa.core.db.run import Connection

@@ -25,7 +25,7 @@ STALE_AFTER_S: Final = 15.0
 BLOCKED_WINDOW_S: Final = 300
 
 
-class Trouble(NamedTuple):
+class WorkerProblems(NamedTuple):
     """The reasons that keep a runtime from running jobs."""
 
     lost_slots: int = 0
@@ -202,7 +202,7 @@ async def heartbeat(
     return HeartbeatResult(row["alive"], row["db_now"], row["lost"])
 
 
-async def report_trouble(conn: Connection, runtime_id: UUID, trouble: Trouble) -> None:
+async def report_trouble(conn: Connection, runtime_id: UUID, trouble: WorkerProblems) -> None:
     """Record what keeps a runtime from running jobs."""
     values = {**trouble._asdict(), "lost_kinds": list(trouble.lost_kinds)}
     await run.rows(conn, "engine/report_trouble", {"id": runtime_id, **values})

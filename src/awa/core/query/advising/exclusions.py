@@ -15,9 +15,9 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow, nearest, shortened
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import relation_for
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import hidden_in_output
-from awa.core.query.hiding.stored_filters import masked_filter
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import hidden_in_output
+from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
 from awa.core.query.sql import compile_filter
@@ -29,7 +29,7 @@ SHOWN_MAX_CHARS: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Idle:
+class IneffectiveExclusions:
     """The exclusions that have no effect in one database, and the tags that its jobs do have."""
 
     tags: Sequence[str] = ()
@@ -44,10 +44,10 @@ def has_any(job_filter: JobFilter) -> bool:
     return bool(job_filter.tags_none or job_filter.exclude) or job_filter.is_workflow is False
 
 
-async def find(conn: Connection, job_filter: JobFilter) -> Idle:
+async def find(conn: Connection, job_filter: JobFilter) -> IneffectiveExclusions:
     """Look for jobs that match the rest of the filter, and that an exclusion leaves out."""
     if not has_any(job_filter):
-        return Idle()
+        return IneffectiveExclusions()
 
     wider = job_filter.model_copy(update={"tags_none": None, "exclude": None})
     jobs = relation_for(wider)
@@ -76,8 +76,10 @@ async def find(conn: Connection, job_filter: JobFilter) -> Idle:
             used = await ask("advising/some_tags") if tags else []
             terms = [term for term, fields in others.items() if not await excludes_a_job(fields)]
     except TooSlow:
-        return Idle(job_filter.tags_none or (), list(others), is_sure=False)
-    return Idle([row["tag"] for row in tags], terms, await copies.suggestible(conn, used))
+        return IneffectiveExclusions(job_filter.tags_none or (), list(others), is_sure=False)
+    return IneffectiveExclusions(
+        [row["tag"] for row in tags], terms, await copies.suggestible(conn, used)
+    )
 
 
 def _shown(fields: dict[str, Any]) -> str:
@@ -94,7 +96,7 @@ def _single_values(job_filter: JobFilter) -> Iterator[dict[str, Any]]:
             yield part.given()
 
 
-def remarks(parts: Sequence[Idle]) -> list[str]:
+def remarks(parts: Sequence[IneffectiveExclusions]) -> list[str]:
     """Return a sentence for each exclusion that has no effect in any database."""
     tags = sorted(set.intersection(*(set(part.tags) for part in parts))) if parts else []
     used_tags = [tag for part in parts for tag in part.known]

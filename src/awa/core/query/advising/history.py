@@ -15,7 +15,7 @@ from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import narrow
-from awa.core.query.hiding.masking import may_search_anywhere
+from awa.core.query.redaction.masking import may_search_anywhere
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
 from awa.core.states import TERMINAL_STATES, JobState

@@ -26,10 +26,10 @@ from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import progress, suspects
 from awa.core.query.finding.walk import NARROW_HINT, next_range
-from awa.core.query.hiding import copies
-from awa.core.query.hiding.masking import hidden_from_filters
 from awa.core.query.listed import VALUE_MAX_CHARS, ArgsIn
 from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.redaction import copies
+from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.sql import ARG_KEY, Predicate, compile_filter
 
 SEARCH_MAX_MS: Final = 10_000

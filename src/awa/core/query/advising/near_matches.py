@@ -27,7 +27,7 @@ from awa.core.query.advising.listed_jobs import (
 )
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.hiding.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.redaction.masking import MASKED, Mask, hidden_in_output
 from awa.core.units.formatting import quantity
 
 ACCEPT_MAX_MS: Final = 60_000
@@ -46,7 +46,7 @@ Similar = Mapping[str, Sequence[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
+class ResolvedFilter:
     """A filter without `near_matches`, remarks about its list, and the misses of an export."""
 
     filter: JobFilter
@@ -54,24 +54,24 @@ class Settled:
     missing: list[str] = field(default_factory=list)
 
 
-async def settle(target: Connection | Databases, job_filter: JobFilter) -> Settled:
+async def settle(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:
     """Return the filter to use or store, with whole operation ids and the accepted near matches.
 
     Raises the errors of `operations.resolve` and `accept`.
     """
     job_filter, of_operations = await operations.resolve(target, job_filter)
     accepted = await accept(target, job_filter)
-    return Settled(accepted.filter, of_operations + accepted.remarks)
+    return ResolvedFilter(accepted.filter, of_operations + accepted.remarks)
 
 
-async def accept(target: Connection | Databases, job_filter: JobFilter) -> Settled:
+async def accept(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:
     """Replace the values whose near matches the filter accepts. Otherwise no job is read.
 
     Raises ValidationError as `refuse`, and TooSlow if some near matches may be unknown.
     """
     exact = job_filter.model_copy(update={"near_matches": None})
     if job_filter.near_matches != "accept" or job_filter.args_in is None:
-        return Settled(exact)
+        return ResolvedFilter(exact)
     values, compared = await _compare(
         target, listed_jobs.in_any_state(exact), ACCEPT_MAX_MS, needs_all=True
     )
@@ -81,26 +81,26 @@ async def accept(target: Connection | Databases, job_filter: JobFilter) -> Settl
     near = _near(compared.similar)
     refuse(exact, {value: keys for value, keys in compared.similar.items() if value not in near})
     if not near:
-        return Settled(exact)
+        return ResolvedFilter(exact)
     keys = [key for value in values for key in near.get(value, [value])]
     args_in = {"path": job_filter.args_in["path"], "values": list(dict.fromkeys(keys))}
     remark = (
         f"Accepted near matches for {quantity(len(near), 'value')}: {_pairs(job_filter, near)}."
     )
-    return Settled(JobFilter.parse(exact.given() | {"args_in": args_in}), [remark])
+    return ResolvedFilter(JobFilter.parse(exact.given() | {"args_in": args_in}), [remark])
 
 
-async def for_change(target: Connection | Databases, job_filter: JobFilter) -> Settled:
+async def for_change(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:
     """As `settle`, but compare a list of values with the jobs unless the filter has decided."""
     settled = await settle(target, job_filter)
     if job_filter.near_matches or job_filter.args_in is None:
         return settled
     compared = await _checked(target, listed_jobs.in_any_state(settled.filter))
     misses = [] if compared.is_complete else _misses(job_filter, compared)
-    return Settled(settled.filter, settled.remarks + misses + unfinished(compared))
+    return ResolvedFilter(settled.filter, settled.remarks + misses + unfinished(compared))
 
 
-async def for_export(target: Connection | Databases, job_filter: JobFilter) -> Settled:
+async def for_export(target: Connection | Databases, job_filter: JobFilter) -> ResolvedFilter:
     """As `for_change`, and name the values or ids that select no job.
 
     An export reads all jobs anyway, so the search for these values has no time limit.
@@ -112,7 +112,7 @@ async def for_export(target: Connection | Databases, job_filter: JobFilter) -> S
     if job_filter.near_matches is None:
         refuse(job_filter, compared.similar)
     missing = list(map(shown_value, compared.missing))
-    return Settled(settled.filter, settled.remarks + _report(job_filter, compared), missing)
+    return ResolvedFilter(settled.filter, settled.remarks + _report(job_filter, compared), missing)
 
 
 async def check_page(

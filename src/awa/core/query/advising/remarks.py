@@ -19,7 +19,7 @@ from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.advising import exclusions
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import hidden_from_filters, hidden_in_output
+from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 from awa.core.units.formatting import quantity
 
@@ -70,7 +70,7 @@ class _Findings:
     kinds: _Unknown
     ids: _Unknown
     arguments: _Unknown
-    idle: exclusions.Idle
+    idle: exclusions.IneffectiveExclusions
     of_target: list[str]
 
 

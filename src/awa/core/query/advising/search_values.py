@@ -7,7 +7,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.query.advising.remarks import KNOWN_MAX_ROWS, known_arguments
-from awa.core.query.hiding import copies
+from awa.core.query.redaction import copies
 from awa.core.query.searching.search_words import ALIASES, WORDS
 from awa.core.query.ties import TIES
 from awa.core.states import JobState

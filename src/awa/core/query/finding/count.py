@@ -60,7 +60,7 @@ async def counts_by_state(
             return {str(state): ZERO for state in STATES}
         if anywhere.ids is not None:
             return await _by_id(conn, anywhere)
-        counting = Counting(anywhere, at_most)
+        counting = FilterCounter(anywhere, at_most)
         queries = counting.elsewhere()
         if waiting is None:
             queries["backlog"] = counting.in_place("backlog")
@@ -82,7 +82,7 @@ async def count(conn: Connection, job_filter: JobFilter, *, at_most: int | None 
     state = str(job_filter.state)
     if is_by_id(job_filter):
         return (await counts_by_state(conn, job_filter, at_most=at_most)).get(state, ZERO)
-    counting = Counting(job_filter.model_copy(update={"state": None}), at_most)
+    counting = FilterCounter(job_filter.model_copy(update={"state": None}), at_most)
     async with bounded(conn, "this count", NARROW_HINT):
         if job_filter.state is JobState.COMPLETED and (
             not counting.has_stats or await _has_kept_jobs(conn)
@@ -117,7 +117,7 @@ async def sample_rest(
 async def fit_to_totals(conn: Connection, groups: Sequence[Row], job_filter: JobFilter) -> None:
     """Scale down estimated groups that exceed the total of their state in the filter's queues."""
     split = Split.of(job_filter)
-    everything = Counting(sample.in_queues(split.queues, split.priority))
+    everything = FilterCounter(sample.in_queues(split.queues, split.priority))
     by_state: dict[str, list[Row]] = {}
     for row in groups:  # the causes of failures count dead letters separately
         by_state.setdefault("failed" if row["state"] == "dead" else row["state"], []).append(row)
@@ -140,7 +140,7 @@ async def _by_id(conn: Connection, job_filter: JobFilter) -> Counts:
     return {str(state): counts.get(str(state), ZERO) for state in STATES}
 
 
-class Counting:
+class FilterCounter:
     """Counts the jobs of one filter, place by place."""
 
     def __init__(self, job_filter: JobFilter, at_most: int | None = None) -> None:
@@ -179,7 +179,7 @@ class Counting:
         """
         groups = await sample.completed(conn, self._filter)
         if not groups[0]["exact"] and not await _has_kept_jobs(conn):
-            total_query = Counting(sample.in_queues(self._split.queues)).from_stats()
+            total_query = FilterCounter(sample.in_queues(self._split.queues)).from_stats()
             if (recorded := (await run_query(conn, total_query))["completed"]).jobs:
                 sample.fit(groups, recorded)
         estimate = sample.count_of(groups)
@@ -208,7 +208,7 @@ class Counting:
         self, conn: Connection, state: str, lower_bound: Count, population: int
     ) -> Count:
         """Count exactly if the sample has too few matches and there aren't too many jobs."""
-        thorough = Counting(self._filter)
+        thorough = FilterCounter(self._filter)
         thorough._at_most = self._at_most * RECOUNT_FACTOR
         if population <= thorough._at_most:
             recount = (await run_query(conn, thorough.of_state(state)))[state]

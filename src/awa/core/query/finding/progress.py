@@ -8,19 +8,19 @@ from typing import Final
 
 
 @dataclass(slots=True)
-class Searched:
+class SearchProgress:
     """About how many rows have been read, in all databases."""
 
     rows: int = 0
 
 
-_searched: Final = ContextVar[Searched | None]("awa_searched", default=None)
+_searched: Final = ContextVar[SearchProgress | None]("awa_searched", default=None)
 
 
 @contextmanager
-def watching() -> Iterator[Searched]:
+def watching() -> Iterator[SearchProgress]:
     """Count the rows of the searches in this block."""
-    searched = Searched()
+    searched = SearchProgress()
     token = _searched.set(searched)
     try:
         yield searched

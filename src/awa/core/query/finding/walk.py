@@ -1,8 +1,8 @@
 """Find a page of jobs by walking back through their ids, in ranges, within a time limit.
 
 A rare kind behind a million other jobs would make a single statement as slow as the backlog is
-long. Each range is as long as the remaining time allows (see `awa.core.support.pace`). Ranges are
-measured in rows, because ids are unevenly distributed, and a job that was moved often has many
+long. Each range is as long as the remaining time allows (see `awa.core.support.batch_size`). Ranges
+are measured in rows, because ids are unevenly distributed, and a job that was moved often has many
 rows. If the time is up, the page ends early, and its cursor says where to continue.
 
 In each range, only the jobs that pass the prefilter are looked up (see `suspects.py`).
@@ -28,11 +28,11 @@ from awa.core.query.fields import fields_with
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding import progress, suspects
 from awa.core.query.finding.suspects import EVERYWHERE, PLACES
-from awa.core.query.hiding import copies
 from awa.core.query.prefilter import compile_prefilter
+from awa.core.query.redaction import copies
 from awa.core.query.sql import LANE_FIELDS, RAW_FIELDS, Predicate, Split, compile_filter
 from awa.core.states import JobState
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 
 # How many claimed jobs a page may read to reach the waiting ones.
 PASSED_MAX_JOBS: Final = 60_000
@@ -229,7 +229,9 @@ class Walk:
         """Search range by range. Returns False if the time was up before the page was full or
         `down_to` was reached.
         """
-        pace = Pace(budget_s, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX)
+        pace = AdaptiveBatchSize(
+            budget_s, RANGE_FIRST_ROWS, RANGE_MIN_ROWS, RANGE_MAX_ROWS, RANGE_GROWTH_MAX
+        )
         until_s = monotonic() + budget_s
         while len(self.rows) < self._limit and self.below > down_to:
             began_s = monotonic()

@@ -130,7 +130,7 @@ def parse(text: str, *, now: datetime) -> Search:
         raise _refused(text, [Problem(0, len(text), "", message)])
     if pasted := _NUMBERS.search(text):
         raise _refused(text, [Problem(pasted.start(), pasted.end(), pasted[0], _LIST_ADVICE)])
-    meaning = _Meaning(now.astimezone(UTC))
+    meaning = _FilterBuilder(now.astimezone(UTC))
     for term in words_of(text):
         if isinstance(term, Problem):
             meaning.problems.append(term)
@@ -143,7 +143,7 @@ def parse(text: str, *, now: datetime) -> Search:
     return Search(text, job_filter, tuple(map(meaning.chip, meaning.taken)), bare_words)
 
 
-class _Wrong(Exception):
+class _InvalidValue(Exception):
     """The value of a term is invalid."""
 
     def __init__(self, message: str, instead: str | None = None) -> None:
@@ -153,7 +153,7 @@ class _Wrong(Exception):
 
 
 @dataclass
-class _Meaning:
+class _FilterBuilder:
     """The filter while it is built, and which term set which field."""
 
     now: datetime
@@ -168,7 +168,7 @@ class _Meaning:
             for name, value in term_fields.items():
                 self._put(name, value, term)
             self.taken.append(term)
-        except _Wrong as wrong:
+        except _InvalidValue as wrong:
             instead = wrong.instead
             if instead and term.is_negated:
                 instead = f"-{instead}"
@@ -187,7 +187,7 @@ class _Meaning:
         elif name == "text" and name in self.fields:
             self.fields[name] += f" {value}"
         elif name in self.fields:
-            raise _Wrong(_repetition_message(term, self.origin[name]))
+            raise _InvalidValue(_repetition_message(term, self.origin[name]))
         else:
             self.fields[name] = value
             self.origin[name] = term
@@ -250,7 +250,7 @@ def _fields_of(term: SearchTerm, now: datetime) -> dict[str, Any]:
     try:
         return JobFilter.parse({"exclude": [fields]}).given()
     except ValidationError as refused:
-        raise _Wrong(f"{shortened(term.text, 60)}: {refused.fields[0].message}") from None
+        raise _InvalidValue(f"{shortened(term.text, 60)}: {refused.fields[0].message}") from None
 
 
 def _matching(term: SearchTerm, now: datetime) -> dict[str, Any]:  # noqa: C901 -- a case each
@@ -293,7 +293,7 @@ def _workflow_or_tie(term: SearchTerm) -> dict[str, Any]:
         meant = f"state:{value}"
     else:
         meant = f"{name}:{nearest(value, TIES) or 'workflow'}"
-    raise _Wrong(f"{name}: unknown value {value!r}; write {meant}", meant)
+    raise _InvalidValue(f"{name}: unknown value {value!r}; write {meant}", meant)
 
 
 def _names(term: SearchTerm) -> dict[str, Any]:
@@ -301,12 +301,14 @@ def _names(term: SearchTerm) -> dict[str, Any]:
     stem = "concurrency_key" if name == "key" else name
     literal = f'to search for the character itself, write {name}:"…*…"'
     if any("*" in value.text and not value.quoted for value in term.values):
-        raise _Wrong(f"{name}: a wildcard is only allowed at the end (kind:send_*); {literal}")
+        raise _InvalidValue(
+            f"{name}: a wildcard is only allowed at the end (kind:send_*); {literal}"
+        )
     if any(value.starred for value in term.values):
         if name == "-tag":
             return {"exclude": [{"tag_prefix": _prefix(term)}]}
         if name not in {"kind", "tag", "key"}:
-            raise _Wrong(f"{name}: {NO_WILDCARDS}; {literal}")
+            raise _InvalidValue(f"{name}: {NO_WILDCARDS}; {literal}")
         return {f"{stem}_prefix": _prefix(term)}
     listed = [value.text for value in term.values]
     if len(listed) > 1:
@@ -318,16 +320,16 @@ def _names(term: SearchTerm) -> dict[str, Any]:
 
 def _prefix(term: SearchTerm) -> str:
     if len(term.values) > 1:
-        raise _Wrong(f"{term.word.name}: a prefix with a wildcard can't be part of a list")
+        raise _InvalidValue(f"{term.word.name}: a prefix with a wildcard can't be part of a list")
     if not term.values[0].text:
-        raise _Wrong(f"{term.text} matches every {term.word.name}; leave it out")
+        raise _InvalidValue(f"{term.text} matches every {term.word.name}; leave it out")
     return term.values[0].text
 
 
 def _ids(term: SearchTerm) -> list[int]:
     _refuse_thousands(term)
     if any(value.starred for value in term.values):
-        raise _Wrong(f"id: {NO_WILDCARDS}")
+        raise _InvalidValue(f"id: {NO_WILDCARDS}")
     if term.values == (Value(NO_IDS),):
         return []
     return [_whole_number(term, value.text) for value in term.values if value.text]
@@ -337,14 +339,14 @@ def _values(term: SearchTerm) -> dict[str, Any]:
     path, equals, first = _value_of(term).partition("=")
     if not equals or any(value.starred for value in term.values):
         name = term.text.partition(":")[0]
-        raise _Wrong(
+        raise _InvalidValue(
             f"{name}: expected an argument and whole values, such as {name}:order_id=17,18"
         )
     _refuse_thousands(term)
     values = [first, *(value.text for value in term.values[1:])]
     typed = (text for text, value in zip(values, term.values, strict=True) if not value.quoted)
     if doubt := next(filter(None, map(doubt_about, typed)), None):
-        raise _Wrong(f"in: {doubt}")
+        raise _InvalidValue(f"in: {doubt}")
     return {"args_in": {"path": path, "values": [value for value in values if value]}}
 
 
@@ -352,7 +354,7 @@ def _refuse_thousands(term: SearchTerm) -> None:
     outside_quotes = re.sub(r'"(?:[^"\\]|\\.)*"', "_", term.text)
     if re.search(r"[:=,][1-9]\d{0,2},0\d\d(?:,|$)", outside_quotes):
         both = "a value like 17,000 can be one number or two values; write 17000"
-        raise _Wrong(f'{term.word.name}: {both}, or 17,"000"')
+        raise _InvalidValue(f'{term.word.name}: {both}, or 17,"000"')
 
 
 def _state(term: SearchTerm) -> dict[str, Any]:
@@ -363,12 +365,14 @@ def _state(term: SearchTerm) -> dict[str, Any]:
         return {"states": value.removesuffix(",").split(",")}
     if value == "waiting":
         instead = f"state:{','.join(state for state in JobState if state in WAITING_STATES)}"
-        raise _Wrong(f"state: unknown state 'waiting'; for waiting jobs, write {instead}", instead)
+        raise _InvalidValue(
+            f"state: unknown state 'waiting'; for waiting jobs, write {instead}", instead
+        )
     meant = nearest(value, JobState)
     choices = f"expected one of {', '.join(JobState)}"
     if meant is None:
-        raise _Wrong(f"state: unknown state {value!r}; {choices}")
-    raise _Wrong(
+        raise _InvalidValue(f"state: unknown state {value!r}; {choices}")
+    raise _InvalidValue(
         f"state: unknown state {value!r}; did you mean {meant!r}? ({choices})",
         f"state:{meant}",
     )
@@ -399,7 +403,7 @@ def _moment(term: SearchTerm, now: datetime) -> dict[str, Any]:
         forms = (re.sub(r"(T\d\d:\d\d):00(?!\.)", r"\1", form) for form in error.forms)
         meant = [f"{word.name}:{term.operator}{form}" for form in forms]
         advice = " or ".join(meant) or word.example
-        raise _Wrong(f"{word.name}: {error.problem}; write {advice}", *meant[:1]) from None
+        raise _InvalidValue(f"{word.name}: {error.problem}; write {advice}", *meant[:1]) from None
     return _bound(name, term.operator, moment)
 
 
@@ -408,7 +412,7 @@ def _age(term: SearchTerm, now: datetime) -> dict[str, Any]:
     _needs_operator(term, value)
     age = duration(value)
     if age is None:
-        raise _Wrong(f"age: {value!r} is not a duration; write {DURATION_EXAMPLES}")
+        raise _InvalidValue(f"age: {value!r} is not a duration; write {DURATION_EXAMPLES}")
     mirrored = {">": "<", ">=": "<=", "<": ">", "<=": ">="}[term.operator]
     return _bound(TIMES.get(term.word.name, "created_at"), mirrored, now - age)
 
@@ -419,13 +423,13 @@ def _bound(name: str, operator: str, value: Any, step: Any = _TICK) -> dict[str,
     try:
         return {f"{name}_{side}": value + step if operator in (">", "<=") else value}
     except OverflowError:
-        raise _Wrong(f"{value.isoformat()} is out of range") from None
+        raise _InvalidValue(f"{value.isoformat()} is out of range") from None
 
 
 def _needs_operator(term: SearchTerm, value: str) -> None:
     if not term.operator:
         word = term.word.name
-        raise _Wrong(f"{word}: specify before or after: {word}:>{value} or {word}:<{value}")
+        raise _InvalidValue(f"{word}: specify before or after: {word}:>{value} or {word}:<{value}")
 
 
 def _value_of(term: SearchTerm) -> str:
@@ -434,7 +438,7 @@ def _value_of(term: SearchTerm) -> str:
 
 def _whole_number(term: SearchTerm, text: str) -> int:
     if not _WHOLE.fullmatch(text):
-        raise _Wrong(f"{term.word.name}: expected a whole number, got {text!r}")
+        raise _InvalidValue(f"{term.word.name}: expected a whole number, got {text!r}")
     return int(text)
 
 

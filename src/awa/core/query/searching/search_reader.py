@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from awa.core.errors import nearest, shortened
-from awa.core.json import STRICT, Unfaithful
+from awa.core.json import STRICT, LossyJsonError
 from awa.core.query.field import Word
 from awa.core.query.searching import search_operators as operators
 from awa.core.query.searching.search_words import (
@@ -389,7 +389,7 @@ def _json(text: str, at: int) -> tuple[Any, int]:
     except (ValueError, RecursionError) as problem:
         reason = (
             str(problem)
-            if isinstance(problem, json.JSONDecodeError | Unfaithful)
+            if isinstance(problem, json.JSONDecodeError | LossyJsonError)
             else "too large or nested too deeply"
         )
         raise Unreadable(len(text), f"args: this is not valid JSON: {reason}") from None

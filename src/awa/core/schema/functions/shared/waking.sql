@@ -23,7 +23,7 @@ CREATE OR REPLACE FUNCTION awa.mark_busy(p_queue text) RETURNS boolean
 LANGUAGE sql VOLATILE RETURN pg_advisory_unlock_shared(awa.idle_lock(), hashtext(p_queue));
 
 -- Sends the line of a queue: the listeners of its idle workers, in the order of their next turns.
--- Returns the caller's process id. See apps/worker/claiming/turns.py.
+-- Returns the caller's process id. See apps/worker/claiming/round_robin.py.
 -- bound: reads pg_locks once; lists p_limit listeners, because NOTIFY allows 8,000 bytes
 -- params: queue, limit, wake (whom the message wakes, or null)
 -- Workers of 0.6 claim for every job. They don't hold the line's lock, and are left out.

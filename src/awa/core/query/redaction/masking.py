@@ -23,9 +23,9 @@ from urllib.parse import unquote
 from awa.core import lazy
 
 if TYPE_CHECKING:
-    from awa.core.query.hiding.url_secrets import secret_spans
+    from awa.core.query.redaction.url_secrets import secret_spans
 else:
-    secret_spans = lazy.name("awa.core.query.hiding.url_secrets", "secret_spans")
+    secret_spans = lazy.name("awa.core.query.redaction.url_secrets", "secret_spans")
 
 R = TypeVar("R", bound=Mapping[str, Any])
 

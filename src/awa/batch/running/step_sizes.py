@@ -1,8 +1,8 @@
-"""The sizes of chunks and scan pages. `awa.core.support.pace` adapts them."""
+"""The sizes of chunks and scan pages. `awa.core.support.batch_size` adapts them."""
 
 from typing import Final
 
-from awa.core.support.pace import Pace
+from awa.core.support.batch_size import AdaptiveBatchSize
 
 CHUNK_START_ROWS: Final = 1_000
 CHUNK_MIN_ROWS: Final = 10
@@ -17,13 +17,13 @@ CHUNK_TARGET_SHARE: Final = 0.55
 PAGE_AIM: Final = 2.0
 
 
-def chunk_pace(target_ms: int, rows: int = CHUNK_START_ROWS) -> Pace:
+def chunk_pace(target_ms: int, rows: int = CHUNK_START_ROWS) -> AdaptiveBatchSize:
     """Return the chunk size of a run."""
     target_s = CHUNK_TARGET_SHARE * target_ms / 1000
-    return Pace(target_s, rows, CHUNK_MIN_ROWS, CHUNK_MAX_ROWS, GROWTH_MAX)
+    return AdaptiveBatchSize(target_s, rows, CHUNK_MIN_ROWS, CHUNK_MAX_ROWS, GROWTH_MAX)
 
 
-def page_pace(target_ms: int) -> Pace:
+def page_pace(target_ms: int) -> AdaptiveBatchSize:
     """Return the page size of a scan."""
     target_s = PAGE_AIM * target_ms / 1000
-    return Pace(target_s, PAGE_START_ROWS, PAGE_MIN_ROWS, PAGE_MAX_ROWS, GROWTH_MAX)
+    return AdaptiveBatchSize(target_s, PAGE_START_ROWS, PAGE_MIN_ROWS, PAGE_MAX_ROWS, GROWTH_MAX)

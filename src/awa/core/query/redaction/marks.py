@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from awa.core.errors import invalid_field
 from awa.core.json import loads
-from awa.core.query.hiding.masking import MASKED, is_placeholder
+from awa.core.query.redaction.masking import MASKED, is_placeholder
 
 # Stored errors contain the mark, so people may quote it and search for it.
 _QUOTING: Final = frozenset({"reason", "error", "error_contains", "dlq_reason"})

@@ -29,7 +29,7 @@ _TYPES: Final = {scalar.__name__: scalar for scalar in SCALARS}
 _validators: dict[str, SchemaValidator] = {}
 
 
-class Misfit(NamedTuple):
+class ArgumentMismatch(NamedTuple):
     """An argument that the task ignores, or that makes the call fail."""
 
     how: Literal["ignored", "refused", "missing", "invalid"]
@@ -45,7 +45,7 @@ class CallForm(NamedTuple):
     is_opaque: bool | None
 
 
-def misfits_of_call(accepted: Accepted, args: Any, form: CallForm) -> list[Misfit]:
+def misfits_of_call(accepted: Accepted, args: Any, form: CallForm) -> list[ArgumentMismatch]:
     """Return the misfits of a job's arguments."""
     if "positional" not in accepted or not isinstance(args, dict):
         return list(_misfits(accepted, args, ()))
@@ -56,7 +56,7 @@ def misfits_of_call(accepted: Accepted, args: Any, form: CallForm) -> list[Misfi
     names = accepted["positional"][: len(passed)]
     surplus = [] if accepted["has_rest"] else passed[len(names) :]
     twice = [name for name in names if name in named]
-    misfits = [Misfit("refused", (name,)) for name in dict.fromkeys([*surplus, *twice])]
+    misfits = [ArgumentMismatch("refused", (name,)) for name in dict.fromkeys([*surplus, *twice])]
     return misfits + list(_misfits(accepted, dict.fromkeys(names) | named, ()))
 
 
@@ -75,7 +75,7 @@ def _take_positional(named: dict[str, Any], form: CallForm) -> list[str]:
     return passed
 
 
-def _misfits(accepted: Accepted, value: Any, path: Path) -> Iterator[Misfit]:
+def _misfits(accepted: Accepted, value: Any, path: Path) -> Iterator[ArgumentMismatch]:
     match accepted["type"], value:
         case "object", dict():
             fields = accepted["fields"]
@@ -84,9 +84,9 @@ def _misfits(accepted: Accepted, value: Any, path: Path) -> Iterator[Misfit]:
                     yield from _misfits(fields[name], inner, (*path, name))
                 elif accepted["extra"] != "allow":
                     is_refused = accepted["extra"] == "forbid"
-                    yield Misfit("refused" if is_refused else "ignored", (*path, name))
+                    yield ArgumentMismatch("refused" if is_refused else "ignored", (*path, name))
             missing = [name for name in accepted["required"] if name not in value]
-            yield from (Misfit("missing", (*path, name)) for name in missing)
+            yield from (ArgumentMismatch("missing", (*path, name)) for name in missing)
         case ("dict", dict()) | ("list", list()):
             if accepted["items"]["type"] != "any":
                 for name, inner in value.items() if isinstance(value, dict) else enumerate(value):
@@ -94,10 +94,10 @@ def _misfits(accepted: Accepted, value: Any, path: Path) -> Iterator[Misfit]:
         case "union", _:
             yield from _of_union(accepted["members"], value, path)
         case name, _ if name in _WORDS and not _is_scalar_of(accepted, value):
-            yield Misfit("invalid", path, _WORDS[name])
+            yield ArgumentMismatch("invalid", path, _WORDS[name])
 
 
-def _of_union(members: list[Accepted], value: Any, path: Path) -> list[Misfit]:
+def _of_union(members: list[Accepted], value: Any, path: Path) -> list[ArgumentMismatch]:
     """Return the misfits of the member that fits best."""
     results = [list(_misfits(member, value, path)) for member in members]
     inside = [result for result in results if all(misfit.path != path for misfit in result)]
@@ -107,7 +107,7 @@ def _of_union(members: list[Accepted], value: Any, path: Path) -> list[Misfit]:
             key=lambda misfits: (sum(misfit.how != "ignored" for misfit in misfits), len(misfits)),
         )
     expected = dict.fromkeys(result[0].expected for result in results)
-    return [Misfit("invalid", path, " or ".join(expected))]
+    return [ArgumentMismatch("invalid", path, " or ".join(expected))]
 
 
 def _is_scalar_of(accepted: Accepted, value: Any) -> bool:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from awa.batch.cli.bulk_options import options_of_kind, read_spec
 from awa.batch.kinds import KINDS, Kind
-from awa.batch.selecting.spelling import search_words
+from awa.batch.selecting.filter_arguments import search_words
 from awa.core.errors import ValidationError
 
 # The kinds for dead letters are spelled as options of the kinds that skip them.

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.query.hiding.masking import (
+from awa.core.query.redaction.masking import (
     MASKED,
     QUOTED_MIN_CHARS,
     Mask,
@@ -63,7 +63,7 @@ async def secrets_of(conn: Connection, job_ids: Iterable[int], mask: Mask | None
     by_job: dict[int, list[str]] = {}
     for start in range(0, len(ids), BATCH_MAX_JOBS):
         params = {"ids": ids[start : start + BATCH_MAX_JOBS], "max_bytes": BATCH_MAX_BYTES}
-        jobs = await run.rows(conn, "hiding/values_of_jobs", params)
+        jobs = await run.rows(conn, "redaction/values_of_jobs", params)
         by_job |= await asyncio.to_thread(_spellings, jobs, mask)
     return Secrets(mask, by_job)
 

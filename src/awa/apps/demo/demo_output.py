@@ -10,7 +10,7 @@ from rich.text import Text
 from awa.toolkit.cli.output import Output
 
 
-class Stage:
+class DemoOutput:
     """Shows the events of the demo."""
 
     def __init__(self, out: Output) -> None:

@@ -9,7 +9,7 @@ from awa.core.db.run import Row
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import may_be_hidden
 from awa.jobs import fleet
 from awa.jobs.causes import groups

@@ -24,7 +24,7 @@ from psycopg.types.json import Jsonb
 
 from awa.core.db.listener import Listener
 from awa.core.engine.working.claim import Claimed
-from awa.core.engine.working.idle import Rhythm, Sleeper
+from awa.core.engine.working.idle import PollPolicy, Sleeper
 
 # The next worker in the line stands in after the minimum delay, and the last worker before the
 # maximum.
@@ -37,11 +37,13 @@ LINE_MAX_WORKERS: Final = 600
 Whom = Literal["next", "all"]
 
 
-class Turns(Sleeper):
+class RoundRobinSleeper(Sleeper):
     """The sleep of one queue, which leaves most notifications to the other idle workers."""
 
-    def __init__(self, name: str, poll_min_s: float, poll_max_s: float, rhythm: Rhythm) -> None:
-        super().__init__(name, poll_min_s, poll_max_s, rhythm)
+    def __init__(
+        self, name: str, poll_min_s: float, poll_max_s: float, poll_policy: PollPolicy
+    ) -> None:
+        super().__init__(name, poll_min_s, poll_max_s, poll_policy)
         self.line: list[int] = []  # the server processes of the listeners; the first one is next
         self._pid: int | None = None
         self._line_id = ""

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any, Final, TypeVar, cast
 
 from awa.core.json import loads, to_text
-from awa.core.query.hiding.masking import MASKED, Mask, MaskedObject, hidden_in_output
-from awa.core.query.hiding.stored_filters import masked_filter, masked_spec
+from awa.core.query.redaction.masking import MASKED, Mask, MaskedObject, hidden_in_output
+from awa.core.query.redaction.stored_filters import masked_filter, masked_spec
 
 T = TypeVar("T")
 

@@ -12,7 +12,7 @@ from awa.core.engine import change as engine
 from awa.core.options import SEQUENTIAL_KEY
 from awa.core.settings import Settings
 from awa.core.units.formatting import counted, format_span, plural
-from awa.jobs import origin, whereabouts
+from awa.jobs import live_status, origin
 from awa.toolkit.cli.output import Output
 
 STACK_WAIT_S: Final = 10.0
@@ -33,8 +33,8 @@ class JobSituation(TypedDict):
     """Where a job came from, and where it waits or runs. A part that doesn't apply is None."""
 
     worker: Row | None
-    wait: whereabouts.Wait | None
-    stack: whereabouts.HandlerStack | None
+    wait: live_status.Wait | None
+    stack: live_status.HandlerStack | None
     origin: origin.Origin
     line: NotRequired[KeyObstacles]
     """Only for a sequential job."""
@@ -43,7 +43,7 @@ class JobSituation(TypedDict):
 async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituation:
     """Return the situation of a job. `with_stack` asks its worker for the stack, and waits."""
     if with_stack:
-        await whereabouts.request_stack(conn, job_id)
+        await live_status.request_stack(conn, job_id)
     job = await engine.read_job(conn, job_id)
     if job is None:
         raise engine.no_job(job_id)
@@ -52,11 +52,11 @@ async def read(conn: Connection, job_id: int, *, with_stack: bool) -> JobSituati
     stack = None
     until_s = monotonic() + STACK_WAIT_S
     while with_stack and monotonic() < until_s:
-        stack = await whereabouts.stack_of(conn, job)
+        stack = await live_status.stack_of(conn, job)
         if stack is None or stack["taken_at"]:
             break
         await asyncio.sleep(STACK_POLL_S)
-    wait = await whereabouts.wait_of(conn, job) if job["state"] == "available" else None
+    wait = await live_status.wait_of(conn, job) if job["state"] == "available" else None
     came_from = await origin.origin_of(conn, job, Settings.from_env().logs_url)
     situation: JobSituation = {"worker": worker, "wait": wait, "stack": stack, "origin": came_from}
     if SEQUENTIAL_KEY in job["metadata"]:
@@ -120,7 +120,7 @@ def about_line(job_id: int, situation: JobSituation) -> str | None:
     return None
 
 
-def _wait(wait: whereabouts.Wait) -> str:
+def _wait(wait: live_status.Wait) -> str:
     queue = wait["queue"]
     if queue["paused"]:
         return f"The queue {queue['queue']} is paused."

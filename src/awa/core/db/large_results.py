@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 import psycopg
 
-from awa.core.db.silence import has_input
+from awa.core.db.dead_connections import has_input
 
 T = TypeVar("T")
 

@@ -5,7 +5,7 @@ from typing import Final, TypedDict
 from awa.core.db import run
 from awa.core.db.reading import bounded
 from awa.core.db.run import Connection
-from awa.core.query.hiding import copies
+from awa.core.query.redaction import copies
 
 SAMPLE_JOBS: Final = 2_000
 ARRIVALS_WINDOW_S: Final = 300.0
@@ -26,7 +26,7 @@ class TagShare(TypedDict):
     share: float
 
 
-async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[NameShare]]]:
+async def composition(conn: Connection, queue: str) -> dict[str, dict[str, list[NameShare]]]:
     """Return the most common names with their `share`, by "backlog" or "arrivals" and by "kind" or
     "tag". Raises TooSlow.
     """
@@ -37,7 +37,7 @@ async def makeup(conn: Connection, queue: str) -> dict[str, dict[str, list[NameS
         "shown": SHOWN_MAX_NAMES,
     }
     async with bounded(conn, "sampling the jobs of the queue", "try again in a moment"):
-        rows = await run.rows(conn, "queues/makeup", params)
+        rows = await run.rows(conn, "queues/composition", params)
         tags = [row for row in rows if row["by"] == "tag"]
         secrets = await copies.secrets_of(conn, (row["job_id"] for row in tags))
     for row in tags:

@@ -26,7 +26,7 @@ PROBE_AFTER_MAX_STEPS: Final = 8
 
 
 @dataclass(slots=True)
-class Pace:
+class AdaptiveBatchSize:
     """A number of rows between `least` and `most` that follows a target duration.
 
     Call `next_rows` before each step, and `took` after it. `rows` changes by at most the factor
@@ -92,7 +92,7 @@ class Pace:
         """Halve the number after a failure, down to a single row, to isolate the cause."""
         self.cap(self.tried // 2)
 
-    def calm(self) -> None:
+    def shrink(self) -> None:
         """Reduce the number because the database was busy, but not below the minimum."""
         self._set(self.rows / self.growth)
 

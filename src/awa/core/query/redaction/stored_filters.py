@@ -4,13 +4,13 @@ from typing import Any
 
 from awa.core.db.run import Row
 from awa.core.errors import ValidationError
-from awa.core.query.hiding.masking import (
+from awa.core.query.json_path import keys_named
+from awa.core.query.redaction.masking import (
     MASKED,
     Mask,
     hidden_in_output,
     may_search_anywhere,
 )
-from awa.core.query.json_path import keys_named
 
 
 def mask_filters(operations: list[Row]) -> list[Row]:

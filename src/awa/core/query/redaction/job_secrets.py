@@ -6,7 +6,7 @@ from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, Final, Protocol
 
-from awa.core.query.hiding.masking import Mask
+from awa.core.query.redaction.masking import Mask
 
 argument_readers: Final[dict[str, Callable[[str, str, Any], Any]]] = {}
 """For jobs with a key in their metadata, a function that returns their arguments by name.

@@ -23,7 +23,7 @@ STAND_IN_AFTER_S: Final = 1.0
 STAND_IN_IDLE_S: Final = 60.0
 
 
-class Silence:
+class UnresponsiveProcesses:
     """Tracks processes that have stopped responding. After `max_s`, a process counts as lost."""
 
     def __init__(

@@ -1,4 +1,4 @@
--- name: makeup
+-- name: composition
 -- Returns the most common kinds and tags among the available jobs of a queue, and among its newest
 -- jobs, with their shares and one of their jobs.
 -- index: the indexes of awa.job_sample; ready_entries (lane_id, lane_seq), deferred_jobs (queue,

@@ -14,7 +14,7 @@ from typing import Final
 
 from psycopg.errors import InsufficientPrivilege
 
-from awa.core.db import disk, silence
+from awa.core.db import dead_connections, disk
 from awa.core.db.errors import is_read_only, is_refusal, mapped_errors, sqlstate
 from awa.core.db.listener import Listener
 from awa.core.db.own_pool import OwnPool
@@ -26,8 +26,8 @@ from awa.core.errors import AwaError
 SILENT_S: Final = 1.0
 
 
-class Lifeline:
-    """The lifeline beside a pool. If it `is_bounded`, nothing opens a further connection."""
+class ReservedConnection:
+    """A connection beside a pool. If it `is_bounded`, nothing opens a further one."""
 
     def __init__(self, pool: OwnPool, client_pool: Pool, *, is_bounded: bool) -> None:
         self.is_bounded = is_bounded
@@ -35,7 +35,7 @@ class Lifeline:
         self.pool = pool
         self._session: Connection | None = None
         self._client_pool = client_pool
-        self._server_process: silence.Session | None = None
+        self._server_process: dead_connections.Session | None = None
         self._lent = threading.Lock()
         if is_bounded:
             pool.probe = self.connection
@@ -47,7 +47,7 @@ class Lifeline:
 
     def use(self, session: Connection) -> None:
         """Use this connection of the listener from now on."""
-        self._server_process = silence.session_of(session)
+        self._server_process = dead_connections.session_of(session)
         self._session = session
 
     @asynccontextmanager
@@ -79,17 +79,21 @@ class Lifeline:
         Connections that handlers have borrowed are checked by their own pool.
         """
         old = [conn for conn in (*self.pool.connections(), self._session) if conn]
-        if not any(silence.may_be_silent(conn, SILENT_S) for conn in old):
+        if not any(dead_connections.may_be_silent(conn, SILENT_S) for conn in old):
             old.clear()
         async with self.from_thread(timeout_s) as probe:
-            unused = {c: s for c in old if (s := await silence.unused_session(c, probe, SILENT_S))}
+            unused = {
+                c: s
+                for c in old
+                if (s := await dead_connections.unused_session(c, probe, SILENT_S))
+            }
             if unused:
                 report()
                 if isinstance(self._client_pool, OwnPool):
                     self._client_pool.disconnect_idle()
             for conn, session in unused.items():
-                silence.disconnect(conn)
-                await silence.end_session(session, probe)
+                dead_connections.disconnect(conn)
+                await dead_connections.end_session(session, probe)
             yield probe
 
     @asynccontextmanager
@@ -120,5 +124,5 @@ class Lifeline:
             self.listener.interrupt()
         conn = await connect_like(self.pool, timeout_s)
         if server_process is not None:
-            await silence.end_session(server_process, conn)
+            await dead_connections.end_session(server_process, conn)
         return conn
