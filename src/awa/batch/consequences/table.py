@@ -1,5 +1,17 @@
 """What each effect of a change means for each tie of a job: it carries, warns or skips.
 
+A *tie* relates a job to another feature, such as a rule that holds it (`core/query/ties.py`). An
+*effect* is what a change does to its jobs (`batch/kinds/effects.py`). `TABLE` has a row for each
+tie, whose keys are effects, joined with `|` if they share a cell. A cell lists the cases to warn
+about or to skip. `CARRIES` is the empty cell.
+
+A `Case` is a sentence and an SQL condition, and `cases.py` describes its options. In the SQL:
+
+- `j` is the job now, and `n` has its values after the change.
+- `k` is the job that a dedupe keeps in place of `j`.
+- `$tie` is true if `j` has the row's tie. This is the default condition.
+- `b` and `a` are the rules that match the job before and after the change.
+
 Previews, chunks, rules, changes of a single job and the reference all read this table. Skip only
 where a change would be a wrong result, and warn otherwise. After a change, run `make schema
 wording`.
@@ -30,19 +42,24 @@ _RULES_AFTER: Final = f"awa.rules_of_job({columns_of('n')})"
 _RELEASES: Final = "This releases {jobs} that a rule holds"
 
 
-def _escapes(holding: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
+def _escapes_rule(which: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
+    """Return the case of jobs that a rule `b` stops applying to, unless a hold matches afterwards.
+
+    `which` is a condition on `b`. `in_rules` is true if a rule makes the change, not an operation.
+    """
     still_applies = "a.rule_id = b.rule_id AND a.value IS NOT DISTINCT FROM b.value"
     return Case(
         text + ": awa rule show {detail}",
         WILL_WAIT,
-        detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE {holding} AND NOT EXISTS"
+        detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE {which} AND NOT EXISTS"
         f" (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold' OR {still_applies}))",
         in_rules=in_rules,
         has_search=not in_rules and text == _RELEASES,
     )
 
 
-def _meets(action: str, stops: Stop | None = None) -> Case:
+def _meets_rule(action: str, stops: Stop | None = None) -> Case:
+    """Return the case of jobs that a rule with this action begins to apply to."""
     return Case(
         f"After this change, a {action} rule will {action} {{jobs}}: awa rule show {{detail}}",
         WILL_WAIT,
@@ -53,33 +70,34 @@ def _meets(action: str, stops: Stop | None = None) -> Case:
     )
 
 
-_BY_RULE: Final = Stop(
+_STOPPED_BY_RULE: Final = Stop(
     "a rule would cancel jobs after this change",
     f"(SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'cancel')) AND NOT {ENDED}",
 )
-_RULED: Final[Cell] = (
-    _escapes("b.holds", in_rules=False),
-    _escapes(
+_RULE_CASES: Final[Cell] = (
+    _escapes_rule("b.holds", in_rules=False),
+    _escapes_rule(
         "b.action = 'limit' AND NOT b.holds",
         in_rules=False,
         text="This takes {jobs} out of a limit that would have applied when they start",
     ),
-    # A hold comes before a rule that changes jobs.
-    _escapes("b.holds AND b.action <> 'hold'", in_rules=True),
-    _meets("cancel", _BY_RULE),
-    _meets("hold"),
+    # A hold takes precedence over all rules except `cancel`, so no rule can release its jobs.
+    _escapes_rule("b.holds AND b.action <> 'hold'", in_rules=True),
+    _meets_rule("cancel", _STOPPED_BY_RULE),
+    _meets_rule("hold"),
 )
 
 # Equal calls with a delay or a relative expiry get times that differ by moments.
-_SAME_TIME: Final = "interval '1 minute'"
+_TIME_TOLERANCE: Final = "interval '1 minute'"
 _EXPIRY: Final = "awa.expiry_time(j.metadata, j.created_at)"
 _NEW_EXPIRY: Final = "awa.expiry_time(j.metadata, n.created_at)"
 _EXPIRES_FIRST: Final = f"$tie AND {_NEW_EXPIRY} <= greatest(now(), n.run_at)"
+# A spread delays each job by up to `spread_s` seconds after its new time.
 _EXPIRES_IN_SPREAD: Final = (
     f"n.spread_s > 0 AND $tie AND {_NEW_EXPIRY} > greatest(now(), n.run_at)"
     f" AND {_NEW_EXPIRY} <= greatest(now(), n.run_at) + make_interval(secs => n.spread_s)"
 )
-_BY_EXPIRY: Final = Stop(
+_STOPPED_BY_EXPIRY: Final = Stop(
     "jobs can expire before their new time",
     f"{TIES['expiring'].sql} AND NOT {ENDED} AND {_EXPIRY} > greatest(now(), j.run_at)",
 )
@@ -105,6 +123,7 @@ _STALE_CALL: Final = Case(
 _KEY_AFTER: Final = (
     "awa.wanted_key(j.id, j.state, j.queue, j.kind, j.args, n.state, n.queue, n.kind, n.args)"
 )
+# The key goes to a job of this change with a lower id, or another job already holds it.
 _CONFLICT: Final = Case(
     "This can't change {jobs} whose unique key another job holds, or will take first. The report "
     "counts each as an error.",
@@ -160,7 +179,7 @@ TABLE: Final[dict[str, Row]] = {
                 f" awa.rules_of_job({columns_of('x')}) r WHERE x.id = k.id AND r.holds)",
             ),
         ),
-        RERUNS | RESTORES | EDITS | MOVES | TIMES: _RULED,
+        RERUNS | RESTORES | EDITS | MOVES | TIMES: _RULE_CASES,
         STOPS | DELETES: CARRIES,
     },
     "later": {
@@ -168,7 +187,7 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "For {jobs}, the job that is kept is due earlier, so nothing will run at the later "
                 "time.",
-                f"$tie AND j.run_at > k.run_at + {_SAME_TIME}",
+                f"$tie AND j.run_at > k.run_at + {_TIME_TOLERANCE}",
             ),
         ),
         RERUNS: (
@@ -198,7 +217,7 @@ TABLE: Final[dict[str, Row]] = {
             Case(
                 "For {jobs}, the job that is kept expires earlier. If it hasn't started by then, "
                 "the work is lost.",
-                f"awa.expiry_time(k.metadata, k.created_at) + {_SAME_TIME}"
+                f"awa.expiry_time(k.metadata, k.created_at) + {_TIME_TOLERANCE}"
                 f" < coalesce({_EXPIRY}, 'infinity')",
             ),
         ),
@@ -230,13 +249,13 @@ TABLE: Final[dict[str, Row]] = {
                 "{jobs} will expire before the new time, and won't run.",
                 _EXPIRES_FIRST,
                 in_rules=False,
-                stops=_BY_EXPIRY,
+                stops=_STOPPED_BY_EXPIRY,
             ),
             Case(
                 "Because of the spread, {jobs} can expire before the new time, and then won't run.",
                 _EXPIRES_IN_SPREAD,
                 in_rules=False,
-                stops=_BY_EXPIRY,
+                stops=_STOPPED_BY_EXPIRY,
             ),
             Case("{jobs} can expire while held, and then won't run.", in_rules=True),
         ),

@@ -1,8 +1,12 @@
 """The last phase of an erasure, after its last chunk.
 
-It notes the copies that reruns have made of the erased jobs. Then it walks through the jobs once
-more, from the newest. It erases what Awa has derived from the erased jobs, and notes where the
-values of the filter still occur.
+It reports the *remains*: the places where erased data still occurs. Each call of `is_done` does one
+page of this work, and stores its progress in the operation's cursor.
+
+1. Note the copies that reruns have made of the erased jobs.
+2. Walk through all jobs, from the newest. Erase what other jobs contain of the erased Celery
+   tasks, and note where the values of the filter still occur.
+3. Remove matching retired schedules, search the records other than jobs, and store the report.
 """
 
 import time
@@ -42,15 +46,17 @@ class _Progress(TypedDict):
 
 async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBatchSize) -> bool:
     """Do one page of the phase, and return whether the operation may complete."""
-    if not KINDS.get(operation.op_kind, Kind).erases_records:
+    kind = KINDS.get(operation.op_kind, Kind)  # an unknown kind erases nothing
+    if not kind.erases_records:
         return True
     began_s = time.perf_counter()
     params = {"id": operation.id}
     (work,) = await run.rows(
         conn, "erasing/remains_begin", params | {"values_max": VALUES_MAX_COUNT}
     )
-    are_many = len(work["searched"]) > VALUES_MAX_COUNT
-    values = [] if are_many else work["searched"]
+    filter_values = work["searched"]
+    has_too_many_values = len(filter_values) > VALUES_MAX_COUNT
+    values = [] if has_too_many_values else filter_values
     start: _Progress = {"below_id": work["below_id"], "found": {}}
     progress: _Progress = operation.cursor.get("remains") or start
     if work["has_reruns"] and progress.get("copies_after", 0) is not None:
@@ -59,7 +65,9 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBat
         return False
     if values or work["has_tasks"]:
         rows = pace.next_rows()
-        progress = await _page(conn, operation, progress, values, rows, has_tasks=work["has_tasks"])
+        progress = await _page(
+            conn, operation, progress, values, rows, has_celery_tasks=work["has_tasks"]
+        )
         if progress["below_id"] > 1:
             pace.took(rows, time.perf_counter() - began_s)
             await run.count(
@@ -68,12 +76,14 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBat
             return False
     await _erase_schedules(conn, operation)
     occurrences = progress["found"]
-    if work["searched"]:
+    if filter_values:
         _add(
             occurrences, await run.rows(conn, "awa.remains_in_records", {"operation": operation.id})
         )
-        _add(occurrences, [{"place": UNSEARCHED, "name": None}] if are_many else [])
-    remains = Jsonb(occurrences) if work["searched"] or COPY in occurrences else None
+    if has_too_many_values:
+        _add(occurrences, [{"place": UNSEARCHED, "name": None}])
+    # An empty report means that nothing remains. Without a search for values, it would mislead.
+    remains = Jsonb(occurrences) if filter_values or COPY in occurrences else None
     await run.count(conn, "erasing/remains_end", params | {"remains": remains})
     return True
 
@@ -96,14 +106,14 @@ async def _page(
     values: list[str],
     rows: int,
     *,
-    has_tasks: bool,
+    has_celery_tasks: bool,
 ) -> _Progress:
     """Examine about `rows` jobs. A page is repeated while a job to erase is locked."""
     _, least = await next_range(conn, EVERYWHERE, progress["below_id"], rows)
     ids = {"from": least, "below": progress["below_id"]}
     occurrences = progress["found"]
     params = ids | {"operation": operation.id}
-    if has_tasks and not await run.value(conn, "awa.erase_derived", params):
+    if has_celery_tasks and not await run.value(conn, "awa.erase_derived", params):
         if (tries := progress.get("tries", 0)) < LOCKED_MAX_TRIES:
             return progress | {"tries": tries + 1}
         _add(occurrences, [{"place": "locked", "name": None}])
@@ -118,12 +128,14 @@ async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
     fields = traces.conditions(job_filter)
     if not (fields & _VALUE_FIELDS and fields <= _SCHEDULE_FIELDS):
         return
+    # The console always adds this time limit, which applies only to jobs.
     predicate = compile_filter(job_filter.model_copy(update={"created_at_lt": None}))
     statement = run.statement("erasing/erase_schedules").format(filter=predicate.sql)
     await run.rows_of(conn, statement, {"id": operation.id} | predicate.params)
 
 
 def _add(occurrences: Remains, rows: list[Row]) -> None:
+    """Count each row in its place, unless its name is listed there. Keep the first names."""
     for row in rows:
         place = occurrences.setdefault(row["place"], {"count": 0, "names": []})
         if row["name"] in place["names"]:

@@ -23,6 +23,7 @@ from awa.core.states import JobState
 # More rows can't be read in time, so trying would only delay the preview.
 HISTORY_MAX_ROWS: Final = 500_000
 
+# Runs a query with a time limit, and returns None if it takes too long.
 IfQuick = Callable[[Callable[[], Awaitable[list[Row]]]], Awaitable[list[Row] | None]]
 
 
@@ -33,7 +34,7 @@ class LeftOut:
     conn: Connection
     spec: Kind
     filter: JobFilter
-    among: str | None
+    among: str | None  # an int8multirange, as text
 
     async def running(self) -> Counts:
         """Count the running jobs."""
@@ -52,6 +53,7 @@ class LeftOut:
         uncounted = set[JobState]()
         if completed and not is_empty and await self._has_long_history():
             uncounted |= completed
+        # Completed jobs get their own query, so that its timeout doesn't lose the other counts.
         for group in filter(None, (states - completed, completed - uncounted)):
             rows = await if_quick(partial(self._read, group))
             if rows is None:
@@ -61,14 +63,15 @@ class LeftOut:
         return counts, uncounted
 
     def _states(self) -> set[JobState]:
-        """Return the states to count. A kind changes either dead letters or other failed jobs."""
+        """Return the states to count."""
         job_filter = self.filter
         if job_filter.state not in (None, JobState.FAILED) or job_filter.matches_nothing():
             return set()
-        searched = set[JobState](
-            [job_filter.state] if job_filter.state else job_filter.states or JobState
-        )
-        return searched - (self.spec.states - {JobState.FAILED})
+        named = [job_filter.state] if job_filter.state else job_filter.states
+        searched = set[JobState](named or JobState)
+        # A kind may accept only some failed jobs: the dead letters, or the others.
+        always_eligible = self.spec.states - {JobState.FAILED}
+        return searched - always_eligible
 
     async def _has_long_history(self) -> bool:
         if is_by_id(self.filter):
@@ -79,13 +82,16 @@ class LeftOut:
         return bool(await run.rows_of(self.conn, statement, params))
 
     async def _read(self, states: set[JobState]) -> list[Row]:
+        """Count the matching jobs in these states that aren't eligible, with a row per state."""
         is_history = states == {JobState.COMPLETED} and self.filter.ids is None
-        if is_history or (self.filter.operation_id and states != {JobState.RUNNING}):
+        only_running = states == {JobState.RUNNING}
+        if is_history or (self.filter.operation_id and not only_running):
+            # Find the candidates first, to avoid evaluating the filter on all of `awa.jobs`.
             narrowed = await narrow(
                 self.conn, self.filter.model_copy(update={"states": list(states)})
             )
         else:
-            view = "running_jobs" if states == {JobState.RUNNING} else "jobs"
+            view = "running_jobs" if only_running else "jobs"
             narrowed = Narrowed(sql.Identifier("awa", view), compile_filter(self.filter))
         statement = run.statement("previewing/preview_ineligible").format(
             jobs=narrowed.jobs, filter=narrowed.predicate.sql

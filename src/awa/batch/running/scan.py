@@ -4,10 +4,13 @@ The start of the scan fixes what it can see: the highest job id (`scan_bound`), 
 (`seen`). After a crash, it continues from the stored cursor. A job that is found twice is stored
 once. If the operation has confirmed jobs, other matching jobs are only counted.
 
-Jobs may move during the scan. A waiting job passes through three places of its lane: past the
-cursor (`window`), late (`late`), and pending (`owed`). The scan visits them in this order, so no
-job escapes. Jobs that enter a lane during the scan belong to transactions that `seen` doesn't show;
-the last phase, `since`, finds them.
+A scan is a series of *phases*, which the kind's `JobSource` chooses for the filter. The cursor has
+the current phase and a position in it. A page *walks* rows, and *lists* the matching jobs as items.
+
+Jobs may move during the scan. A waiting job may be in `deferred_jobs` (`deferred`), and then passes
+through three places of its lane: not yet reached by claims (`window`), late (`late`), and pending
+(`owed`). The scan visits them in this order, so no job escapes. Jobs that enter a lane during the
+scan belong to transactions that `seen` doesn't show; the next phase, `since`, finds them.
 
 A rule may take a job out of its lane after the deferred jobs were listed. If one was in force, the
 phase `ruled` looks up the jobs that rules have held.
@@ -22,6 +25,8 @@ An undo has a single phase, `undone`, which lists the items that the other opera
 changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
 erasure has two more phases: see `traces`. A kind that compares the matching jobs with each other
 has to see all of them at once, and lists them in one statement (`compared`).
+
+If the filter has a list of values, the final phase `unmatched` reports the values without an item.
 """
 
 import re
@@ -58,7 +63,8 @@ PLACES: Final = {
 }
 # These phases see jobs again that an earlier one has counted.
 REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
-# A prefilter takes an older copy for a job. That makes no difference to these fields.
+# A job can leave older copies of its row in lanes, which a prefilter can't tell from the job. That
+# makes no difference to these fields, which read neither the state nor the attempt.
 _SAME_FOR_COPIES: Final = {"anywhere"} | {
     name for name, field in FIELDS.items() if not re.search(r"j\.(state|attempt)", field.sql)
 }
@@ -88,8 +94,8 @@ def _search(
     job_filter = parsed.filter
     phases = parsed.spec.jobs.phases
     states = {job_filter.state} if job_filter.state else set(job_filter.states or ())
-    follows = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
-    if not (follows and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
+    may_add_available = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
+    if not (may_add_available and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
         reads_few = parsed.spec.jobs.has_history or job_filter.operation_id is not None
         return phases(job_filter), compile_filter(job_filter, ids=False, reads_few=reads_few)
     wide = compile_filter(job_filter, recheck=True, ids=False)
@@ -107,6 +113,12 @@ def _prefilter(job_filter: JobFilter, *, with_copies: bool) -> Predicate:
     return compile_prefilter(job_filter, with_unchecked=True)
 
 
+def _page_in_id_order(scanned: Mapping[str, Any], cursor: Cursor, rows: int) -> ScannedPage:
+    """Return the result of a walk by job id. A page with fewer than `rows` rows ends the phase."""
+    following = None if scanned["walked"] < rows else cursor | {"id": scanned["last_id"]}
+    return ScannedPage(scanned["walked"], scanned["listed"], following)
+
+
 class Scan:
     """One transaction of a scan. The caller has locked the operation, and stores the cursor."""
 
@@ -119,7 +131,7 @@ class Scan:
         self._spec = parsed.spec
         self._sorted_ids = sorted(set(self._filter.ids or ()))
         self._listed = 0
-        self._later_in_page = 0
+        self._unconfirmed_in_page = 0
         self.later = 0
         """The matching jobs that were left out, because they aren't confirmed."""
         self._phases, predicate = _search(operation, parsed)
@@ -140,22 +152,25 @@ class Scan:
                 self._conn, self._operation, self._filter, cursor, rows
             )
             return ScannedPage(rows if next_cursor else 0, 0, next_cursor)
-        self._later_in_page = 0
+        self._unconfirmed_in_page = 0
         walked = await self._walk(cursor, rows)
-        self.later += 0 if cursor["phase"] in REPEATING_PHASES else self._later_in_page
+        if cursor["phase"] not in REPEATING_PHASES:
+            self.later += self._unconfirmed_in_page
         self._listed += walked.listed
         if self.left == 0:
             await sequential_order.for_limit(self._conn, self._operation, self._spec, self._filter)
-        following = None if self.left == 0 else walked.cursor or await self._next_phase(cursor)
-        if following is None:
+            following = None
+        else:
+            following = walked.cursor or await self._next_phase(cursor)
+        if following is None:  # all items are listed
             await unchecked.store_total(self._conn, self._operation.id, self._filter)
-        following = following or await unmatched.begin(self._conn, self._operation, self._filter)
+            following = await unmatched.begin(self._conn, self._operation, self._filter)
         return ScannedPage(walked.rows, walked.listed, following)
 
     async def _walk(self, cursor: Cursor, rows: int) -> ScannedPage:
         match cursor["phase"]:
             case "ids":
-                return await self._ids(cursor, self._list_ids)
+                return await self._given_ids(cursor, self._list_ids)
             case "ruled" | "started":
                 return await self._moved(cursor)
             case "undone":
@@ -172,20 +187,21 @@ class Scan:
                 next_cursor = await traces.erase_edits(
                     self._conn, erasure, self._filter, cursor, rows
                 )
-                return ScannedPage(
-                    rows if next_cursor and next_cursor["after"] else 0, 0, next_cursor
-                )
+                is_full_page = next_cursor and next_cursor["after"]
+                return ScannedPage(rows if is_full_page else 0, 0, next_cursor)
             case "deferred":
+                # Available jobs can be parked here, for example to wait for a concurrency key.
                 parked_only = self._filter.state is JobState.AVAILABLE
-                return await self._by_id(
+                return await self._in_id_order(
                     "running/scan_deferred", cursor, rows, parked_only=parked_only
                 )
             case phase if phase in PLACES:
-                return await self._by_id("running/scan_places", cursor, rows)
-            case _:
+                return await self._in_id_order("running/scan_places", cursor, rows)
+            case _:  # window, late, owed and since
                 return await self._lanes(cursor, rows)
 
     async def _next_phase(self, cursor: Cursor) -> Cursor | None:
+        """Return the first cursor of the next phase, or None after the last phase."""
         phases = (*self._phases, "ruled") if "since" in self._phases else self._phases
         following = phases[phases.index(cursor["phase"]) + 1 :]
         if not following or (following[0] == "ruled" and not await self._held_ids(0)):
@@ -205,7 +221,9 @@ class Scan:
         page = self._sorted_ids[first : first + IDS_PAGE_ROWS]
         return page, max(page, default=None)
 
-    async def _ids(self, cursor: Cursor, add: Callable[[list[int]], Awaitable[int]]) -> ScannedPage:
+    async def _given_ids(
+        self, cursor: Cursor, add: Callable[[list[int]], Awaitable[int]]
+    ) -> ScannedPage:
         page, position = await self._next_ids(cursor.get("id", 0))
         if position is None:
             return ScannedPage(0, 0, None)
@@ -218,10 +236,15 @@ class Scan:
         return int((await self._list("running/scan_ids", {"ids": ids}))["listed"])
 
     async def _stored(self, cursor: Cursor, rows: int) -> ScannedPage:
+        """List a page of jobs in any state, in the order of their ids.
+
+        If the filter's queues have few rows in their lanes (`by_lanes`), the statement returns the
+        page's ids. Otherwise it returns the end of a range, in which a prefilter finds candidates.
+        """
         job_filter = self._filter
         after = cursor.get("id", 0)
         if is_by_id(job_filter):
-            return await self._ids(cursor, self._list_stored)
+            return await self._given_ids(cursor, self._list_stored)
         params = {
             "lane_rows_max": SORTED_LANE_ROWS_MAX if cursor.get("by_lanes", True) else 0,
             "after": after,
@@ -243,6 +266,8 @@ class Scan:
         params = {"ids": ids, "states": sorted(self._spec.states)}
         scanned = await self._list("running/scan_stored", params)
         if "mentions" in self._phases:
+            # An erasure also covers jobs that get no item: those of which only an older copy
+            # matches (`leftovers`), and deleted jobs that the filter names by id alone.
             only_ids = traces.conditions(self._filter) == {"ids"} and scanned["listed"] < len(ids)
             unlisted = ids if only_ids else scanned["leftovers"]
             await traces.erase_copies(self._conn, self._operation.id, unlisted)
@@ -256,7 +281,7 @@ class Scan:
         selected = self._spec.jobs.compared(
             jobs.jobs, unless_skipped(Change(self._spec, self._filter), where)
         )
-        if ids is None:
+        if ids is None:  # this reads the whole backlog, so allow sequential scans again
             await run.row(self._conn, "running/by_any_plan")
         async with jobs.reading(self._conn, COMPARE_MAX_MS, "nothing was changed"):
             params = {**self._spec.params(), "ids": ids}
@@ -292,7 +317,7 @@ class Scan:
         ids: list[int] = await run.value(self._conn, "running/held_ids", params)
         return ids
 
-    async def _by_id(self, name: str, cursor: Cursor, rows: int, **more: Any) -> ScannedPage:
+    async def _in_id_order(self, name: str, cursor: Cursor, rows: int, **more: Any) -> ScannedPage:
         params = {
             "after": cursor.get("id", 0),
             "queue": self._filter.queue,
@@ -302,11 +327,7 @@ class Scan:
             **more,
         }
         scanned = await self._list(name, params, places=PLACES.get(cursor["phase"]))
-        if scanned["walked"] < rows:
-            return ScannedPage(scanned["walked"], scanned["listed"], None)
-        return ScannedPage(
-            scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]}
-        )
+        return _page_in_id_order(scanned, cursor, rows)
 
     async def _undone(self, cursor: Cursor, rows: int) -> ScannedPage:
         params = {
@@ -315,11 +336,7 @@ class Scan:
             "rows": rows,
         }
         scanned = await self._list("running/scan_undone", params)
-        if scanned["walked"] < rows:
-            return ScannedPage(scanned["walked"], scanned["listed"], None)
-        return ScannedPage(
-            scanned["walked"], scanned["listed"], {**cursor, "id": scanned["last_id"]}
-        )
+        return _page_in_id_order(scanned, cursor, rows)
 
     async def _lanes(self, cursor: Cursor, rows: int) -> ScannedPage:
         job_filter = self._filter
@@ -339,7 +356,8 @@ class Scan:
             "running/scan_lanes", params, walk=f"running/walk_{cursor['phase']}"
         )
         position = scanned["position"]
-        return ScannedPage(scanned["walked"], scanned["listed"], position and cursor | position)
+        following = cursor | position if position else None
+        return ScannedPage(scanned["walked"], scanned["listed"], following)
 
     async def _list(
         self,
@@ -368,5 +386,5 @@ class Scan:
         rows = await run.rows_of(
             self._conn, statement, {**common, **params, **self._predicate.params}
         )
-        self._later_in_page = rows[0].get("later", 0)
+        self._unconfirmed_in_page = rows[0].get("later", 0)
         return rows[0]

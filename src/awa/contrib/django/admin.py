@@ -116,6 +116,7 @@ class JobAdmin(_Pages):
             every = "all" in request.POST
             if not action or not (ids or every):
                 return self._nothing_selected(request)
+            # `frozen` has times instead of ages, so the preview and the submission agree.
             q = query.frozen if every else f"id:{','.join(ids)}"
             return self._redirect("job_operation", action=action, q=q)
         rows, cursor = _run(jobs.page, query.filter, cursor=request.GET.get("cursor"))
@@ -156,11 +157,12 @@ class JobAdmin(_Pages):
         page = {"form": form, "selection": search_text.sentence(query.filter)}
         if form.is_valid():
             operation = kind.name, query.filter, form.spec.to_json()
-            if request.method == "POST" and _submitted(request, *operation):
+            if request.method == "POST" and _try_submit(request, *operation):
                 return self._redirect("job_changelist")
             plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
             command = form.spec.command(plan["total_matched"])
-            page |= {"preview": plan, "command": command, "key": uuid4()}
+            idempotency_key = uuid4()  # sending the form twice submits one operation
+            page |= {"preview": plan, "command": command, "key": idempotency_key}
             page["facts"] = preview_outline(plan).facts
         return self._render(request, "operation", kind.title, about=kind.__doc__, **page)
 
@@ -219,10 +221,14 @@ class _SpecForm(forms.Form):
 
     def __init__(self, kind: type[kinds.Kind], query: Any) -> None:
         schema = kind.model_json_schema()
-        super().__init__(query if "preview" in query or _needs_no_input(kind) else None)
+        # An unbound form is never valid, so the page shows its fields without errors or a preview.
+        is_bound = "preview" in query or _needs_no_input(kind)
+        super().__init__(query if is_bound else None)
         self._kind = kind
         for name, field in schema["properties"].items():
-            values = {**field, **field.get("anyOf", [{}])[0]}.get("oneOf", ())
+            # An optional field has the schema `anyOf: [its type, null]`. `oneOf` lists choices.
+            inner_type = field.get("anyOf", [{}])[0]
+            values = (field | inner_type).get("oneOf", ())
             choices = [(choice["const"], choice["title"]) for choice in values]
             self.fields[name] = forms.CharField(
                 label=field["title"],
@@ -254,14 +260,14 @@ def _may_submit(request: Any, kind: type[kinds.Kind]) -> bool:
     return bool(request.user.has_perm(right))
 
 
-def _submitted(request: Any, *operation: Any) -> bool:
-    """Submit the previewed operation. Returns False if it needs a new preview."""
+def _try_submit(request: Any, *operation: Any) -> bool:
+    """Submit the previewed kind, filter and spec. Returns False if it needs a new preview."""
     try:
         row = _run(
             submit,
             *operation,
             actor=request.user.get_username(),
-            allow_all=True,
+            allow_all=True,  # the user has confirmed the preview, even if its filter is empty
             plan_limits=Settings.from_env().plan_limits,
             plan_token=request.POST.get("plan_token", ""),
             idempotency_key=request.POST.get("key"),
@@ -301,5 +307,6 @@ def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
         async with await connect(url) as conn:
             return await function(conn, *args, **kwargs)
 
+    # Filters on masked values are refused, because their matches would reveal the values.
     with mapped_errors(), masking(_mask(), searchable=False), closing(Portal()) as portal:
         return portal.run(call())

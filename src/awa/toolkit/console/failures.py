@@ -19,7 +19,7 @@ CACHE_MAX_AGE_S: Final = 5.0
 async def recent_causes(
     request: Request, *, queue: str | None = None, kind: str | None = None, keep_s: float = 0
 ) -> list[Cause] | None:
-    """Return the causes for the macro `causes`, which reports None as a timeout.
+    """Return the rows for the Jinja macro `causes`, or None if reading them takes too long.
 
     They are reused for `CACHE_MAX_AGE_S`, or for `keep_s` if that is longer.
     """
@@ -40,7 +40,10 @@ async def recent_causes(
 async def example_error(
     target: Target, job_filter: JobFilter | None, job_ids: Sequence[int] = ()
 ) -> str | None:
-    """Return a message to show instead of the filter's fingerprint, if it has one."""
+    """Return a message to show instead of the filter's fingerprint, if it has one.
+
+    The message comes from the jobs with `job_ids`, or else from a sample of failures.
+    """
     if job_filter is None or job_filter.error_fingerprint is None:
         return None
     examples = await each(target, lambda conn: example(conn, job_filter, job_ids))

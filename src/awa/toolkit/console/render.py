@@ -1,6 +1,7 @@
 """Render templates, with the security headers of all pages.
 
-Values are escaped, and a missing variable is an error.
+Values are escaped, and a missing variable is an error. Pages call `render`. Before it, this module
+defines what all templates can use: the notice about the last form, the icons, and the `FILTERS`.
 """
 
 import json
@@ -31,7 +32,6 @@ from awa.toolkit.hints import for_console, offers_command
 from awa.toolkit.http.context import shown_to
 
 # A notice about the last form. It is sent in a cookie and shown once.
-
 COOKIE: Final = "awa_notice"
 KEPT_S: Final = 60
 TEXT_MAX_CHARS: Final = 300
@@ -51,9 +51,8 @@ def set_notice(request: Request, response: Response, text: str) -> None:
 
 
 # Icons are hidden from screen readers. Each has a text next to it, or in a label.
-
 # States have different shapes, for people who can't distinguish the colours.
-_STROKES: Final = {
+_ICON_STROKES: Final = {
     # states
     "scheduled": '<circle cx="8" cy="8" r="5.5"/><path d="M8 5v3.2l2 1.3"/>',
     "available": '<circle cx="8" cy="8" r="5.5"/>',
@@ -109,12 +108,14 @@ _STROKES: Final = {
 }  # fmt: skip
 
 
-_FRAME: Final = (
+_ICON_FRAME: Final = (
     '<svg class="icon" viewBox="0 0 16 16" width="16" height="16" fill="none" stroke="currentColor"'
     ' stroke-width="1.5" stroke-linecap="round" stroke-linejoin="round" aria-hidden="true" '
     'focusable="false">{}</svg>'
 )
-_DRAWN: Final = {name: Markup(_FRAME.format(strokes)) for name, strokes in _STROKES.items()}
+_ICONS: Final = {
+    name: Markup(_ICON_FRAME.format(strokes)) for name, strokes in _ICON_STROKES.items()
+}
 
 
 def exact_instant(at: datetime) -> str:
@@ -130,15 +131,15 @@ def ago(at: datetime | None, now: datetime, *, style: str = "relative") -> Marku
     """
     if at is None:
         return formatting.DASH
-    exact = exact_instant(at)
+    utc = at.astimezone(UTC)
     if style == "relative":
         text = relative(at, now)
-        kind = ' data-relative=""'
+        attribute = ' data-relative=""'
     else:
-        text = f"{exact[11:19] if style == 'clock' else exact[:16]} UTC"
-        kind = ""
+        text = f"{utc:%H:%M:%S} UTC" if style == "clock" else f"{utc:%Y-%m-%d %H:%M} UTC"
+        attribute = ""
     return Markup('<time datetime="{}" title="{}"{}>{}</time>').format(
-        at.astimezone(UTC).isoformat(), exact, Markup(kind), text
+        utc.isoformat(), exact_instant(at), Markup(attribute), text
     )
 
 
@@ -147,7 +148,7 @@ def time_of_day(in_s: float) -> Markup | str:
     if in_s > 365 * 86_400:
         return "more than a year from now"
     now = datetime.now(UTC)
-    at = (now + timedelta(seconds=in_s + 59)).replace(second=0, microsecond=0)
+    at = (now + timedelta(seconds=in_s + 59)).replace(second=0, microsecond=0)  # rounded up
     text = formatting.with_zone(at, "%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
     return Markup('<time datetime="{}">{}</time>').format(at.isoformat(), text)
 
@@ -174,7 +175,8 @@ def broken(text: str) -> Markup:
 def sentence(text: str) -> str:
     """Return a message as a sentence, with a capital letter and a full stop."""
     text = text.strip()
-    has_end = text.endswith((".", "?", "!", ":")) or offers_command(text)  # which gets copied
+    # A full stop after a command would be copied with it.
+    has_end = text.endswith((".", "?", "!", ":")) or offers_command(text)
     first = text[:1] if text.startswith("awa ") else text[:1].upper()
     return for_console(f"{first}{text[1:]}") + ("" if has_end else ".")
 
@@ -267,7 +269,7 @@ def render(
 
 
 def fragment(request: Request, template: str, **variables: Any) -> str:
-    """Render a template to text, for event streams."""
+    """Render a template to text. Secrets in dicts and lists are masked for the caller."""
     variables = {
         name: shown_to(request, value) if isinstance(value, dict | list) else value
         for name, value in variables.items()
@@ -289,5 +291,5 @@ def environment() -> Environment:
         auto_reload=False,
     )
     jinja.filters.update(FILTERS)
-    jinja.globals["icon"] = _DRAWN.__getitem__
+    jinja.globals["icon"] = _ICONS.__getitem__
     return jinja

@@ -1,4 +1,9 @@
-"""Decide whether a workflow's code still names the function of a recorded call."""
+"""Decide whether a workflow's code still names the function of a recorded call.
+
+If a replay hasn't reached a call in its journal, the call may still lie ahead, or a deploy may have
+removed it. The names that the code can reach (`Names`) help to tell these cases apart. In doubt,
+the call counts as still named.
+"""
 
 import re
 import sys
@@ -9,23 +14,28 @@ from awa.core.tasks.task import Tasks
 from awa.workflows.journal import MARKERS, PATCHED, Entry
 from awa.workflows.replay.unreached import name_of
 
-_DIGESTS: Final = re.compile(r"[:(@].*")  # see `identity`
+# The suffixes that `workflows/values/identity.py` adds to a function's name.
+_DIGESTS: Final = re.compile(r"[:(@].*")
 
 
 def is_named(entry: Entry, names: Names, tasks: Tasks, own_module: str) -> bool:
-    """Return whether the code may still make a call. Code that looks functions up at run time may
-    call each function that exists.
+    """Return whether the code may still make a recorded call.
+
+    Code that looks functions up at run time (`is_partial`) may call each function that exists.
+    `own_module` is the workflow's module, for a function that was recorded without one.
     """
     name = name_of(entry.key)
     if entry.function == PATCHED:
         return "patched" in names.identifiers and name.removeprefix("patched:") in names.texts
-    if entry.function is None or entry.function in MARKERS or name in names.definitions:
+    if entry.function is None or entry.function in MARKERS:
+        return True  # the entry has no function of the application to look for
+    if name in names.definitions:
         return True
     if "options" in names.identifiers and name in names.texts:
-        return True
-    if entry.type == "children":
+        return True  # `.options(name="…")` or `.options(step="…")` may give a call this name
+    if entry.type == "children":  # a call of a task, recorded by its kind
         task = next((task for task in tasks if entry.function in (task.kind, *task.aliases)), None)
-        function = getattr(task and task.function, "__name__", name)
+        function = getattr(task.function, "__name__", name) if task else name
         exists = task is not None
     else:
         path, function = function_of(entry)

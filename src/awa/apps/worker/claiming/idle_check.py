@@ -1,4 +1,4 @@
-"""Check all sleeping queues in one transaction, because a notification can get lost."""
+"""Check all sleeping queues together, because a notification can get lost."""
 
 import asyncio
 from collections.abc import Collection
@@ -24,11 +24,12 @@ async def check_idle_queues(worker: WorkerContext, sleepers: Collection[Sleeper]
     """Wake the queues that have work, until cancelled."""
     interval_s = max(idle.ANNOUNCED_SLEEP_S, worker.settings.poll_max_ms / 1e3)
     for sleeper in sleepers:
-        sleeper.is_checked = True
+        sleeper.is_checked = True  # it may now sleep without a timeout
     while True:
         await asyncio.sleep(interval_s)
-        latest_s = monotonic() - RECENT_SHARE * interval_s
-        asleep = {queue.name: queue for queue in sleepers if queue.asleep_since_s <= latest_s}
+        cutoff_s = monotonic() - RECENT_SHARE * interval_s
+        # `asleep_since_s` is infinite for a queue that is awake or has its own timeout.
+        asleep = {queue.name: queue for queue in sleepers if queue.asleep_since_s <= cutoff_s}
         names = list(asleep)
         for first in range(0, len(names), CALL_MAX_QUEUES):
             for name in await _queues_to_wake(worker, names[first : first + CALL_MAX_QUEUES]):
@@ -36,6 +37,7 @@ async def check_idle_queues(worker: WorkerContext, sleepers: Collection[Sleeper]
 
 
 async def _queues_to_wake(worker: WorkerContext, queues: list[str]) -> list[str]:
+    """Return the queues that may have work, or all of them if the check fails."""
     params = {"queues": queues, "runtime": worker.ledger.runtime_id}
     try:
         async with connection(worker.pool) as conn:
