@@ -2,6 +2,9 @@
 
 `Job` is generic in its arguments, so a handler can use `Job[SendEmail]`. For jobs read from the
 database (`JobRow`), `args` contains plain JSON values.
+
+Most methods for handlers only raise here. A handler receives a subclass that implements them, such
+as `RunningJob` in `apps/worker/running/job.py`.
 """
 
 from __future__ import annotations
@@ -94,6 +97,7 @@ class Job(Generic[A]):
     runtime_id: UUID | None = None
     enqueue_shard: int | None = None
     progress: dict[str, Any] | None = None
+    # `compare=False` also keeps a field out of `JOB_COLUMNS`.
     insertion: str | None = field(default=None, compare=False)
     result: Any = field(default=None, compare=False)
     parent_id: int | None = field(default=None, compare=False)
@@ -397,7 +401,7 @@ class InsertedJob(Job[A]):
 
     _id: int
     _args: A
-    _like: Job[Any]
+    _like: Job[Any]  # has the common values
 
     id = property(lambda job: job._id)
     args = property(lambda job: job._args)
@@ -414,11 +418,12 @@ class InsertedJob(Job[A]):
         )
 
 
+# All other fields are read from `_like`.
 for _name in {column.name for column in fields(Job)} - vars(InsertedJob).keys():
     setattr(InsertedJob, _name, property(attrgetter(f"_like.{_name}")))
 
 _new: Callable[[type[Any]], Any] = object.__new__
-_SLOTS = [vars(InsertedJob)[name].__set__ for name in ("_id", "_args", "_like")]
+_SLOT_SETTERS = [vars(InsertedJob)[name].__set__ for name in ("_id", "_args", "_like")]
 
 
 def inserted_jobs(ids: Sequence[int], args: Sequence[Any], like: Job[Any]) -> list[Job[Any]]:
@@ -428,6 +433,6 @@ def inserted_jobs(ids: Sequence[int], args: Sequence[Any], like: Job[Any]) -> li
     if len(ids) != len(args):
         raise ValueError(f"{len(args)} jobs were inserted, and {len(ids)} ids came back")
     jobs: list[Any] = create_all(map(_new, repeat(InsertedJob, len(ids))))
-    for set_slot, values in zip(_SLOTS, (ids, args, repeat(like)), strict=True):
-        deque(map(set_slot, jobs, values), maxlen=0)
+    for set_slot, values in zip(_SLOT_SETTERS, (ids, args, repeat(like)), strict=True):
+        deque(map(set_slot, jobs, values), maxlen=0)  # runs the loop in C, and keeps nothing
     return jobs

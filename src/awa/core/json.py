@@ -2,6 +2,9 @@
 
 orjson is fast, but writes NaN and infinity as null and reads integers beyond 64 bits as floats.
 Here, such numbers raise an error or stay exact.
+
+`dumps` and `loads` are for stored values, and `loads_strictly` is for input. `to_json` and
+`to_text` are for output: they accept more types, and don't check for NaN.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ else:
 _OPTIONS = orjson.OPT_UTC_Z | orjson.OPT_NON_STR_KEYS | orjson.OPT_PASSTHROUGH_DATACLASS
 _WALKED_TOGETHER: Final = 32  # their parts stay in the processor's cache
 _OWN_TYPES: Final = frozenset({str, int, float, bool, type(None), list, dict})
+# Deeper than orjson can write.
 _DEPTH_MAX_LEVELS: Final = 300
 # From this size on, avoiding a loop in Python is worth a higher fixed cost.
 LARGE_MIN_BYTES: Final = 1_000
@@ -107,6 +111,7 @@ def plain_value(value: Any) -> Any:
         name = f"{base.__module__}.{base.__name__}"
         if name in _CONVERSIONS and not isinstance(value, bool | Enum):
             return _CONVERSIONS[name](value)
+        # A plain `datetime` is a subclass of `date`, and must not become one.
         if name in _TIME_FIELDS and type(value).__module__ != "datetime":
             # Through the base class, because a subclass may have its own meaning of `seconds`.
             fields = {field: getattr(base, field).__get__(value) for field in _TIME_FIELDS[name]}
@@ -125,6 +130,8 @@ def _slow_default(value: Any) -> Any:
 
 def loads(text: bytes | str) -> Any:
     """Parse JSON with exact integers. Raises orjson.JSONDecodeError, which is a ValueError."""
+    # pydantic's parser is fast and exact, but refuses deep nesting. Python's is exact and goes
+    # deeper. orjson's result may have rounded integers, so it is the last resort.
     try:
         return from_json(text, allow_inf_nan=False, cache_strings="keys")
     except ValueError:
@@ -165,6 +172,7 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 def _exact_float(text: str) -> float:
     """Return the number, unless a float lacks some of its digits."""
     number = float(text)
+    # A float keeps any 15 decimal digits, except near the ends of its range.
     if (len(text) <= 15 and 1e-300 < abs(number) < 1e300) or repr(number) == text:
         return number
     with suppress(ArithmeticError):  # the exponent is too large even for a Decimal
@@ -215,7 +223,7 @@ def dumps(value: object, default: Callable[[Any], Any] = plain_or_error) -> byte
         if "key must be str" not in str(problem):
             raise
         text = orjson.dumps(_with_plain_keys(value, _DEPTH_MAX_LEVELS), default=default)
-    if b"null" in text:
+    if b"null" in text:  # it may stand for NaN or infinity
         refuse_not_finite(value)
     return text
 
@@ -247,6 +255,7 @@ def are_exact(values: Sequence[object]) -> bool:
 
 
 def _is_exact(level: Sequence[Any]) -> bool:
+    """Check a whole level of nesting at a time, so that the loops over its values run in C."""
     for _ in range(_DEPTH_MAX_LEVELS):
         if not (types := set(map(type, level))) <= _OWN_TYPES:
             return False

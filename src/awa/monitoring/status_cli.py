@@ -26,7 +26,7 @@ _COLUMNS: Final = (
     Column("oldest", "OLDEST", right=True),
     Column("workers", "WORKERS", right=True),
 )
-_OF_RULES: Final = ("breaker_open", "flood", "rule_active")
+_RULE_FINDING_CODES: Final = ("breaker_open", "flood", "rule_active")
 _EMPTY: Final = dict.fromkeys(column.key for column in _COLUMNS)
 
 
@@ -35,18 +35,18 @@ def status(context: typer.Context) -> None:
     """Show the jobs, workers and health of each database, and when backlogs will be gone."""
     options = options_of(context)
     if not (urls := whole_fleet(options, quiet=True)):
-        run(context, _show_one, must_fit=False)
+        run(context, _show_one, must_fit=False)  # also with the schema of another version
         return
     overview, errors = asyncio.run(_status(connections(urls), None))
     parts = overview["databases"]
     down = overview["unreachable"]
     rows = [
-        (_EMPTY | {"health": "unavailable"} if name in down else _line(parts[name]))
+        (_EMPTY | {"health": "unavailable"} if name in down else _database_row(parts[name]))
         | {"database": name}
         for name in urls
     ]
-    without = f"without {', '.join(down)}" if down else overview["diagnosis"]["severity"]
-    rows.append(_figures(overview) | {"database": "total", "health": without})
+    total_health = f"without {', '.join(down)}" if down else overview["diagnosis"]["severity"]
+    rows.append(_row_of_counts(overview) | {"database": "total", "health": total_health})
     if parts:
         _show(Output(as_json=options.as_json), overview, rows, DATABASE_COLUMN)
     check_all_done(list(urls), errors)
@@ -54,7 +54,7 @@ def status(context: typer.Context) -> None:
 
 async def _show_one(session: Session) -> None:
     overview, _ = await session.call(_status, session.out.database)
-    _show(session.out, overview, [_line(overview)])
+    _show(session.out, overview, [_database_row(overview)])
 
 
 async def _status(target: Target, name: str | None) -> tuple[Row, dict[str, AwaError]]:
@@ -69,23 +69,23 @@ def _show(out: Output, overview: Row, rows: list[Row], *first: Column) -> None:
     for queue in overview.get("backlog", ()):
         out.say(f"{queue['queue']} ({queue['available'].words()} waiting) {outlook_words(queue)}.")
     findings = overview["diagnosis"]["findings"]
-    titles = (f"{finding.title}." for finding in findings if finding.code in _OF_RULES)
-    out.warn(dict.fromkeys(titles))
+    titles = (f"{finding.title}." for finding in findings if finding.code in _RULE_FINDING_CODES)
+    out.warn(dict.fromkeys(titles))  # each title once, in order
     # The jobs of such a kind are scheduled, so no column counts them.
     out.warn(f"{crash.title}. {crash.detail}" for crash in findings if crash.code == "kind_crashes")
     if overview["diagnosis"]["severity"] != Severity.OK:
         out.say(f"\n{overview['diagnosis']['summary']}. For details, run: awa doctor")
 
 
-def _line(overview: Row) -> dict[str, Any]:
+def _database_row(overview: Row) -> dict[str, Any]:
     oldest = overview["oldest_waiting"]
-    return _figures(overview) | {
+    return _row_of_counts(overview) | {
         "health": overview["diagnosis"]["severity"],
         "oldest": oldest and format_span(oldest["age_s"]),
         "workers": overview["runtimes"]["workers"],
     }
 
 
-def _figures(overview: Row) -> dict[str, Any]:
+def _row_of_counts(overview: Row) -> dict[str, Any]:
     counts = {state: count.words() for state, count in overview["totals"].items()}
     return _EMPTY | counts | {"rate": overview["throughput"]["completed_per_s"]}

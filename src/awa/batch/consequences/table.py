@@ -10,7 +10,11 @@ A `Case` is a sentence and an SQL condition, and `cases.py` describes its option
 - `j` is the job now, and `n` has its values after the change.
 - `k` is the job that a dedupe keeps in place of `j`.
 - `$tie` is true if `j` has the row's tie. This is the default condition.
-- `b` and `a` are the rules that match the job before and after the change.
+- `b` and `a` are the rules that match the job before and after the change. `b.holds` is true
+  for a hold, and for any other rule that has parked the job.
+
+A case's `hint` and `detail` are SQL too. `hint` is a cheap precondition. `detail` fills `{detail}`
+in the sentence, and the case doesn't apply where it is null.
 
 Previews, chunks, rules, changes of a single job and the reference all read this table. Skip only
 where a change would be a wrong result, and warn otherwise. After a change, run `make schema
@@ -42,7 +46,9 @@ _RULES_AFTER: Final = f"awa.rules_of_job({columns_of('n')})"
 _RELEASES: Final = "This releases {jobs} that a rule holds"
 
 
-def _escapes_rule(which: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
+def _escapes_rule(
+    which: str, *, in_rules: bool, has_search: bool = False, text: str = _RELEASES
+) -> Case:
     """Return the case of jobs that a rule `b` stops applying to, unless a hold matches afterwards.
 
     `which` is a condition on `b`. `in_rules` is true if a rule makes the change, not an operation.
@@ -54,7 +60,7 @@ def _escapes_rule(which: str, *, in_rules: bool, text: str = _RELEASES) -> Case:
         detail=f"(SELECT min(b.rule_id::text) FROM {_RULES_BEFORE} b WHERE {which} AND NOT EXISTS"
         f" (SELECT FROM {_RULES_AFTER} a WHERE a.action = 'hold' OR {still_applies}))",
         in_rules=in_rules,
-        has_search=not in_rules and text == _RELEASES,
+        has_search=has_search,
     )
 
 
@@ -75,7 +81,7 @@ _STOPPED_BY_RULE: Final = Stop(
     f"(SELECT EXISTS (SELECT FROM awa.active_rules r WHERE r.action = 'cancel')) AND NOT {ENDED}",
 )
 _RULE_CASES: Final[Cell] = (
-    _escapes_rule("b.holds", in_rules=False),
+    _escapes_rule("b.holds", in_rules=False, has_search=True),
     _escapes_rule(
         "b.action = 'limit' AND NOT b.holds",
         in_rules=False,
@@ -103,6 +109,7 @@ _STOPPED_BY_EXPIRY: Final = Stop(
 )
 # The worker that cancels an expired job replaces its limit with null.
 _HAS_EXPIRED: Final = "j.state = 'cancelled' AND j.metadata -> '_awa_expires' = 'null'"
+# Awa's option `expires`, as opposed to Celery's.
 _HAS_OWN_EXPIRY: Final = "j.metadata ? '_awa_expires'"
 
 _RUNS_TWICE: Final = Case(

@@ -69,6 +69,12 @@ _SAME_FOR_COPIES: Final = {"anywhere"} | {
     name for name, field in FIELDS.items() if not re.search(r"j\.(state|attempt)", field.sql)
 }
 
+# The keys of the phases in this file. A missing position means the start of the phase.
+#   phase, seen      the current phase, and the snapshot from the start of the scan
+#   id               the last job id, in phases that walk by id
+#   lane, seq, txid  the position, in phases that walk lanes
+#   until            the snapshot from the start of `since`, which bounds that phase
+#   by_lanes         see `Scan._stored`
 Cursor = dict[str, Any]
 
 
@@ -94,10 +100,12 @@ def _search(
     job_filter = parsed.filter
     phases = parsed.spec.jobs.phases
     states = {job_filter.state} if job_filter.state else set(job_filter.states or ())
-    may_add_available = operation.hold_jobs and JobState.AVAILABLE in parsed.spec.states - states
-    if not (may_add_available and states & {JobState.SCHEDULED, JobState.RETRYABLE}):
+    omits_available = JobState.AVAILABLE in parsed.spec.states and JobState.AVAILABLE not in states
+    names_deferred = JobState.SCHEDULED in states or JobState.RETRYABLE in states
+    if not (operation.hold_jobs and omits_available and names_deferred):
         reads_few = parsed.spec.jobs.has_history or job_filter.operation_id is not None
         return phases(job_filter), compile_filter(job_filter, ids=False, reads_few=reads_few)
+    # `recheck` lets available jobs match, and `was_deferred` drops those that already were so.
     wide = compile_filter(job_filter, recheck=True, ids=False)
     narrowed = sql.SQL(" AND ").join([wide.sql, run.statement("running/was_deferred")])
     predicate = replace(wide, sql=narrowed, params={**wide.params, "were": sorted(states)})
@@ -131,7 +139,7 @@ class Scan:
         self._spec = parsed.spec
         self._sorted_ids = sorted(set(self._filter.ids or ()))
         self._listed = 0
-        self._unconfirmed_in_page = 0
+        self._unconfirmed_in_page = 0  # set by `_list`
         self.later = 0
         """The matching jobs that were left out, because they aren't confirmed."""
         self._phases, predicate = _search(operation, parsed)
@@ -158,6 +166,7 @@ class Scan:
             self.later += self._unconfirmed_in_page
         self._listed += walked.listed
         if self.left == 0:
+            # The limit may have left out the first job of a sequential key, but not later ones.
             await sequential_order.for_limit(self._conn, self._operation, self._spec, self._filter)
             following = None
         else:
@@ -301,6 +310,7 @@ class Scan:
         return ScannedPage(len(page), scanned["listed"], {**cursor, "id": page[-1]})
 
     async def _unsteady_ids(self, after: int, cursor: Cursor) -> list[int]:
+        """Return the next jobs of `started`: running, newly deferred, or new in a lane."""
         params = {
             "after": after,
             "bound": self._operation.scan_bound,
@@ -323,7 +333,7 @@ class Scan:
             "queue": self._filter.queue,
             "rows": rows,
             "states": sorted(self._spec.states),
-            "letters": self._spec.jobs.letters,
+            "letters": self._spec.jobs.letters,  # whether to list dead letters
             **more,
         }
         scanned = await self._list(name, params, places=PLACES.get(cursor["phase"]))
@@ -367,7 +377,10 @@ class Scan:
         walk: str | None = None,
         places: sql.Composable | None = None,
     ) -> dict[str, Any]:
-        """Run a statement that adds the jobs that match the filter."""
+        """Run a statement that adds the jobs that match the filter.
+
+        `holes` has the SQL for placeholders such as `{filter}`. Each statement uses some of them.
+        """
         holes = {"filter": self._predicate.sql, "jobs": self._spec.jobs.by_id, "places": places}
         holes["lane_rows"] = run.statement("running/lane_rows")
         holes["confirmed"] = (

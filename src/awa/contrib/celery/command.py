@@ -51,7 +51,9 @@ class _Serve(ConsumerStep):
     def start(self, worker: Any) -> None:
         client = self._client
         ended = Future[None]()
+        # None with the pool `prefork`, whose tasks run in processes.
         threads = client.threads_for(worker.pool.limit, is_served=worker.pool.kind == "solo")
+        # A test waits for its worker to start, and would hang if that fails.
         ended.add_done_callback(lambda _: release_test(worker))
 
         def run() -> None:
@@ -64,7 +66,7 @@ class _Serve(ConsumerStep):
 
         threading.Thread(target=run, name="awa-worker", daemon=True).start()
         if threads is not None and worker.pool.kind == "solo":
-            threads.serve()
+            threads.serve()  # runs the tasks in this thread, until `run` closes the pool
         try:
             ended.result()
         except AwaError as problem:
@@ -94,7 +96,7 @@ async def _serve(client: CeleryClient, worker: Any) -> None:
 async def _start(client: CeleryClient, worker: Any) -> None:
     queues = worker.app.amqp.queues.consume_from.values()
     slots = worker.pool.limit
-    names = [queue.name for queue in queues if not queue.alias]
+    names = [queue.name for queue in queues if not queue.alias]  # a `Broadcast` has an alias
     await wait_for_schema(client)
     shared = slots if len(names) > 1 else None
     await client.start([(name, slots) for name in names], max_workers=shared)
@@ -106,7 +108,10 @@ async def _start(client: CeleryClient, worker: Any) -> None:
 async def _shut_down(client: CeleryClient, worker: Any) -> None:
     """Wait for running tasks. A cold shutdown kills processes, but can't stop threads."""
     stopping = asyncio.create_task(client.shutdown())
-    while not (await asyncio.wait([stopping], timeout=CHECK_INTERVAL_S))[0]:
+    while True:
+        await asyncio.wait([stopping], timeout=CHECK_INTERVAL_S)
+        if stopping.done():
+            break
         if should_terminate() and worker.pool.kind == "prefork":
             grace_s = worker.app.conf.get("worker_soft_shutdown_timeout") or 0.0
             await asyncio.wait([stopping], timeout=grace_s)

@@ -1,4 +1,8 @@
-"""Refuse filters that the caller may not use, because they would reveal a hidden value."""
+"""Refuse filters that the caller may not use, because they would reveal a hidden value.
+
+The caller's rights are in the context variables that `masking` sets. `may_search_anywhere` is true
+for an admin, and outside of such a block.
+"""
 
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.query.filter import JobFilter
@@ -33,7 +37,8 @@ def refuse_hidden_fields(job_filter: JobFilter) -> None:
             fields=[FieldProblem("concurrency_key_prefix", "must end with a separator")],
             details={"reason": "role"},
         )
-    if mask.value(job_filter.args_contains)[1]:
+    _, contains_secret = mask.value(job_filter.args_contains)
+    if contains_secret:
         field = "args_contains"
     elif names_hidden_key(mask, job_filter.args_match):
         field = "args_match"

@@ -1,4 +1,8 @@
-"""Count the slots that each queue can use, for scaling its workers."""
+"""Count the slots that each queue can use, for scaling its workers.
+
+A queue can use a slot for each running job, and for each job that could start now. The waiting jobs
+are capped first by the limit rules that cover them, and then by the queue's own limit or pause.
+"""
 
 import math
 from collections import defaultdict
@@ -37,6 +41,7 @@ def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> 
     for name in {*backlogs, *busy}:
         backlog = backlogs.get(name, queues.Backlog())
         running = busy.get(name, 0)
+        # `turns` are the jobs that a fair rule delays. They left their lanes, but only need a slot.
         in_lanes = max(
             0, backlog.total.jobs - backlog.held.jobs - backlog.parked.jobs - backlog.turns
         )
@@ -48,21 +53,27 @@ def usable(backlogs: Mapping[str, queues.Backlog], facts: Mapping[str, Any]) -> 
 
 
 def _within_rules(in_lanes: int, values: list[Row], run_ms: float | None) -> int:
-    """Return how many jobs could start, given the rows of figures/limited_jobs of a queue."""
+    """Return how many jobs could start, given the rows of figures/limited_jobs of a queue.
+
+    There is a row for each rule and each value that it limits separately, such as a tenant.
+    """
+    # The rows count a sample of the lanes. Each has the size of that sample in `examined`.
     scale = in_lanes / values[0]["examined"] if values and values[0]["examined"] else 0.0
     ready = float(in_lanes)
     for row in values:
         covered = row["in_lanes"] * scale
-        ready += min(covered + row["held"], _room(row, row["running"], run_ms)) - covered
+        allowed = min(covered + row["held"], _room(row, row["running"], run_ms))
+        ready += allowed - covered  # `ready` has counted all covered jobs so far
     return max(0, round(ready))
 
 
 def _room(limit: Row, running: int, run_ms: float | None) -> int:
     """Return how many more slots the limit of a queue or a rule lets its jobs use."""
-    most = [limit["max_running"]] if limit["max_running"] else []
+    ceilings = [limit["max_running"]] if limit["max_running"] else []
     if limit["rate_limit"] and run_ms is None:
-        most.append(running + limit["rate_limit"])
+        # The run time is unknown, so each start of one period gets a slot.
+        ceilings.append(running + limit["rate_limit"])
     elif limit["rate_limit"] and run_ms is not None:
         # Jobs that start at this rate, and run for this long, occupy this many slots.
-        most.append(math.ceil(limit["rate_limit"] / limit["rate_period_s"] * run_ms / 1e3))
-    return max(0, int(min(most)) - running)
+        ceilings.append(math.ceil(limit["rate_limit"] / limit["rate_period_s"] * run_ms / 1e3))
+    return max(0, int(min(ceilings)) - running)

@@ -33,34 +33,6 @@ from awa.core.logs import Log
 from awa.core.pydantic_errors import field_problems
 from awa.toolkit.hints import for_database
 
-
-def all_routes(app: FastAPI) -> list[Route]:
-    """Return all routes that have an endpoint. Newer versions of FastAPI keep included routers."""
-    if not hasattr(routing, "iter_route_contexts"):
-        return list(_flat(app.routes))
-    routes = (context.original_route for context in routing.iter_route_contexts(app.routes))
-    return [route for route in routes if isinstance(route, Route)]
-
-
-def methods_at(app: FastAPI, scope: Scope) -> list[str]:
-    """Return the methods that are allowed at a request's path."""
-    methods: set[str] = set()
-    for route in all_routes(app):
-        if route.matches(scope)[0] is not Match.NONE:
-            methods |= route.methods or set()
-    return sorted(methods | {"HEAD"} if "GET" in methods else methods)
-
-
-def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
-    """Yield the routes in those older versions of FastAPI that have no public way to list them."""
-    for route in routes:
-        if isinstance(route, Route):
-            yield route
-        else:
-            included = getattr(route, "original_router", None)
-            yield from _flat(included.routes if included is not None else ())
-
-
 log = Log("awa.api")
 
 RETRY_AFTER_S = 5
@@ -130,8 +102,8 @@ def problem(
     """Build an error response."""
     short = partial(shortened, max_chars=TEXT_MAX_CHARS)  # they may repeat what the client has sent
     field_errors = [
-        {"field": short(problem.field), "message": short(problem.message)}
-        for problem in fields[:FIELDS_MAX]
+        {"field": short(invalid.field), "message": short(invalid.message)}
+        for invalid in fields[:FIELDS_MAX]
     ]
     error: dict[str, Any] = {"code": code, "message": short(message), "fields": field_errors}
     if hint:
@@ -155,6 +127,7 @@ def of_awa_error(error: AwaError, database: str | None = None) -> Response:
         return of_unexpected(error)
     message = error.message
     hint = error.hint and for_database(error.hint, database)
+    # A retryable error, such as a deadlock, keeps its message, because the database is up.
     if error.code == "database" and not (error.details or {}).get("retryable"):
         reference = secrets.token_hex(4)
         log.warning("%s [%s]: %s", error.code, reference, error.message)
@@ -201,7 +174,7 @@ def _of_invalid_request(error: RequestValidationError) -> Response:
     # The first part of a location is "body", "query" or "path", which isn't part of the field's
     # name.
     errors = [
-        {**problem, "loc": problem["loc"][1:] or problem["loc"]} for problem in error.errors()
+        {**invalid, "loc": invalid["loc"][1:] or invalid["loc"]} for invalid in error.errors()
     ]
     return of_awa_error(invalid_fields("request", field_problems(errors, show_values=False)))
 
@@ -212,3 +185,30 @@ def _headers_for(status: int, details: Mapping[str, Any]) -> dict[str, str]:
     if status in {429, 503}:
         return {"Retry-After": str(math.ceil(details.get("retry_after_s", RETRY_AFTER_S)))}
     return {}
+
+
+def all_routes(app: FastAPI) -> list[Route]:
+    """Return all routes that have an endpoint. Newer versions of FastAPI keep included routers."""
+    if not hasattr(routing, "iter_route_contexts"):
+        return list(_flat(app.routes))
+    routes = (context.original_route for context in routing.iter_route_contexts(app.routes))
+    return [route for route in routes if isinstance(route, Route)]
+
+
+def methods_at(app: FastAPI, scope: Scope) -> list[str]:
+    """Return the methods that are allowed at a request's path."""
+    methods: set[str] = set()
+    for route in all_routes(app):
+        if route.matches(scope)[0] is not Match.NONE:
+            methods |= route.methods or set()
+    return sorted(methods | {"HEAD"} if "GET" in methods else methods)
+
+
+def _flat(routes: Iterable[BaseRoute]) -> Iterator[Route]:
+    """Yield the routes in those older versions of FastAPI that have no public way to list them."""
+    for route in routes:
+        if isinstance(route, Route):
+            yield route
+        else:
+            included = getattr(route, "original_router", None)
+            yield from _flat(included.routes if included is not None else ())

@@ -3,6 +3,10 @@
 If a replay hasn't reached a call in its journal, the call may still lie ahead, or a deploy may have
 removed it. The names that the code can reach (`Names`) help to tell these cases apart. In doubt,
 the call counts as still named.
+
+`Names` has the functions and classes that the code has or imports (`definitions`), the names that
+it uses (`identifiers`), and its strings (`texts`). An entry has two names: that of the call, in its
+key, and that of its function. They can differ, for example if the call was given a name.
 """
 
 import re
@@ -25,7 +29,7 @@ def is_named(entry: Entry, names: Names, tasks: Tasks, own_module: str) -> bool:
     `own_module` is the workflow's module, for a function that was recorded without one.
     """
     name = name_of(entry.key)
-    if entry.function == PATCHED:
+    if entry.function == PATCHED:  # a call of `patched("…")`
         return "patched" in names.identifiers and name.removeprefix("patched:") in names.texts
     if entry.function is None or entry.function in MARKERS:
         return True  # the entry has no function of the application to look for
@@ -41,6 +45,7 @@ def is_named(entry: Entry, names: Names, tasks: Tasks, own_module: str) -> bool:
         path, function = function_of(entry)
         module = sys.modules.get(path or own_module)  # None for a method, or before its import
         exists = module is None or hasattr(module, function)
+    # An identifier may mean something else, so it only counts if the function may still exist.
     may_find = names.is_partial or function in names.identifiers
     return function in names.definitions or (exists and may_find)
 

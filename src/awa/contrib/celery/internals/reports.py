@@ -1,4 +1,8 @@
-"""An attempt of a task as the tracer gets it, and the report of how it has ended."""
+"""An attempt of a task as the tracer gets it, and the report of how it has ended.
+
+`self.retry` publishes a message. Awa keeps it in `attempt.retry`, and retries the same job with its
+values. If only `attempt.has_retried` is set, the message went to another broker, and the job ends.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from awa.core.engine.working.results import encode_result
 from awa.core.outcome import TerminalError
 from awa.core.tasks.prepare import NewJob
 
-_OURS: Final = ("awa.contrib.celery.", "celery.app.trace")
+_TRACER_MODULES: Final = ("awa.contrib.celery.", "celery.app.trace")
 
 
 class Call(NamedTuple):
@@ -46,7 +50,8 @@ class Report(NamedTuple):
 
 def report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
     """Return the end of an attempt from what Celery's tracer has returned."""
-    report = _report_of(call, attempt, info, value)
+    report = _report_without_wait(call, attempt, info, value)
+    # `wait` is the time that the task has passed to `retry`.
     if attempt.wait is None or report.error is None:
         return report
     # `awa.is_pacing` and `awa.note_failures` read this key.
@@ -56,13 +61,13 @@ def report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
     return report._replace(error=error, delay_s=delay_s)
 
 
-def _report_of(call: Call, attempt: Running, info: Any, value: object) -> Report:
+def _report_without_wait(call: Call, attempt: Running, info: Any, value: object) -> Report:
     if attempt.retry is not None:
         if info is not None and info.state == states.RETRY:
             return retried(call, attempt, error_of(info.retval.exc or info.retval))
         # retry(throw=False), a Retry that the task has caught, or the retry of a hook
         return retried(call, attempt, error_of(attempt.cause or Retry()), is_quiet=True)
-    if info is None:
+    if info is None:  # the tracer returns no `TraceInfo` for a success
         return Report("completed", attempt.effects, value=_shown(value))
     if info.state == states.RETRY and attempt.has_retried:
         return retried_elsewhere(attempt)
@@ -95,18 +100,18 @@ def retried(call: Call, attempt: Running, error: AttemptError, *, is_quiet: bool
     assert attempt.retry is not None
     args_json, options = attempt.retry
     meta = options["metadata"][KEY]
-    priorities = (
-        version.get("_call", {}).get("properties", {}).get("priority")
-        for version in (meta, call.meta)
-    )
     change = RetryChange(
         None if args_json.decode() == call.args_json else args_json.decode(),
         None if options["queue"] == call.queue else options["queue"],
-        None if len(set(priorities)) == 1 else options["priority"],
+        None if _celery_priority(meta) == _celery_priority(call.meta) else options["priority"],
     )
     attempt.effects.retry = change if any(change) else None
     attempt.end_hooks(has_retried_quietly=is_quiet)
     return Report("retried", attempt.effects, error, delay_of(attempt.retry), meta)
+
+
+def _celery_priority(meta: dict[str, Any]) -> object:
+    return meta.get("_call", {}).get("properties", {}).get("priority")
 
 
 def delay_of(job: NewJob) -> float:
@@ -123,7 +128,9 @@ def retried_elsewhere(attempt: Running) -> Report:
 def error_of(problem: BaseException) -> AttemptError:
     """Return the stored form of a task's error, without the frames above the task."""
     frame = problem.__traceback__
-    while frame is not None and frame.tb_frame.f_globals.get("__name__", "").startswith(_OURS):
+    while frame is not None and frame.tb_frame.f_globals.get("__name__", "").startswith(
+        _TRACER_MODULES
+    ):
         frame = frame.tb_next
     if isinstance(problem, MaxRetriesExceededError):  # its message lists the arguments
         return {"error": "the task has no retries left", "kind": type(problem).__name__}

@@ -5,6 +5,13 @@ is hidden if the name of its field, or consecutive words of it, is in the list. 
 `cards`, `card_number` and `creditCard`, but not `discarded`. So are positional arguments whose
 names were lost, the result of a job whose kind is such a name, and the secrets inside of URLs.
 Hidden values are never sent.
+
+Start at `Mask.fields`, which masks a job in two passes:
+
+1. `value` replaces the secrets in each column. `hides_field` chooses the fields, and `text` handles
+   the URLs.
+2. A secret may have been copied, for example into an error. `spellings` lists the texts to look
+   for, and `message` replaces them.
 """
 
 import asyncio
@@ -61,6 +68,7 @@ DEFAULT_MASKED_KEYS: Final = (
     "pin",
     "otp",
     "dsn",
+    # Without a separator or a change of case, each of these is a single word.
     "accesstoken",
     "authtoken",
     "refreshtoken",
@@ -125,6 +133,7 @@ class Mask:
     def with_renames(self, renames: object) -> "Mask":
         """Return a mask that hides a renamed value under both names if one of them is hidden."""
         pairs = renames.items() if isinstance(renames, Mapping) else ()
+        # Appending an index asks whether the path is a list of positional arguments.
         hidden = [
             pair
             for pair in pairs
@@ -141,7 +150,7 @@ class Mask:
         """Return the mask for a job, which may record that its arguments have their own names."""
         match job:
             case {"metadata": {"celery": {"_call": {"rest": _}}}}:
-                return self
+                return self  # some arguments went to `*args`, and have no names
             case (
                 {"metadata": {"_awa_call": {"named": True}}}
                 | {"metadata": {"celery": {"_call": {"positional": list()}}}}
@@ -177,8 +186,10 @@ class Mask:
         if value is None or not self.names:
             return False
         if isinstance(value, list | tuple) and value and _POSITIONAL.fullmatch(str(name)):
-            is_call = not self.has_named_call or "kwargs" in holder or "task" in holder
-            has_no_names = isinstance(holder.get("task"), dict) if name == "it" else is_call
+            if name == "it":  # Celery's maps have the signature of their task beside it
+                has_no_names = isinstance(holder.get("task"), dict)
+            else:  # even a job with named arguments can contain another call
+                has_no_names = not self.has_named_call or "kwargs" in holder or "task" in holder
             if has_no_names and not (self.is_by_name_only or self.shows_positional):
                 return True
         return self.hides(str(name))
@@ -240,6 +251,7 @@ class Mask:
         if record.get("result") is not None and "args" in record and self.hides_result(record):
             fields["result"] = MASKED
             hidden.add("result")
+            # Under any hidden name, the whole result counts as a secret.
             source.append({min(self.names): record["result"]})
         if not (hidden and (spellings := mask.spellings(source))):
             return fields, hidden
@@ -248,8 +260,10 @@ class Mask:
         for name, value in (texts | fields).items():
             if name in ("result", "progress"):
                 fields[name] = mask.without_copies([value], source)[0]
+            elif name in texts:
+                fields[name] = with_texts(value, hide)
             else:  # only a whole placeholder is refused when somebody sends it back
-                fields[name] = with_texts(value, hide if name in texts else partial(_whole, hide))
+                fields[name] = with_texts(value, partial(_hide_whole_text, hide))
         if isinstance(record.get("errors"), list):
             fields["errors"] = [hide_in_error(error, hide) for error in self.urls(record["errors"])]
         return fields, hidden
@@ -278,6 +292,7 @@ class Mask:
     def spellings(self, source: Any) -> list[str]:
         """Return the ways in which messages write the hidden values of a JSON value."""
         secrets = list(dict.fromkeys(self._quotable(source)))[:QUOTED_MAX_VALUES]
+        # The longest come first, because one secret may contain another.
         forms = (
             form
             for secret in sorted(secrets, key=len, reverse=True)
@@ -292,7 +307,8 @@ class Mask:
         return self.text(text)
 
     def _quotable(self, source: Any) -> Iterator[str]:
-        parts = [(source, False)]
+        """Yield the secrets of a value that are long enough to be recognized in a message."""
+        parts = [(source, False)]  # grows during the loop, which avoids recursion
         seen = set()
         for part, is_hidden in parts:
             if isinstance(part, dict | list | tuple):
@@ -367,7 +383,7 @@ def with_texts(part: Any, change: Callable[[str], str], levels: int = DEPTH_MAX)
     return changed
 
 
-def _whole(hide: Callable[[str], str], text: str) -> str:
+def _hide_whole_text(hide: Callable[[str], str], text: str) -> str:
     return text if is_placeholder(text) or hide(text) == text else MASKED
 
 

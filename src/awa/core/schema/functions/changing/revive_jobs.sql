@@ -2,7 +2,10 @@
 -- moves: failed | cancelled -> available | scheduled | retryable | waiting_external
 -- index: the indexes of the functions that it calls
 -- bound: the given rows
--- Returns for each job moved, or the result of awa.refuse_families or awa.refuse_duplicates.
+-- Returns a result for each job: `moved`, or that of awa.refuse_families or awa.refuse_duplicates.
+-- The first can refuse workflows (jobs with a journal) and their children, and the second jobs with
+-- a unique key. It comes second because it takes the keys, which a refused job must not hold.
+-- `has_children` means that some of the revived jobs are themselves children of a workflow.
 CREATE OR REPLACE FUNCTION awa.revive_jobs(p_changes awa.job_change[])
 RETURNS SETOF awa.change_result
 LANGUAGE plpgsql VOLATILE
