@@ -174,8 +174,11 @@ async def test_lost_signal_is_not_recorded_and_stops_no_other_workflow(world):
     assert await world.fetch(journals) == ([kept.job_id],)
 
 
+@pytest.mark.parametrize("state_of_hook", [None, "RETRY"])
 @pytest.mark.parametrize("is_lost", [True, False])
-async def test_celery_task_with_a_hook_has_its_result_and_one_successor(world, is_lost):
+async def test_celery_task_with_a_hook_has_its_result_and_one_successor(
+    world, is_lost, state_of_hook
+):
     await world.enqueue()
     (row,) = await world.claim()
     effects = Effects(
@@ -188,6 +191,9 @@ async def test_celery_task_with_a_hook_has_its_result_and_one_successor(world, i
     if not is_lost:
         await attempt.write_effects(world.conn, "SUCCESS")
     hooks._write(attempt, "SUCCESS")
+    if state_of_hook is not None:
+        await attempt.write_effects(world.conn, state_of_hook)
+        attempt.note_written(state_of_hook)
 
     if not attempt.effects.is_empty():
         await attempt.effects.write_all(world.conn, {row.job_id: attempt.effects})

@@ -99,7 +99,8 @@ class Effects:
         These may be committed already, and their next tasks are then left out. Tasks that the
         hooks publish afterwards must not be left out with them.
         """
-        return Effects(self.queue, self.is_repeated, earlier=replace(self, is_repeated=False))
+        earlier = replace(self, is_repeated=False, written=None)
+        return Effects(self.queue, self.is_repeated, earlier=earlier)
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
         """Write the effects of the attempts that this transaction has ended."""
@@ -198,14 +199,17 @@ class Running:
         }
         is_owned = True
         async with conn.transaction():
-            if self.effects.is_repeated:  # first, because it also forgets earlier reports
+            # A hook can store another state. Check the previous report before this one replaces it.
+            if lost := await _lost_effects(conn, {self.job_id: self.effects}):
+                await self.effects.write_all(conn, lost)
+            if self.effects.is_repeated:  # early, because it also forgets earlier reports
                 await run.count(conn, "celery/drop_failures", {"job_ids": [self.job_id]})
             if self.claim is not None:
                 params = report | self.claim._asdict()
                 is_owned = bool(await run.tuples(conn, "celery/begin_hooks", params))
             if not is_owned:
                 raise Rollback
-            effects = replace(self.effects, is_repeated=False)
+            effects = replace(self.effects, is_repeated=False, written=None)
             await effects.write_all(conn, {self.job_id: effects})
         return is_owned
 
