@@ -43,7 +43,7 @@ from awa.core.errors import Conflict, DatabaseError, NotFound
 from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only, sole
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
 from awa.core.query.advising import near_matches
-from awa.core.query.redaction.stored_filters import mask_filters
+from awa.core.query.redaction.stored_filters import has_hidden_values, mask_filters
 from awa.core.units import formatting
 from awa.toolkit import merge
 from awa.toolkit.fleet import Target, each
@@ -329,20 +329,26 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
     _refuse_stopped(operation)
     stored = await _stored_request(databases, operation)
     limits |= {"is_subset": True, "max_jobs": parts.jobs_left(operation)}
+    masked_filter = operation["filter"] if has_hidden_values(stored["filter"]) else None
     if operation["undo_of"] is not None:
         preview = await preview_restored(
-            missing, operation["undo_of"], **_undo_selection(stored), **limits
+            missing,
+            operation["undo_of"],
+            masked_filter=masked_filter,
+            **_undo_selection(stored),
+            **limits,
         )
     elif operation["continues"] is not None:
         preview = await (await Continuation.of(target, operation["continues"])).preview(
             missing, **limits
         )
     else:
-        preview = await preview_jobs(missing, **stored, shown_filter=operation["filter"], **limits)
+        preview = await preview_jobs(missing, **stored, masked_filter=masked_filter, **limits)
     # Values in the filter of `operation` may be masked, and must stay so in the preview.
-    preview["filter"] = operation["filter"]
-    for part in preview["databases"].values():
+    for part in (preview, *preview["databases"].values()):
         part["filter"] = operation["filter"]
+        if masked_filter is not None:
+            part.pop("unmatched", None)
     return with_limit(preview, parts.jobs_left(operation))
 
 

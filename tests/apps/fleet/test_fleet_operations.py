@@ -272,3 +272,41 @@ async def test_preview_of_missing_parts_suggests_no_command_with_a_hidden_value(
     assert "hunter2" not in str(seen["warnings"])
     (note,) = outline(seen).left_out
     assert "awa bulk cancel" in note.text
+
+
+SECRET_URL = "https://ada:hunter2@example.com/"
+
+
+@pytest.mark.parametrize(
+    "selection",
+    [
+        {"args_in": {"path": "args.0", "values": ["hunter2"]}},
+        MAIL | {"tags_none": [SECRET_URL]},
+    ],
+    ids=["positional argument", "exclusion"],
+)
+async def test_preview_of_missing_parts_has_no_remark_about_a_hidden_value(fleet, line, selection):
+    await fill(fleet, eu=1, us=1)
+    line.cut()
+    operation = await fleet.submit_batch_operation("cancel", {}, selection)
+    line.repair()
+    assert "hunter2" in str(await service.preview_missing(fleet._databases, operation["id"]))
+    with masking(Mask.of("password"), searchable=False):
+        seen = await service.preview_missing(fleet._databases, operation["id"])
+    assert "hunter2" not in str(seen)
+
+
+async def test_preview_of_the_missing_parts_of_an_undo_repeats_no_hidden_value(fleet, line):
+    await fill(fleet, eu=1, us=2)
+    await fleet.start()
+    moved = await fleet.wait_batch_operation((await fleet.move_queue("slow", filter=MAIL))["id"])
+    await fleet.shutdown()
+    changed, _ = await fleet["us"].list_jobs()
+    await fleet.reschedule_job(changed.id, "2100-01-01T00:00:00Z")
+    line.cut()
+    undo = await fleet.undo_batch_operation(moved["id"], filter={"tags_none": [SECRET_URL]})
+    line.repair()
+    with masking(Mask.of("password"), searchable=False):
+        seen = await service.preview_missing(fleet._databases, undo["id"])
+    assert "--also-ran" in str(seen["warnings"])
+    assert "hunter2" not in str(seen)

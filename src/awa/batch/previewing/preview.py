@@ -148,13 +148,14 @@ async def preview_jobs(
     is_subset: bool = False,
     max_jobs: int | None = None,
     with_policy: bool = False,
-    shown_filter: Mapping[str, Any] | None = None,
+    masked_filter: Mapping[str, Any] | None = None,
     **limits: Any,
 ) -> Preview:
     """As `preview`, by default without the approval policy.
 
     A subset leaves out databases on purpose. With `rule`, the consequences are computed for a rule
-    with this spec. `shown_filter` replaces the filter in the command for jobs in other states.
+    with this spec. If the reader may only see the `masked_filter`, suggested commands use that,
+    and no warning is about the values of the filter.
     """
     with named_errors(next(iter(as_databases(target)))):  # as the errors of a submission
         operation = ParsedOperation.parse(op_kind, filter, spec)
@@ -164,8 +165,9 @@ async def preview_jobs(
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
         if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
             warnings += await missing_step.check(databases, operation)
+        search = operation.filter if masked_filter is None else None
         summary = await whole_preview(
-            databases, parts, operation.filter, is_subset=is_subset, max_jobs=max_jobs
+            databases, parts, search, is_subset=is_subset, max_jobs=max_jobs
         )
     from_step = getattr(operation.spec, "from_step", None)  # no other command repeats a step
     if advice := operation.spec.advice_for(summary["ineligible"] or {}):
@@ -173,9 +175,10 @@ async def preview_jobs(
     elif summary["ineligible"] and not (
         summary["total_matched"] or limits.get("rule") or from_step
     ):
-        shown_filter = shown_filter or summary["filter"]
+        shown_filter = masked_filter or summary["filter"]
         warnings.append(other_states.warning(op_kind, shown_filter, summary["ineligible"]))
-    warnings += lists.warnings(operation.filter, summary.get("unmatched"))
+    if search is not None:
+        warnings += lists.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]
     return await with_approval(target, summary, parts, with_policy=with_policy)
 

@@ -288,9 +288,13 @@ async def preview_restored(
     *,
     is_subset: bool = False,
     max_jobs: int | None = None,
+    masked_filter: dict[str, Any] | None = None,
     **limits: Any,
 ) -> Preview:
-    """As `preview_undo`. The approval policy isn't applied to a subset of the databases."""
+    """As `preview_undo`. The approval policy isn't applied to a subset of the databases.
+
+    `masked_filter` is as in `preview_jobs`.
+    """
     search = search_of(filter)
     async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, search)
@@ -298,9 +302,12 @@ async def preview_restored(
         gathered = await gather(
             databases, lambda name, conn: _preview_part(name, conn, operation_id, search, **limits)
         )
+    visible_search = search if masked_filter is None else None
     preview = await whole_preview(
-        target, parts.undoable(gathered), search, is_subset=is_subset, max_jobs=max_jobs
+        target, parts.undoable(gathered), visible_search, is_subset=is_subset, max_jobs=max_jobs
     )
+    if masked_filter is not None:
+        preview["filter"] = masked_filter
     scope = UndoScope.of(preview)
     is_whole = max_jobs is None
     skip_warnings = scope.not_moved_back(preview["spec"], preview["ineligible"], is_whole=is_whole)

@@ -23,6 +23,12 @@ def mask_filters(operations: list[Row]) -> list[Row]:
     return operations
 
 
+def has_hidden_values(stored: Any) -> bool:
+    """Return whether `mask_filters` would hide a part of this filter from the current reader."""
+    mask = hidden_in_output.get()
+    return bool(mask.names and masked_filter(stored, mask) != stored)
+
+
 def masked_filter(stored: Any, mask: Mask) -> Any:
     """Return a stored filter with hidden secrets."""
     if not isinstance(stored, dict):  # submitted with SQL, and too deep to parse
