@@ -407,6 +407,14 @@ class InsertedJob(Job[A]):
     args = property(lambda job: job._args)
     metadata = property(lambda job: dict(job._like.metadata))
 
+    def __new__(cls, **values: Any) -> Any:
+        """Return a plain job for `dataclasses.replace`, because these fields can't be set."""
+        return Job(**values)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Copy and pickle it as a plain job."""
+        return Job, tuple(getattr(self, column.name) for column in fields(Job))
+
     def __hash__(self) -> int:
         return hash(self._id)
 
