@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import awa
-from awa.apps.commands.worker import _words
+from awa.apps.commands.worker import _activity
 from awa.apps.supervisor.supervisor import Policy, Supervisor
 from awa.apps.worker.support.options import queue_options
 from awa.core.db import run as statements
@@ -68,4 +68,4 @@ async def test_kinds_of_a_vanished_worker_are_named(world, client):
 
 
 def test_first_message_spells_queues_as_given():
-    assert "on sendEU " in _words(queue_options([("sendEU", 1)], None), ["worker"], None)
+    assert "on sendEU " in _activity(queue_options([("sendEU", 1)], None), ["worker"], None)
