@@ -90,7 +90,9 @@ class RoundRobinSleeper(Sleeper):
         match message:
             case {"line": list(line), "id": str(line_id)}:
                 self.line = [pid for pid in line if isinstance(pid, int)]
-                self._line_id, self._line_s, self._notifications = line_id, monotonic(), 0
+                self._line_id = line_id
+                self._line_s = monotonic()
+                self._notifications = 0
             case {"checked": str(last)} if last in self._skipped:
                 checked = list(self._skipped).index(last) + 1
                 self._skipped = dict(list(self._skipped.items())[checked:])
@@ -107,7 +109,8 @@ class RoundRobinSleeper(Sleeper):
         self._wake_after_current = self._wake_after_current or self._wake_after_next
         self._wake_after_next = None
         if self._is_standing_in:
-            self._wake_after_current, self._checks = "all", self._last_notification
+            self._wake_after_current = "all"
+            self._checks = self._last_notification
         self._is_standing_in = False
         self._skipped.clear()
         self._plan_stand_in()
