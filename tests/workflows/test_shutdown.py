@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import awa
+from awa.apps.worker.claiming import queue_loop
 from awa.core.context import CURRENT_REPLAY
 from awa.testing import drain
 from tests.fixtures.waiting import eventually
@@ -81,6 +82,32 @@ async def test_no_step_starts_in_the_second_half_and_none_runs_twice(client, sha
     assert (await stopping, calls.started) == (1, before)
     await finish_elsewhere(client, job)
     assert calls.started == [*before, "next", "last"]
+
+
+async def test_workflow_that_the_last_claim_takes_again_is_counted_once(client, monkeypatch):
+    calls, claim = Calls(), queue_loop.claim
+    claiming, may_claim = asyncio.Event(), asyncio.Event()
+
+    async def flow():
+        await calls.chain("slow", "next")
+
+    async def slow_claim(*args, **options):
+        claiming.set()
+        await may_claim.wait()
+        return await claim(*args, **options)
+
+    job = await start(client, flow, lambda: calls.started)
+    worker = client._node.worker
+    monkeypatch.setattr(queue_loop, "claim", slow_claim)
+    worker.queues["default"].wake.notify()
+    await eventually(claiming.is_set)
+    stopping = await stop(client)
+    calls.go.set()
+    await eventually(lambda: not worker.ledger.open)
+    may_claim.set()
+    assert (await stopping, worker.queues["default"].claimed_jobs) == (1, 2)
+    await finish_elsewhere(client, job)
+    assert calls.started == ["slow", "next"]
 
 
 @pytest.mark.parametrize(("passed_s", "names"), [(240, ["slow", "next"]), (301, ["slow"])])

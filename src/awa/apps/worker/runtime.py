@@ -219,9 +219,7 @@ class Worker:
             self.heartbeat.soon()  # reports the shutdown
         running = [attempt for attempt in self.running() if not attempt.ended]
         await end_tasks(self._claiming, max(timeout_s, UNWIND_S))
-        # With a short timeout, workflows have been handed back meanwhile.
-        early = sum(attempt.state is ENDED and attempt.ending is RETURNED for attempt in running)
-        before = self.finisher.returned - early
+        before = self.finisher.returned - self._count_requeued(running)
         for loop in self.queues.values():
             loop.hand_back()
             loop.runners.close()
@@ -248,6 +246,19 @@ class Worker:
         self.report_held()
         metrics.stopped(self.runtime_id, returned)
         return returned
+
+    def _count_requeued(self, attempts: list[Attempt]) -> int:
+        """Return how many of these attempts' jobs are back in their queue.
+
+        A workflow can be handed back during the last claim, which may then take it again.
+        """
+        returned = {
+            attempt.row.job_id
+            for attempt in attempts
+            if attempt.state is ENDED and attempt.ending is RETURNED
+        }
+        held = {attempt.row.job_id for attempt in self.ledger if not attempt.ended}
+        return len(returned - held)
 
     def hurry(self) -> None:
         """End the time that a shutdown gives to running handlers."""
