@@ -70,7 +70,7 @@ class OldestWaiting(TypedDict):
 
 
 class Pickup(TypedDict):
-    """How long the recently started jobs have waited for a worker."""
+    """The time that recently started jobs have waited for a worker."""
 
     p50_ms: float | None
     p95_ms: float | None

@@ -98,7 +98,7 @@ NO_CHOICE: Final = DatabaseChoice()
 
 
 class Spelling(NamedTuple):
-    """How the reader starts Awa."""
+    """The command with which the reader starts Awa."""
 
     prefix: str
     """Replaces `awa`."""

@@ -43,7 +43,7 @@ class Policy(TypedDict):
 
 @dataclass(frozen=True, slots=True)
 class PolicySubject:
-    """What a policy needs to know about an operation, besides the number of its jobs."""
+    """The facts about an operation that a policy checks, besides the number of its jobs."""
 
     op_kind: str
     filter: Mapping[str, Any]

@@ -22,7 +22,7 @@ class Fact:
     after: str | None = None
     is_warning: bool = False
     is_route: bool = False
-    """Whether the row names the jobs' queues, which the following rows compare."""
+    """True if the row names the jobs' queues, which the following rows compare."""
 
 
 def compared(preview: Mapping[str, Any]) -> list[Fact]:

@@ -167,7 +167,7 @@ class _Parts:
 
 
 class _PartsNote(TypedDict):
-    """What each part stores about the whole operation, so that any part shows the missing ones."""
+    """Each part's record of the whole operation, so that any part shows the missing ones."""
 
     databases: list[str]
     left_out: list[str]  # the databases that weren't reached, or that the plan doesn't cover

@@ -99,7 +99,7 @@ class Explanation(Remedy):
 
 @dataclass(frozen=True, slots=True)
 class _Baseline:
-    """What is needed from a database to compare its failures."""
+    """The data from one database that a comparison of failures needs."""
 
     comparable: list[Row]
     """Successes of the kinds and queues that have failures."""

@@ -446,12 +446,6 @@ class Attempt:
         await self.ledger.flush_progress(self)
 
 
-# If this process dies, a rescue looks for its attempts among the claims since `open_since`. So that
-# value must never be later than the claim of an attempt that is neither ended nor recorded in
-# awa.attempts. Claims without a response, for example because the connection broke, count from the
-# database's time when they began.
-
-
 class AttemptCallbacks(Protocol):
     """Where attempts register callbacks and wait for them."""
 
@@ -463,7 +457,13 @@ class AttemptCallbacks(Protocol):
 
 
 class HeldAttempts:
-    """The attempts of one registration of this process. They are void after `declare_dead`."""
+    """The attempts of one registration of this process. They are void after `declare_dead`.
+
+    If this process dies, a rescue looks for its attempts among the claims since `open_since`. So
+    that value must never be later than the claim of an attempt that is neither ended nor recorded
+    in awa.attempts. Claims without a response, for example because the connection broke, count
+    from the database's time when they began.
+    """
 
     __slots__ = (
         "_answered_numbers",

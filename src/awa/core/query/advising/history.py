@@ -30,7 +30,7 @@ _RETENTION: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """How far back a search could look, in sentences."""
+    """Sentences that say how far back a search could look."""
 
     oldest: Sequence[str] = ()
     """About the oldest jobs of each database."""
