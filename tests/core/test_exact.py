@@ -1,6 +1,8 @@
 """JSON is stored without changes. Values that JSON can't represent are rejected."""
 
 from dataclasses import dataclass
+from datetime import date, timedelta
+from decimal import Decimal
 from typing import Any
 
 import orjson
@@ -121,3 +123,8 @@ def test_any_json_value_is_the_same_after_storage(args: dict[str, Any]) -> None:
     (text,) = encode_all(dict, [args]).texts
     assert json.loads(text) == args
     assert text == encode(args)
+
+
+@pytest.mark.parametrize("value", [Decimal("1.5"), timedelta(seconds=3), date(2026, 6, 1)])
+def test_output_has_unknown_types_as_text_beside_a_long_integer(value) -> None:
+    assert json.loads(json.to_text([value, 2**70])) == [str(value), 2**70]

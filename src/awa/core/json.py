@@ -79,7 +79,14 @@ def to_text(value: Any, *, indent: bool = False) -> str:
         option = orjson.OPT_INDENT_2 if indent else 0
         return orjson.dumps(value, default=str, option=option).decode()
     except orjson.JSONEncodeError:  # as above
-        return json.dumps(value, default=_slow_default, indent=2 if indent else None)
+        return json.dumps(value, default=_converted_or_text, indent=2 if indent else None)
+
+
+def _converted_or_text(value: Any) -> Any:
+    try:
+        return _slow_default(value)
+    except TypeError:
+        return str(value)
 
 
 def _default(value: Any) -> Any:
