@@ -143,13 +143,13 @@ def test_process_pool_uses_the_test_database_of_every_alias(tmp_path, database_u
 
 
 FLUSHES = """
-from django.core.mail import get_connection
+from django.core.mail.backends.locmem import EmailBackend
 from django.core.management import call_command
 from django.test import TransactionTestCase
 from django.test.utils import setup_test_environment, teardown_test_environment
 from awa.contrib.django.worker import client
 
-get_connection("django.core.mail.backends.locmem.EmailBackend")
+EmailBackend()
 call_command("flush", interactive=False)
 print("after a mail:", len(client.list_jobs_sync()))
 
