@@ -92,14 +92,16 @@ def days(number):
 @pytest.fixture
 def shown(monkeypatch):
     """The previews that operations and undos have returned."""
-    seen, with_policy = [], previews.with_policy
+    seen, with_approval = [], previews.with_approval
 
-    async def record(*args):
-        seen.append(await with_policy(*args))
-        return seen[-1]
+    async def record(*args, with_policy):
+        preview = await with_approval(*args, with_policy=with_policy)
+        if with_policy:  # the others are internal
+            seen.append(preview)
+        return preview
 
     for module in (previews, undos):
-        monkeypatch.setattr(module, "with_policy", record)
+        monkeypatch.setattr(module, "with_approval", record)
     return seen
 
 
