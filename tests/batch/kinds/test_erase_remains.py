@@ -84,6 +84,33 @@ async def test_an_erasure_reports_the_schedules_of_a_customer(conn, runner, clie
     assert done["remains"] == {"schedule": {"count": 1, "names": ["r1"]}}
 
 
+@pytest.mark.parametrize(
+    ("place", "shown"),
+    [("schedule", ["(erased)"]), ("queue", ["(erased)"]), ("revocation", [])],
+)
+async def test_report_counts_each_record_with_the_value_in_its_name(
+    conn, runner, world, place, shown
+):
+    for purpose in ("report", "invoice"):
+        await schedule(conn, f"{purpose}:1815", {}, retired=False)
+        await world.enqueue(1, f"{purpose}:1815")
+        stamp = json.dumps([purpose, 1815])
+        await conn.execute("INSERT INTO awa.celery_revoked (key) VALUES (%s)", [stamp])
+    done = await operate(conn, runner, "erase", {}, {"args_contains": {"customer": 1815}})
+    assert done["remains"][place] == {"count": 2, "names": shown}
+
+
+async def test_report_counts_an_edit_once_on_all_pages(conn, runner, world, monkeypatch):
+    await world.enqueue(6, kind="mail", args_json=json.dumps({"cc": ADA}))
+    for number in range(12):
+        await operate(conn, runner, "edit_args", {"set": {"n": number}}, {"kind": "mail"})
+    for name in ("PAGE_START_ROWS", "PAGE_MIN_ROWS", "PAGE_MAX_ROWS"):
+        monkeypatch.setattr(step_sizes, name, 2)
+    edits = (await operate(conn, runner, "erase", {}, HERS))["remains"]["operation"]
+    assert edits["count"] == 12
+    assert len(edits["names"]) == 10
+
+
 async def test_only_a_retired_schedule_can_be_removed(conn):
     await schedule(conn, "active", {}, retired=False)
     await schedule(conn, "retired", {}, retired=True)

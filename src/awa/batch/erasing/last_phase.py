@@ -18,6 +18,7 @@ from awa.batch.erasing import traces
 from awa.batch.erasing.remains import COPY, NAMES_MAX_COUNT, UNSEARCHED, VALUES_MAX_COUNT, Remains
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.operation import BatchOperation
+from awa.batch.selecting.plan import ERASED
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.field import Trait
@@ -31,6 +32,7 @@ from awa.core.support.batch_size import AdaptiveBatchSize
 FIRST_PAGE_ROWS: Final = 2_000
 COPIES_PAGE_JOBS: Final = 1_000
 LOCKED_MAX_TRIES: Final = 100
+REMEMBERED_NAMES_MAX_COUNT: Final = 1_000  # of each place, because each page stores them again
 _SCHEDULE_FIELDS: Final = fields_with(Trait.SCHEDULES)
 _VALUE_FIELDS: Final = fields_with(Trait.PERSONAL) - fields_with(Trait.EXCLUDES)
 
@@ -82,6 +84,8 @@ async def is_done(conn: Connection, operation: BatchOperation, pace: AdaptiveBat
         )
     if has_too_many_values:
         _add(occurrences, [{"place": UNSEARCHED, "name": None}])
+    for place in occurrences.values():
+        del place["names"][NAMES_MAX_COUNT:]
     # An empty report means that nothing remains. Without a search for values, it would mislead.
     remains = Jsonb(occurrences) if filter_values or COPY in occurrences else None
     await run.count(conn, "erasing/remains_end", params | {"remains": remains})
@@ -135,11 +139,18 @@ async def _erase_schedules(conn: Connection, operation: BatchOperation) -> None:
 
 
 def _add(occurrences: Remains, rows: list[Row]) -> None:
-    """Count each row in its place, unless its name is listed there. Keep the first names."""
+    """Count each row in its place, unless its name has been counted there.
+
+    An edit or a workflow is found again on each page that has one of its jobs. Rows whose names
+    are missing or erased always stand for different records.
+    """
+    counted = {(key, name) for key, place in occurrences.items() for name in place["names"]}
     for row in rows:
         place = occurrences.setdefault(row["place"], {"count": 0, "names": []})
-        if row["name"] in place["names"]:
-            continue
-        place["count"] += 1
-        if row["name"] is not None and len(place["names"]) < NAMES_MAX_COUNT:
-            place["names"].append(row["name"])
+        name = row["name"]
+        is_new = (row["place"], name) not in counted
+        if is_new or name == ERASED:
+            place["count"] += 1
+        if is_new and name is not None and len(place["names"]) < REMEMBERED_NAMES_MAX_COUNT:
+            place["names"].append(name)
+            counted.add((row["place"], name))

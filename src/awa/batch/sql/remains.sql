@@ -135,7 +135,7 @@ LANGUAGE sql STABLE AS $$
     UNION ALL
     SELECT 'queue', l.queue, to_jsonb(l.queue) FROM awa.lanes l
     UNION ALL
-    SELECT 'revocation', NULL, to_jsonb(r.key) FROM awa.celery_revoked r WHERE r.key LIKE '[%'
+    SELECT 'revocation', r.key, to_jsonb(r.key) FROM awa.celery_revoked r WHERE r.key LIKE '[%'
     UNION ALL
     SELECT 'event', e.id::text,
            jsonb_build_array(e.reason, CASE WHEN e.action LIKE 'schedule.%' THEN e.subject END)
@@ -157,7 +157,8 @@ LANGUAGE sql VOLATILE SET enable_seqscan = on SET enable_hashjoin = on SET jit =
           FROM awa.stored_texts(p_operation) s, jsonb_path_query(s.doc, 'strict $.**') v
          WHERE jsonb_typeof(v) IN ('string', 'number')
     )
-    SELECT t.place, CASE WHEN t.place IN ('schedule', 'queue')
+    SELECT t.place, CASE WHEN t.place = 'revocation' THEN NULL  -- its key has the value
+                         WHEN t.place IN ('schedule', 'queue')
                           AND bool_or(awa.text_mentions(t.name, ARRAY[w.value]))
                          THEN '(erased)' ELSE t.name END
       FROM texts t CROSS JOIN LATERAL regexp_split_to_table(lower(t.text), '[^[:alnum:]]+') k(word)
