@@ -1,7 +1,10 @@
 """A schema that differs from the last release's has a higher version."""
 
+import re
+import tomllib
 from pathlib import Path
 
+from tests.upgrades.compat import git
 from tests.upgrades.releases import RELEASES, ROOT, Version, check_out
 
 DESCRIBE = """
@@ -26,4 +29,14 @@ def test_schema_version_rises_with_the_first_change_after_a_release() -> None:
         "The SQL has changed since the last release: raise SCHEMA_VERSION in "
         "src/awa/core/db/migrate.py. Otherwise, `awa migrate` puts the old functions back after a "
         "rollback, and rules ignore the filter fields that those don't know."
+    )
+
+
+def test_tests_compare_with_the_release_before_the_newest_changes() -> None:
+    """Otherwise, the version would count as raised although a release already has it."""
+    check_out(RELEASES[-1])  # skips the test without the Git history
+    project = tomllib.loads(git("show", f"{RELEASES[-1]}:pyproject.toml").decode())["project"]
+    sections = re.findall(r"(?m)^## (\S+)", (ROOT / "CHANGELOG.md").read_text())
+    assert project["version"] in sections[:2], (
+        f'Add {sections[1]} to RELEASES: see "Make a release" in CONTRIBUTING.md.'
     )
