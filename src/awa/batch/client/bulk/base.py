@@ -56,7 +56,7 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
         allow_all: bool = False,
         **options: Unpack[SubmitOptions],
     ) -> OperationResult:
-        """Submit exactly the change or the undo that a preview shows.
+        """Submit the change or the undo that a preview shows.
 
         Relative times, such as `age:>1h`, keep the meaning that they had in the preview, and jobs
         that have arrived since are left out. The maintenance leader carries out the operation.
