@@ -30,11 +30,15 @@ def test_every_role_can_migrate_a_current_fleet(
 ) -> None:
     monkeypatch.setenv("AWA_DATABASES", f"eu={url_as(granted, f'jobs_{purpose}')}")
     assert "needs the role" in bare("--json", "migrate").error["message"]  # it has yet to join
+    assert "would apply node number" in bare("migrate", "--pending").out
     for url in granted, url_as(granted, f"jobs_{purpose}"):
         monkeypatch.setenv("AWA_DATABASES", f"eu={url}")
         ran = bare("--json", "migrate")
         assert ran.code == 0, ran.err
         assert ran.document["databases"]["eu"]["applied"] == []
+        ran = bare("--json", "migrate", "--pending")
+        assert ran.code == 0, ran.err
+        assert ran.document["databases"]["eu"]["pending"] == []
 
 
 @pytest.mark.parametrize("work", WORK)

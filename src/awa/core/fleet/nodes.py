@@ -140,18 +140,21 @@ async def pending_in_all(databases: Databases, storage: Storage | None) -> Gathe
     """Return what `migrate_all` would apply to each database, including a "node number"."""
     pending = await gather(databases, lambda _, conn: migrate.pending(conn, storage=storage))
     current = only(databases, [name for name, names in pending.results.items() if not names])
-    numbers = await gather(current, lambda _, conn: node_number(conn))
-    for name, number in numbers.results.items():
-        if number is None:
+    # Producers can read the roster, but not the sequence that has the number.
+    rosters = await gather(current, lambda _, conn: _read_roster(conn))
+    for name, stored in rosters.results.items():
+        if stored.own is None:
             pending.results[name].append("node number")
-    return Gathered(pending.results, pending.errors | numbers.errors)
+    return Gathered(pending.results, pending.errors | rosters.errors)
 
 
 async def rosters_of(databases: Databases) -> dict[str, Roster]:
     """Return the roster of each database. Raises an error unless all respond."""
-    gathered = await gather(databases, lambda _, conn: run.rows(conn, "awa.fleet_roster"))
-    results = gathered.check_all().results
-    return {name: Roster([Entry(**row) for row in rows]) for name, rows in results.items()}
+    return (await gather(databases, lambda _, conn: _read_roster(conn))).check_all().results
+
+
+async def _read_roster(conn: Connection) -> Roster:
+    return Roster([Entry(**row) for row in await run.rows(conn, "awa.fleet_roster")])
 
 
 def agreed(rosters: Mapping[str, Roster]) -> dict[int, Entry]:
