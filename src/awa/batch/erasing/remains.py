@@ -26,7 +26,10 @@ _NEXT_STEPS: Final = {
     "job": "Check them, and to erase them too, select them by id.",
     "rule": "An active rule loses its values when it ends. Reasons stay.",
     "operation": "An active operation loses its values when it ends. Purge the others.",
-    "schedule": "If your code declares it, change that first. Then use: awa cron remove",
+    "schedule": (
+        "`awa cron list` shows the full names. If your code declares such a schedule, change that "
+        "first. Then use: awa cron remove NAME"
+    ),
     "queue": "It is in the name, or in the reason of a pause.",
     "revocation": "Revoked Celery stamps expire after three hours.",
     "event": "The timeline keeps reasons and names of schedules for a year.",
