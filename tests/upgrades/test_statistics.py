@@ -4,13 +4,13 @@ import pytest
 
 from awa.toolkit import history
 from tests.fixtures.waiting import eventually
-from tests.upgrades.releases import OLDER_COMMIT, Version, check_out, newer
+from tests.upgrades.releases import BEFORE_HISTORY, Version, check_out, newer
 
 pytestmark = [pytest.mark.long, pytest.mark.slow]
 
 
 async def test_attempts_count_once_across_an_upgrade_and_a_rollback(world, database_url):
-    older = Version(check_out(OLDER_COMMIT), database_url)
+    older = Version(check_out(BEFORE_HISTORY), database_url)
     ended = 0
 
     async def is_recorded() -> bool:
