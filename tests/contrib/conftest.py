@@ -7,7 +7,11 @@ from importlib import import_module
 from typing import Any
 
 import pytest
+from asgiref.sync import sync_to_async
+from django.db import connections
+from django.db.backends.signals import connection_created
 
+from awa.contrib.django.tasks import DjangoTasks
 from awa.testing import Ran, drain
 from tests.contrib import django_site
 
@@ -28,6 +32,29 @@ def has_pool(request: pytest.FixtureRequest, django_db: Any) -> Iterator[bool]:
     django_db.close()
     django_db.close_pool()
     django_db.settings_dict["OPTIONS"].pop("pool", None)
+
+
+@pytest.fixture
+async def opened(has_pool, client):
+    """The connections that Django opens in any thread for the tasks of `client`."""
+    client.tasks, opened = DjangoTasks(), []
+
+    def note(connection, **_):
+        opened.append(connection)
+
+    await sync_to_async(connections.close_all)()
+    connection_created.connect(note)
+    yield opened
+    await client.shutdown()
+    connection_created.disconnect(note)
+
+    def close():
+        for each in opened:
+            each.inc_thread_sharing()
+            each.close()
+            each.dec_thread_sharing()
+
+    await sync_to_async(close)()
 
 
 @pytest.fixture

@@ -7,12 +7,10 @@ from contextvars import copy_context
 
 import pytest
 from asgiref.sync import sync_to_async
-from django.db import Error, connection, connections, transaction
-from django.db.backends.signals import connection_created
+from django.db import Error, connection, transaction
 
 import awa
 from awa.apps.worker.running.event_loop import watch_threads
-from awa.contrib.django.tasks import DjangoTasks
 from awa.core.tasks.scopes import application_code
 from tests.fixtures.waiting import eventually
 
@@ -27,29 +25,6 @@ def query(statement="SELECT pg_backend_pid()"):
             return cursor.fetchone()[0]
     except Error:
         return None
-
-
-@pytest.fixture
-async def opened(has_pool, client):
-    """The connections that Django opens in any thread for the tasks of `client`."""
-    client.tasks, opened = DjangoTasks(), []
-
-    def note(connection, **_):
-        opened.append(connection)
-
-    await sync_to_async(connections.close_all)()
-    connection_created.connect(note)
-    yield opened
-    await client.shutdown()
-    connection_created.disconnect(note)
-
-    def close():
-        for each in opened:
-            each.inc_thread_sharing()
-            each.close()
-            each.dec_thread_sharing()
-
-    await sync_to_async(close)()
 
 
 async def start(client, place):

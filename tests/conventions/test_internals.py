@@ -18,7 +18,8 @@ CHECKED = {
     "contrib/connection_users.py": (
         "single_thread_executor "
         "_cursor BaseDatabaseWrapper._cursor= BaseDatabaseWrapper.connect= "
-        "BaseDatabaseWrapper.set_autocommit= django.db.backends.base.base"
+        "BaseDatabaseWrapper.set_autocommit= django.db.backends.base.base "
+        "BaseDatabaseWrapper.close= Atomic.__enter__= Atomic.__exit__= django.db.transaction"
     ),
     "contrib/django/library.py": "_return_value",
     "contrib/django/threads.py": "thread_sensitive_context",
@@ -40,6 +41,7 @@ WRAPPED = {
     "contrib/celery/database.py": (
         "DatabaseCreation.destroy_test_db= django.db.backends.postgresql.creation"
     ),
+    "contrib/open_work.py": "django.db.transaction",
     "core/telemetry/job_logs.py": "logging.Logger.makeRecord=",
     "workflows/replay/logs.py": "logging.Logger.handle=",
 }

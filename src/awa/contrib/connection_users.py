@@ -5,6 +5,7 @@ The workers of both Django and Celery use this module.
 A job, hook or batched call can reach threads that Awa doesn't control, and share them with others.
 So each connection knows its *users*. It expires only while it has none, because closing it would
 end their cursors and locks. A lost connection is replaced before a query outside of a transaction.
+What a user has left open is ended before the next one gets the connection: see `open_work`.
 
 Django has no signal before a query or a transaction begins, so this module wraps `_cursor` and
 `set_autocommit`. Both call a health check, but backends override that one for their pools. If a
@@ -18,11 +19,14 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from functools import cache, wraps
 from typing import Any, ClassVar, Final
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from asgiref.sync import SyncToAsync
+from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.transaction import Atomic, get_connection
 
+from awa.contrib.open_work import OpenWork, ignoring_late_exits
 from awa.core.logs import Log
 from awa.core.support.waiting import running_loop
 from awa.core.tasks.scopes import framework_scopes
@@ -37,6 +41,7 @@ class _User:
 
     def __init__(self) -> None:
         self.has_ended = False
+        self.parent = _caller()
         self.sessions: WeakSet[_Session] = WeakSet()
         # Garbage collection closes the connection of a thread that has ended, but doesn't return
         # it to its pool. These references keep such a connection until it is released.
@@ -62,6 +67,10 @@ class _User:
             elif session.is_in_default_thread or not session.thread.is_alive():
                 _start_in_default_thread(session.release)
         self.pooled_connections.clear()
+
+    def is_within(self, other: _User) -> bool:
+        """Return whether this is the other user or a part of it, such as a step or an eager job."""
+        return self is other or (self.parent is not None and self.parent.is_within(other))
 
 
 class _ThisThread(threading.local):
@@ -91,11 +100,39 @@ class _Session:
         # detect when such a user ends.
         self._has_unknown_user = False
         self._checked_for = _User.latest
+        self._last_caller = _caller()
+        self.work: OpenWork[_User | None] = OpenWork(connection)
         self._add_caller()
+
+    def hand_over(self) -> None:
+        """End what others have left open, if the caller isn't the connection's latest user."""
+        caller = _caller()
+        if caller is self._last_caller:
+            return
+        self._last_caller = caller
+
+        def is_other(user: _User) -> bool:
+            return caller is None or not caller.is_within(user)
+
+        # Only in asgiref's thread can a running user count on its transaction in a later call.
+        if caller is not None and not self.is_in_default_thread:
+            self.work.roll_back_blocks(lambda user: user is not None and is_other(user))
+        self.end_work(lambda user: user.has_ended and is_other(user))
+
+    def end_work(self, has_left: Callable[[_User], bool]) -> None:
+        """End the blocks and cursors of the users that have left."""
+
+        def is_over(user: _User | None) -> bool:
+            return user is not None and has_left(user)
+
+        has_users = self._has_unknown_user or not all(map(has_left, self._users))
+        self.work.roll_back_blocks(is_over)
+        self.work.close_cursors(is_over, is_shared=has_users or self._connection.in_atomic_block)
 
     def prepare(self) -> None:
         """Close the connection if the query that follows needs a new one."""
         connection = self._connection
+        self.work.close_dead_cursors()
         needs_check = connection.errors_occurred
         user = _caller()
         if user is None or user.has_ended:
@@ -113,14 +150,17 @@ class _Session:
     def release(self) -> None:
         """Clean up after a user. Only the connection's own thread may do so while it lives."""
         connection = self._connection
-        if _session_of(connection) is not self:
+        if _latest_session(connection) is not self:
             return
         try:
             if not self.thread.is_alive():
                 connection.inc_thread_sharing()
+                self.work.close_cursors(lambda _: True, is_shared=False)
                 connection.close()
-            elif self.thread is threading.current_thread() and self._may_expire():
-                self._close_if_old()
+            elif self.thread is threading.current_thread():
+                self.end_work(lambda user: user.has_ended and user is not _caller())
+                if self._may_expire():
+                    self._close_if_old()
         except Exception:  # the user's own result must not depend on it
             log.exception("closing Django's connection %r failed", connection.alias)
 
@@ -166,11 +206,16 @@ def track_connection_users() -> None:
     def connect_and_track(connection: Any) -> None:
         connection.awa_session = None  # connecting also calls `set_autocommit`
         connect(connection)
-        connection.awa_session = _Session(connection)
+        connection.awa_session = session = _Session(connection)
+        if factory := getattr(connection.connection, "server_cursor_factory", None):
+            connection.connection.server_cursor_factory = _ServerCursors(factory, session)
 
     BaseDatabaseWrapper.connect = connect_and_track
-    BaseDatabaseWrapper._cursor = _with_preparation(BaseDatabaseWrapper._cursor)
+    BaseDatabaseWrapper._cursor = _with_preparation(_recording_cursors(BaseDatabaseWrapper._cursor))
     BaseDatabaseWrapper.set_autocommit = _with_preparation(BaseDatabaseWrapper.set_autocommit)
+    BaseDatabaseWrapper.close = _closing_cursors(BaseDatabaseWrapper.close)
+    Atomic.__enter__ = _recording_blocks(Atomic.__enter__)
+    Atomic.__exit__ = ignoring_late_exits(Atomic.__exit__)
     framework_scopes.append(_User)
 
 
@@ -179,11 +224,75 @@ def _with_preparation(method: Callable[..., Any]) -> Callable[..., Any]:
 
     @wraps(method)
     def prepare_and_call(connection: Any, /, *args: Any, **kwargs: Any) -> Any:
-        if _User.latest is not None and (session := _session_of(connection)) is not None:
-            session.prepare()
+        session = _latest_session(connection)
+        if session is not None and not session.work.is_rolling_back:
+            session.hand_over()
+            if _session_of(connection) is session:
+                session.prepare()
         return method(connection, *args, **kwargs)
 
     return prepare_and_call
+
+
+def _recording_cursors(create: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(create)
+    def create_and_record(connection: Any, /, *args: Any, **kwargs: Any) -> Any:
+        wrapper = create(connection, *args, **kwargs)
+        if (session := _session_of(connection)) is not None:
+            session.work.add_cursor(wrapper.cursor, _caller())
+        return wrapper
+
+    return create_and_record
+
+
+class _ServerCursors:
+    """Records the named cursors that an application opens on psycopg's own connection."""
+
+    def __init__(self, factory: Any, session: _Session) -> None:
+        # A connection from the pool still has the factory of its previous session.
+        self._create: Any = factory._create if isinstance(factory, _ServerCursors) else factory
+        self._session = ref(session)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        cursor = self._create(*args, **kwargs)
+        if (user := _caller()) is not None and (session := self._session()) is not None:
+            session.work.add_cursor(cursor, user)
+        return cursor
+
+
+def _recording_blocks(enter: Callable[[Any], None]) -> Callable[[Any], None]:
+    @wraps(enter)
+    def enter_and_record(block: Any) -> None:
+        connection = get_connection(block.using)
+        if (session := _latest_session(connection)) is not None:
+            session.hand_over()  # before Django decides between a transaction and a savepoint
+        enter(block)
+        if (session := _session_of(connection)) is not None:
+            session.work.add_block(_caller())
+
+    return enter_and_record
+
+
+def _closing_cursors(close: Callable[[Any], None]) -> Callable[[Any], None]:
+    """Wrap `close`, so that no cursor stays usable on a connection that returns to its pool."""
+
+    @wraps(close)
+    def close_with_cursors(connection: Any) -> None:
+        session = _latest_session(connection)
+        if session is not None and connection.settings_dict["OPTIONS"].get("pool"):
+            connection.validate_thread_sharing()
+            session.work.close_cursors(lambda _: True, is_shared=False)
+        close(connection)
+
+    return close_with_cursors
+
+
+def end_own_work() -> None:
+    """End what the caller has left open in this thread, to which it won't return."""
+    caller = _caller()
+    for connection in connections.all(initialized_only=True):
+        if (session := _latest_session(connection)) is not None:
+            session.end_work(lambda user: user is caller or user.has_ended)
 
 
 def keep_expired_connections() -> None:
@@ -192,8 +301,16 @@ def keep_expired_connections() -> None:
 
 
 def _session_of(connection: Any) -> _Session | None:
-    """Return the session of an open connection, unless the application shares it among threads."""
-    if connection.connection is None or connection.allow_thread_sharing:
+    """Return the session of an open connection."""
+    return None if connection.connection is None else _latest_session(connection)
+
+
+def _latest_session(connection: Any) -> _Session | None:
+    """Return a connection's session, even a closed one, whose `atomic` blocks may still be open.
+
+    Returns None in a process without jobs, or if the application shares it among threads.
+    """
+    if _User.latest is None or connection.allow_thread_sharing:
         return None
     return getattr(connection, "awa_session", None)
 

@@ -11,6 +11,8 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
+from awa.core.tasks.scopes import application_code
+
 T = TypeVar("T")
 
 
@@ -36,7 +38,9 @@ class ThreadPool:
             self._threads += 1
             threading.Thread(target=self.serve, name="awa-celery", daemon=True).start()
         ended: asyncio.Future[tuple[Any, BaseException | None]] = asyncio.Future()
-        self._calls.put(partial(self._call, partial(copy_context().run, function), ended))
+        self._calls.put(
+            partial(self._call, partial(copy_context().run, _in_scopes, function), ended)
+        )
         value: T
         value, problem = await ended
         if problem is not None:
@@ -67,3 +71,9 @@ class ThreadPool:
         self._free.release()
         if not ended.done():
             ended.set_result(outcome)
+
+
+def _in_scopes(function: Callable[[], T]) -> T:
+    """Call a task, and let frameworks clean up in its thread before the next task gets it."""
+    with application_code():
+        return function()

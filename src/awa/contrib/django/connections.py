@@ -14,6 +14,7 @@ from typing import Any, Final
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections, reset_queries
 
+from awa.contrib.connection_users import end_own_work
 from awa.contrib.django.test_runs import use_inherited_addresses
 from awa.contrib.django.threads import orm_thread
 from awa.core.job import Job
@@ -35,25 +36,27 @@ log = Log("awa.worker")
 def closing_middleware(job: Job[Any], call_next: Callable[[Job[Any]], object]) -> object:
     """Close old connections around a synchronous handler or step, including its middleware."""
     _close_old()
-    try:
-        return call_next(job)
-    finally:
-        _close_old()
+    with application_code():
+        try:
+            return call_next(job)
+        finally:
+            _clean_up()
 
 
 def with_orm_thread(task: Task[Any]) -> Task[Any]:
     """Return an async task with a thread for the ORM, in which it closes old connections."""
     handler: Callable[[Job[Any]], Any] = task.handler
     close = sync_to_async(_close_old)
+    clean_up = sync_to_async(_clean_up)
 
     async def run_async(job: Job[Any]) -> object:
         thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
-        with orm_thread(thread):
+        with orm_thread(thread), application_code():
             await close()
             try:
                 return await handler(job)
             finally:
-                await close()
+                await clean_up()
                 _free_threads.append(thread)
 
     return replace(task, handler=wraps(handler)(run_async))
@@ -69,6 +72,11 @@ def closing_in_process(job: Job[Any]) -> Iterator[None]:
             yield
     finally:
         _close_old()
+
+
+def _clean_up() -> None:
+    end_own_work()
+    _close_old()
 
 
 def _close_old() -> None:

@@ -1,0 +1,184 @@
+"""What a job leaves open on Django's connection never reaches the transaction of another job."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import Context
+
+import pytest
+from asgiref.sync import sync_to_async
+from django.db import connection, transaction
+
+import awa
+from awa.core.tasks.scopes import application_code
+from tests.contrib.django_leftovers import (
+    execute,
+    leave,
+    leave_and_fail,
+    rows,
+    suspended,
+    write,
+)
+from tests.fixtures.waiting import eventually
+
+LEFTOVERS = [
+    "cursor",
+    "driver's cursor",
+    "held cursor",
+    "block",
+    "driver's transaction",
+    "statement",
+    "statement after close",
+    "stream",
+]
+
+
+@pytest.fixture
+async def notes(opened, conn, monkeypatch):
+    """Give all jobs the same connection. Returns a function that reads the committed rows."""
+    if pool := connection.settings_dict["OPTIONS"].get("pool"):
+        pool["max_size"] = 1
+    else:
+        monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", None)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    await conn.execute("DROP TABLE IF EXISTS notes; CREATE TABLE notes (note text)")
+
+    async def read():
+        return [note for (note,) in await (await conn.execute("TABLE notes")).fetchall()]
+
+    return read
+
+
+def register(client, place, function):
+    calls = {
+        "async": lambda *call: sync_to_async(call[0])(*call[1:]),
+        "to_thread": asyncio.to_thread,
+        "step": awa.step,
+    }
+
+    def plain(args: list[str]) -> None:
+        function(*args)
+
+    async def on_loop(args: list[str]) -> None:
+        await calls[place](function, *args)
+
+    declare = client.workflow if place == "step" else client.task
+    return declare(plain if place == "sync" else on_loop, kind=function.__name__, max_attempts=1)
+
+
+async def run_in_turn(client, first, args, second):
+    await first.enqueue(args)
+    job = await second.enqueue([])
+    await client.start([("default", 1)], roles=["worker"])
+    await client.result(job, 20)
+
+
+@pytest.mark.parametrize(
+    ("place", "what"),
+    [("sync", what) for what in LEFTOVERS]
+    + [
+        (place, what)
+        for place in ("async", "to_thread", "step")
+        for what in ("cursor", "block", "statement")
+    ],
+)
+async def test_job_after_a_failure_keeps_its_writes(client, notes, place, what):
+    failing = register(client, place, leave_and_fail)
+    await run_in_turn(client, failing, [what], register(client, place, write))
+    assert await notes() == ["written"]
+
+
+@pytest.mark.parametrize("snoozes", [False, True])
+async def test_open_block_is_rolled_back_with_a_warning(client, notes, caplog, snoozes):
+    def export():
+        leave("block")
+        if snoozes:
+            raise awa.Snooze(600)
+
+    await run_in_turn(client, register(client, "sync", export), [], register(client, "sync", write))
+    assert await notes() == ["written"]
+    assert "was left open" in caplog.text
+
+
+async def test_call_that_outlasts_its_timeout_commits_and_harms_no_job(client, notes):
+    has_begun, has_timed_out = threading.Event(), threading.Event()
+
+    def slow():
+        with transaction.atomic():
+            has_begun.set()
+            has_timed_out.wait(60)
+            execute("INSERT INTO notes VALUES ('late')")
+        leave("block")
+
+    @client.task(max_attempts=1)
+    async def export(args: list[str]) -> None:
+        call = asyncio.ensure_future(asyncio.to_thread(slow))
+        await eventually(has_begun.is_set)
+        await asyncio.wait_for(call, 0)
+
+    @client.on("failed")
+    async def go_on(event):
+        has_timed_out.set()
+
+    await run_in_turn(client, export, [], register(client, "to_thread", write))
+    assert await notes() == ["late", "written"]
+
+
+def as_other_job(function):
+    async def run():
+        with application_code():
+            await asyncio.to_thread(function)
+
+    return asyncio.create_task(run(), context=Context())
+
+
+@pytest.mark.parametrize("what", ["cursor", "block"])
+async def test_job_that_is_still_running_harms_no_job_in_a_shared_thread(notes, what):
+    with application_code():
+        await asyncio.to_thread(leave, what)
+        await as_other_job(write)
+    assert await notes() == ["written"]
+
+
+async def test_block_that_was_rolled_back_does_not_pretend_to_commit(notes):
+    with application_code():
+        await asyncio.to_thread(leave, "block")
+        await as_other_job(lambda: execute("SELECT"))
+        with pytest.raises(transaction.TransactionManagementError, match="rolled back"):
+            await asyncio.to_thread(list, suspended.pop())
+
+
+async def test_transaction_around_a_job_survives_its_leftovers(notes):
+    def run():
+        with application_code(), transaction.atomic():
+            execute("INSERT INTO notes VALUES ('outer')")
+            with application_code():
+                with suppress(ValueError), transaction.atomic():
+                    leave_and_fail("cursor")
+                leave("block")
+            suspended.clear()
+
+    await asyncio.to_thread(run)
+    assert await notes() == ["outer"]
+
+
+@pytest.mark.parametrize("place", ["sync", "async"])
+async def test_ordinary_failures_keep_their_connection(client, notes, place):
+    sessions = []
+
+    def note_session():
+        connection.ensure_connection()
+        sessions.append(connection.connection.info.backend_pid)
+
+    def divide():
+        note_session()
+        with transaction.atomic():
+            iterator = rows(connection.chunked_cursor)
+            next(iterator)
+            execute("SELECT 1 / 0")
+
+    await run_in_turn(
+        client, register(client, place, divide), [], register(client, place, note_session)
+    )
+    assert sessions[0] == sessions[1]
