@@ -13,69 +13,10 @@ import asyncio
 from time import monotonic
 from typing import Final
 
+from awa.apps.worker.claiming.shared_slots import SharedSlots, divide
 from awa.core.support.waiting import wait
 
-# Queues that share slots get them by weight. Slots that a queue doesn't need are lent to others.  A
-# queue *wants* slots while it has jobs waiting. Queues that want slots divide them by weight,
-# within `min_workers` and `max_workers`. The queue that is furthest below its share comes first.
-# Running jobs are never interrupted: lent slots return when they are free. `min_workers` slots are
-# never lent.
-
-
-class SharedSlots:
-    """The slots that the queues of a worker share."""
-
-    def __init__(self, total: int) -> None:
-        self.total = total
-        self.used = 0  # held, or requested by a running claim
-        self.queues: list[Slots] = []
-        self.waiting: set[Slots] = set()
-
-    def changed(self, slots: int) -> None:
-        """Change the number of used slots."""
-        self.used += slots
-        if slots < 0 and self.waiting and self.used < self.total:
-            for queue in list(self.waiting):
-                queue.wake_if_free()
-
-    def begins_to_want(self, queue: Slots) -> None:
-        """Record that a queue has jobs again. It gets no credit for the time without jobs."""
-        others = [other.turn for other in self.queues if other.wants and other is not queue]
-        queue.turn = max(queue.turn, min(others, default=0.0))
-
-    def room(self, queue: Slots) -> int:
-        """Return how many more slots the queue may use now."""
-        free = self.total - self.used
-        others = [other for other in self.queues if other is not queue]
-        free -= sum(max(0, other.least - other.used) for other in others)
-        if free <= 0:
-            return 0
-        wanting = [other for other in others if other.wants]
-        # Slots that others hold, or keep for themselves, can't be divided.
-        reserved = sum(max(other.used, other.least) for other in others if not other.wants)
-        shares = divide(self.total - reserved, [queue, *wanting])
-        missing = sum(max(0.0, shares[other] - max(other.used, other.least)) for other in wanting)
-        lent = int(free - missing)
-        unused_share = shares[queue] - queue.used
-        if unused_share <= 0:
-            return max(0, lent)
-        first = sum(other.used < shares[other] and other.turn < queue.turn for other in wanting)
-        return min(
-            free, max(int(first < free), lent, int(free * unused_share / (unused_share + missing)))
-        )
-
-
-def divide(slots: float, queues: list[Slots]) -> dict[Slots, float]:
-    """Divide the slots by weight, within each queue's limits."""
-    shares: dict[Slots, float] = {}
-    while remaining := [queue for queue in queues if queue not in shares]:
-        unit = (slots - sum(shares.values())) / sum(queue.weight for queue in remaining)
-        bounded = {q: float(q.limit) for q in remaining if unit * q.weight > q.limit} or {
-            q: float(q.least) for q in remaining if unit * q.weight < q.least
-        }
-        shares |= bounded or {queue: unit * queue.weight for queue in remaining}
-    return shares
-
+__all__ = ["SharedSlots", "Slots", "divide"]
 
 CLAIM_MAX_JOBS: Final = 2_000
 # The size limit for the arguments of one claim and of the jobs claimed in advance, estimated from
