@@ -56,7 +56,7 @@ async def pause_release(
     body: Reason = NO_REASON,
     allow_unknown: Annotated[bool, Query(description="also if no worker has reported it")] = False,
 ) -> service.Release:
-    """Stop the workers of a release from claiming jobs. Jobs that they have claimed finish."""
+    """Stop the workers of a release from claiming jobs. Jobs that they have started finish."""
     async with target_of(request, Use.URGENT) as target:
         actor = actor_of(request).name
         return await service.pause(target, release, actor, body.reason, allow_unknown=allow_unknown)

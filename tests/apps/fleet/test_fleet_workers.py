@@ -1,6 +1,7 @@
 """One process that runs the jobs of several databases."""
 
 import asyncio
+import math
 from contextvars import Context, copy_context
 from dataclasses import replace
 from typing import Any
@@ -10,9 +11,11 @@ import pytest
 import awa
 from awa.apps.fleet import members, sharing
 from awa.apps.fleet.node import FleetNode
+from awa.apps.worker.claiming import prefetch_timer, queue_loop
 from awa.core.engine.observing import metrics
 from awa.core.engine.observing.outage import MEMBER_OUTAGE
 from tests.apps.fleet.conftest import Line, Mail, fill
+from tests.apps.worker.claiming.prefetching import keep_prefetching
 from tests.conftest import Connect
 from tests.fixtures.waiting import eventually
 
@@ -169,3 +172,50 @@ async def test_shutdown_does_not_wait_for_a_silent_database_without_held_jobs(
     line.silence()
     await asyncio.wait_for(fleet.shutdown(3600), 40)
     assert "stopping without database us: no response within 1 s" in caplog.text
+
+
+@pytest.mark.parametrize("cause", ["time limit", "pause"])
+async def test_prefetched_jobs_return_to_their_databases(fleet, monkeypatch, cause):
+    monkeypatch.setattr(queue_loop, "CLAIMED_AHEAD_MAX_S", 3600.0)
+    monkeypatch.setattr(queue_loop, "BUFFERED_MAX_S", 3600.0)
+    keep_prefetching(monkeypatch, 100)
+    handler = Handler(fleet, 0)
+    await fill(fleet, eu=5, us=5)
+    await fleet.start([("mail", 2)], roles=["worker"])
+    await eventually(lambda: has_jobs(fleet, "running", 10))
+    await handler.started(2)
+    keep_prefetching(monkeypatch, 0)
+    if cause == "pause":
+        await fleet.pause_queue("mail")
+    else:
+        monkeypatch.setattr(prefetch_timer, "monotonic", lambda: math.inf)
+    await eventually(lambda: has_jobs(fleet, "available", 8), invariant=True)
+    await fleet.shutdown(0)
+
+
+async def test_pause_frees_the_shared_slots_of_unstarted_jobs(fleet, monkeypatch):
+    suspended = []
+    add = sharing.MemberRunners.add
+
+    def add_without_starting(runners, attempts):
+        runners.suspend(3600)
+        suspended.extend(attempts)
+        add(runners, attempts)
+
+    handler = Handler(fleet, 0)
+    await fill(fleet, eu=1, us=1)
+    with monkeypatch.context() as patch:
+        patch.setattr(sharing.MemberRunners, "add", add_without_starting)
+        patch.setattr(sharing.MemberRunners, "resume", lambda runners: None)
+        await fleet.start([("mail", 2)], roles=["worker"])
+        await eventually(lambda: len(suspended) == 2)
+        await fleet.pause_queue("mail")
+        await eventually(lambda: has_jobs(fleet, "available", 2), invariant=True)
+    await fleet.pause_queue("mail")  # the check that follows ends the suspension
+    await fleet.resume_queue("mail")
+    await handler.started(2)
+    await fleet.shutdown(0)
+
+
+async def has_jobs(fleet, state, jobs):
+    return len(await fleet.list_jobs(state=state)) == jobs

@@ -1592,8 +1592,8 @@ class Client:
     ) -> Release:
         """Stop the workers of a release from claiming jobs, for example after a bad deploy.
 
-        Jobs that they have already claimed finish, and workers of other releases keep running. Call
-        `resume_release` to end the pause.
+        They finish the jobs that have started, and hand back the others. Workers of other releases
+        keep running. Call `resume_release` to end the pause.
 
         Args:
             release: The value of the workers' `AWA_RELEASE`.

@@ -10,16 +10,17 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from itertools import repeat
 from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
 from awa.apps.worker.claiming.queue_loop import QueueLoop
-from awa.apps.worker.claiming.slots import SharedSlots, Slots
+from awa.apps.worker.claiming.shared_slots import SharedSlots
+from awa.apps.worker.claiming.slots import Slots
 from awa.apps.worker.crashes.suspects import Probation
 from awa.apps.worker.processes.pool import Processes
-from awa.apps.worker.running.runners import OnEnd, Runners
+from awa.apps.worker.running.runners import OnEnd, Runners, remove_from
 from awa.apps.worker.runtime import Worker
 from awa.apps.worker.support.options import QueueOptions
 from awa.apps.worker.support.pacing import Rate
@@ -174,10 +175,9 @@ class MemberSlots(Slots):
                 if await wait(self._stopping, seconds):
                     return
             queue.slots.goes_ahead = all(loop.slots.goes_ahead for loop in queue.loops)
-            # The turn ends without room only if jobs that were claimed ahead may have to go back.
             while not self._stopping.is_set():
                 await queue.slots.wait_for_room(backlog=backlog)
-                if queue.room > 0 or any(loop.runners.buffered for loop in queue.loops):
+                if queue.room > 0:
                     return
                 if rate and rate.room() <= queue.reserved:
                     return
@@ -223,6 +223,10 @@ class MemberSlots(Slots):
         self.held -= attempts
         self._queue.slots.free(attempts)
 
+    def reset_prefetch(self) -> None:
+        """Claim nothing in advance from any database until further jobs have ended."""
+        self._queue.slots.reset_prefetch()
+
     def interrupt(self) -> None:
         """End the wait of the database whose turn it is."""
         self._queue.slots.interrupt()
@@ -245,6 +249,18 @@ class MemberRunners(Runners):
     def buffered(self) -> deque[Attempt]:
         """Claimed attempts that wait for a slot."""
         return self._waiting
+
+    def prefetched(self) -> list[Attempt]:
+        """Return the attempts that wait for a slot."""
+        return list(self._waiting)
+
+    def remove(self, positions: Container[int]) -> list[Attempt]:
+        """Remove and return the unstarted attempts at these positions, and pass on their slots."""
+        with_slot = super().remove(positions)
+        without_slot = remove_from(self._waiting, positions)
+        self._queue.idle_runners += len(with_slot)
+        self._queue.admit()
+        return with_slot + without_slot
 
     def add(self, attempts: list[Attempt]) -> None:
         """Run these attempts after those that all databases have claimed before."""
@@ -291,7 +307,3 @@ class MemberLoop(QueueLoop):
         for attempt in attempts[runnable:]:
             self._ended(attempt, RETURNED, 0.0)
         return super()._keep_runnable(attempts[:runnable])
-
-    def _hand_back_overdue(self) -> None:
-        for loop in self._queue.loops:
-            QueueLoop._hand_back_overdue(loop)

@@ -68,6 +68,15 @@ SELECT r.id, %(runtime)s FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::uu
 ON CONFLICT DO NOTHING
 
 
+-- name: paused_queues
+-- Returns those of a runtime's queues that are paused, or all of them if its release is paused.
+-- index: queue_meta, runtimes and releases primary keys
+-- params: queues, runtime
+SELECT CASE WHEN awa.is_paused_runtime(%(runtime)s) THEN %(queues)s::text[]
+            ELSE ARRAY(SELECT settings.queue FROM awa.queue_meta settings
+                        WHERE settings.queue = ANY (%(queues)s::text[]) AND settings.paused) END
+
+
 -- name: record_connections
 -- Records how many connections a runtime may open.
 -- index: runtimes primary key

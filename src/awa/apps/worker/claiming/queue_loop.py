@@ -23,8 +23,10 @@ from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing
 from awa.apps.worker.claiming.contention import Contention
 from awa.apps.worker.claiming.handover import Handover
+from awa.apps.worker.claiming.prefetch_timer import PrefetchTimer
 from awa.apps.worker.claiming.round_robin import RoundRobinSleeper
-from awa.apps.worker.claiming.slots import SharedSlots, Slots
+from awa.apps.worker.claiming.shared_slots import SharedSlots
+from awa.apps.worker.claiming.slots import Slots
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.crashes.suspects import Admission
 from awa.apps.worker.running.runners import Runners
@@ -49,7 +51,7 @@ RESERVED_WAIT_S: Final = 0.02
 # How often a worker that mustn't start jobs checks whether it may again.
 BARRED_WAIT_S: Final = 0.05
 STUCK_CLAIM_S: Final = 15.0
-# The same as CLAIMED_AHEAD_MAX_S, for when the loop itself doesn't get to it.
+# The same as CLAIMED_AHEAD_MAX_S, for a job that has a free slot but that no runner takes.
 BUFFERED_MAX_S: Final = 60.0
 POLL_POLICY: Final = PollPolicy(busy_after_finds=8, idle_after_sleeps=3, short_sleep_s=0.002)
 _ARGS: Final = attrgetter("args")
@@ -83,6 +85,12 @@ class QueueLoop:
         self._worker = worker
         self._unknown_kinds = UnknownKinds(worker.tasks)
         self._deadlines = Deadlines(worker.stop_at_deadline) if options.deadline_seconds else None
+        # The deadline counts from the claim, so the wait for a slot must not use it up.
+        self._half_deadline_s = (options.deadline_seconds or math.inf) / 2
+        self._prefetch_timer = PrefetchTimer(
+            min(CLAIMED_AHEAD_MAX_S, self._half_deadline_s), self._prefetched, self.hand_back_these
+        )
+        self._paused_during_claim = False
         self._last_error: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
         self.claiming_since_s = math.inf
@@ -110,7 +118,6 @@ class QueueLoop:
             await self.slots.wait_for_room(backlog=backlog)
             await self._worker.finisher.wait_for_capacity()
             if (limit := self.slots.room) <= 0:
-                self._hand_back_overdue()
                 continue
             if self._stopping.is_set():
                 break
@@ -181,6 +188,11 @@ class QueueLoop:
         """True if claimed jobs wait for a runner or for their turn."""
         return bool(self.runners.buffered or self.admission.waiting)
 
+    @property
+    def is_claiming(self) -> bool:
+        """True while a claim is in flight."""
+        return self.claiming_since_s < math.inf
+
     def attempts_ended(self) -> None:
         """Claim again if the queue waits for room under a limit."""
         self._handover.attempts_ended()
@@ -190,14 +202,17 @@ class QueueLoop:
 
     def hand_back_these(self, positions: Container[int]) -> None:
         """Hand back the claimed jobs at these positions that haven't started."""
-        waiting = self.runners.buffered
-        returned = [attempt for attempt in waiting if attempt.row.lane_seq in positions]
-        kept = [attempt for attempt in waiting if attempt.row.lane_seq not in positions]
-        waiting.clear()
-        waiting.extend(kept)
-        for attempt in returned:
-            self._ended(attempt, RETURNED, 0.0)
+        self._return_unstarted(self.runners.remove(positions))
         self.admission.hand_back(positions)
+
+    def hand_back_at_pause(self, positions: Container[int]) -> None:
+        """Hand back the unstarted jobs at these positions, and those of a claim in flight."""
+        if self.options.max_workers == 1:
+            # The job that has the only slot starts, because it would lose its place in the order.
+            self.admission.hand_back(positions)
+        else:
+            self.hand_back_these(positions)
+            self._paused_during_claim = True
 
     def hand_back(self, older_than_s: float = 0.0) -> int:
         """Hand back claimed jobs that haven't started for this long. Returns how many."""
@@ -252,6 +267,7 @@ class QueueLoop:
         self.wake.begin()
         self.holding.begin_claim()
         began_s = self.claiming_since_s = monotonic()
+        self._paused_during_claim = False
         sent = False
         try:
             async with connection(self._worker.pool) as conn:
@@ -306,10 +322,10 @@ class QueueLoop:
             return
         self.slots.take(len(attempts))
         # In the database, the deadline has been running while the claim waited for its commit.
-        is_late = took_s > max((self.options.deadline_seconds or math.inf) / 2, CLAIMED_AHEAD_MAX_S)
-        if not in_time or is_late:  # the leader may be rescuing them
-            for attempt in attempts:
-                self._ended(attempt, RETURNED, 0.0)
+        is_late = took_s > max(self._half_deadline_s, CLAIMED_AHEAD_MAX_S)
+        may_be_rescued = is_late or not in_time
+        if may_be_rescued or self._paused_during_claim:
+            self._return_unstarted(attempts)
             return
         if self._rate is not None:
             self._rate.took(len(attempts))
@@ -330,7 +346,11 @@ class QueueLoop:
 
     def _start(self, attempts: list[Attempt]) -> None:
         self.runners.add(attempts)
+        self._prefetch_timer.start()
         self._worker.watch_closely()
+
+    def _prefetched(self) -> list[Attempt]:
+        return self.runners.prefetched()  # a fleet replaces the runners after __init__
 
     def _keep_runnable(self, attempts: list[Attempt]) -> list[Attempt]:
         """Return the attempts whose kind has a task here, and end the others."""
@@ -368,9 +388,11 @@ class QueueLoop:
             self._worker.beat_soon()
         self._last_error = problem
 
-    def _hand_back_overdue(self) -> None:
-        if self.runners.buffered and self.hand_back(CLAIMED_AHEAD_MAX_S):
-            self.slots.ahead = 0
+    def _return_unstarted(self, attempts: list[Attempt]) -> None:
+        for attempt in attempts:
+            self._ended(attempt, RETURNED, 0.0)
+        if attempts:
+            self.slots.reset_prefetch()
 
     def _ended(self, attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
         """Record that an attempt has ended in this process.

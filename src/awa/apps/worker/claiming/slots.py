@@ -5,6 +5,8 @@ end during a few claims. With long jobs that is none, so no job waits here while
 could run it. A backlog of very short jobs is claimed further ahead, because small claims would cost
 more than their jobs. None is claimed in advance with a single slot (to keep the order), with a
 limit that counts claimed jobs, or if queues share slots.
+
+`prefetch_timer.py` limits how long these jobs wait, and `shared_slots.py` divides shared slots.
 """
 
 from __future__ import annotations
@@ -25,13 +27,15 @@ CLAIM_MAX_BYTES: Final = 4 * 1024 * 1024
 FIRST_CLAIM_MAX_JOBS: Final = 500
 # If more jobs wait than there are free slots, a claim waits this long for more slots.
 LINGER_S: Final = 0.002
-# How often a full queue checks whether jobs claimed in advance wait too long.
+# How often a full queue updates how many jobs it claims in advance.
 FULL_CHECK_INTERVAL_S: Final = 0.5
 # With a backlog, jobs that are shorter than this are claimed in advance for this long.
 CLAIM_AHEAD_S: Final = 0.02
 # With a backlog, jobs are claimed in advance for the duration of this many claims. The next claim
 # begins when half of them are left, and these have to outlast its commit.
 BACKLOG_AHEAD_CLAIMS: Final = 3
+AHEAD_CLAIMS: Final = 1.5  # the same without a backlog
+_MEASURE_MIN_S: Final = 0.001
 _MEMORY: Final = 0.7  # weight of the past in the averages
 _MEMORY_S: Final = 0.05  # a longer time counts as several measurements of the rate
 _NO_WAITER: Final = 1 << 62
@@ -127,6 +131,17 @@ class Slots:
             self._wanted = _NO_WAITER
             self._freed.set()
 
+    def reset_prefetch(self) -> None:
+        """Claim nothing in advance until further jobs have ended.
+
+        Call it after jobs were handed back. They would otherwise count as very short jobs, and be
+        claimed again at once.
+        """
+        self.ahead = 0
+        self._rate_hz = 0.0
+        self._ended = 0
+        self.interrupt()  # the wait may be for more room than there can be now
+
     def wake_if_free(self) -> None:
         """End the wait if enough shared slots are free."""
         if self.room >= self._wanted:
@@ -167,19 +182,29 @@ class Slots:
 
     def _look_ahead(self) -> None:
         """Update how many jobs to claim in advance."""
+        self._measure_rate()
+        if self.limit == 1 or not self.goes_ahead:
+            self.ahead = 0
+            return
+        ends_per_claim = self._rate_hz * self.round_trip_s
+        if self._has_backlog:
+            # Rounded down, so that this is 0 for jobs that take longer than `ahead_s`.
+            jobs_per_slot = int(self._rate_hz * self.ahead_s / self.limit)
+            wanted = max(int(ends_per_claim * BACKLOG_AHEAD_CLAIMS), jobs_per_slot * self.limit)
+        else:
+            wanted = int(ends_per_claim * AHEAD_CLAIMS)
+        self.ahead = min(wanted, self.claim_max)
+
+    def _measure_rate(self) -> None:
+        """Update the moving average of the jobs that end per second."""
         now_s = monotonic()
         elapsed_s = now_s - self._ended_at_s
-        if elapsed_s < 0.001:
+        if elapsed_s < _MEASURE_MIN_S:
             return
         memory = _MEMORY ** max(elapsed_s / _MEMORY_S, 1.0)
         self._rate_hz = memory * self._rate_hz + (1 - memory) * self._ended / elapsed_s
         self._ended = 0
         self._ended_at_s = now_s
-        due = int(self._rate_hz * self.round_trip_s * 1.5)
-        if self._has_backlog:
-            short_jobs = int(self._rate_hz * self.ahead_s / self.limit) * self.limit
-            due = max(int(self._rate_hz * self.round_trip_s * BACKLOG_AHEAD_CLAIMS), short_jobs)
-        self.ahead = min(due, self.claim_max) if self.limit > 1 and self.goes_ahead else 0
 
     async def _wait(self, wanted: int, seconds: float) -> None:
         self._wanted = wanted

@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Container
+from itertools import islice
 from typing import Final, TypeAlias
 
 from awa.apps.worker.attempts.attempt import CLAIMED, RETURNED, Attempt, AttemptResult
@@ -55,6 +56,7 @@ class Runners:
         self._parked: list[asyncio.Future[None]] = []
         self._waking = False
         self._closed = False
+        self._suspension: asyncio.TimerHandle | None = None
         self._yield_after_s = YIELD_AFTER_S
         self.running: dict[Attempt, asyncio.Task[None]] = {}
         watch_logs(self)
@@ -76,6 +78,26 @@ class Runners:
     def buffered(self) -> deque[Attempt]:
         """Claimed attempts that haven't started. The caller must end those that it removes."""
         return self._buffer
+
+    def prefetched(self) -> list[Attempt]:
+        """Return the buffered attempts for which no slot is free."""
+        return list(islice(self._buffer, self._size - len(self.running), None))
+
+    def remove(self, positions: Container[int]) -> list[Attempt]:
+        """Remove and return the unstarted attempts at these positions. The caller must end them."""
+        return remove_from(self._buffer, positions)
+
+    def suspend(self, max_s: float) -> None:
+        """Start no attempts until `resume`, or for `max_s`. Further calls don't extend the time."""
+        if self._suspension is None:
+            self._suspension = asyncio.get_running_loop().call_later(max_s, self.resume)
+
+    def resume(self) -> None:
+        """Start attempts again after `suspend`."""
+        if self._suspension is not None:
+            self._suspension.cancel()
+            self._suspension = None
+            self._wake_one()
 
     def held(self) -> list[Attempt]:
         """Return the attempts that run or wait for a runner."""
@@ -128,7 +150,7 @@ class Runners:
         rested_s = uptime_s()
         self._waking = False
         while (not self._closed or self._buffer) and reused.is_untouched():
-            if not self._buffer:
+            if not self._buffer or self._suspension is not None:
                 await self._park()
                 rested_s = uptime_s()
                 continue
@@ -171,6 +193,15 @@ class Runners:
             await parked
         finally:
             self._waking = False
+
+
+def remove_from(buffer: deque[Attempt], positions: Container[int]) -> list[Attempt]:
+    """Remove the attempts at these positions from a buffer, and return them."""
+    removed = [attempt for attempt in buffer if attempt.row.lane_seq in positions]
+    kept = [attempt for attempt in buffer if attempt.row.lane_seq not in positions]
+    buffer.clear()
+    buffer.extend(kept)
+    return removed
 
 
 async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:

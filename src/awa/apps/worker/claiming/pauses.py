@@ -1,0 +1,91 @@
+"""Hand back the jobs that were claimed before a pause of their queue or of this worker's release.
+
+Later claims obey the pause by themselves. Any role can send a notification, so it only delays the
+starts of jobs until the database has confirmed the pause.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from awa.apps.worker.claiming.queue_loop import QueueLoop
+from awa.apps.worker.context import WorkerContext
+from awa.apps.worker.processes.pool import Processes
+from awa.apps.worker.support.pacing import Retry
+from awa.core.db import run
+from awa.core.db.pool import connection
+from awa.core.errors import AwaError
+from awa.core.support.waiting import wait
+
+# How often a worker that has unstarted jobs and gets no notifications looks for pauses.
+POLL_S: Final = 0.25
+# How long a notification delays starts if the database doesn't respond.
+SUSPEND_MAX_S: Final = 3.0
+
+
+class Pauses:
+    """Applies pauses to the claimed jobs of one worker."""
+
+    def __init__(
+        self, worker: WorkerContext, loops: Mapping[str, QueueLoop], processes: Processes
+    ) -> None:
+        self._worker = worker
+        self._loops = loops
+        self._processes = processes
+        self._check_wanted = asyncio.Event()
+        self._is_listening = False
+        self._paused_queues: list[str] = []
+
+    def receive(self, message: Mapping[str, object]) -> None:
+        """Handle a control message, which may come from awa.announce_pause."""
+        match message:
+            case {"paused_queue": str(queue)} if queue in self._loops:
+                loops = [self._loops[queue]]
+            case {"paused_release": str(release)} if release == self._worker.settings.release:
+                loops = list(self._loops.values())
+            case _:
+                return
+        for loop in loops:
+            loop.runners.suspend(SUSPEND_MAX_S)
+        self._check_wanted.set()
+
+    def listen(self, is_listening: bool) -> None:
+        """Record whether notifications arrive. Some may have been missed in between."""
+        self._is_listening = is_listening
+        self._check_wanted.set()
+
+    async def run(self) -> None:
+        """Apply pauses until cancelled."""
+        retry = Retry("checking for pauses")
+        while True:
+            # A job that was in its middleware at the pause may still begin to wait for a process.
+            polls = not self._is_listening or bool(self._paused_queues)
+            is_wanted = await wait(self._check_wanted, POLL_S if polls else None)
+            self._check_wanted.clear()
+            if is_wanted or self._may_start_jobs():
+                try:
+                    await self._check()
+                except AwaError as problem:
+                    await retry.after(problem)
+                    self._check_wanted.set()
+                else:
+                    retry.succeeded()
+
+    def _may_start_jobs(self) -> bool:
+        """Return whether a job could start without a new claim."""
+        return bool(self._processes.waiting) or any(
+            loop.has_unstarted or loop.is_claiming for loop in self._loops.values()
+        )
+
+    async def _check(self) -> None:
+        ledger = self._worker.ledger
+        params = {"queues": list(self._loops), "runtime": ledger.runtime_id}
+        async with connection(self._worker.pool) as conn:
+            self._paused_queues = await run.value(conn, "worker/paused_queues", params)
+        for queue in self._paused_queues:
+            positions = {attempt.row.lane_seq for attempt in ledger if attempt.row.queue == queue}
+            self._loops[queue].hand_back_at_pause(positions)
+            self._processes.hand_back_these(ledger, positions)
+        if not self._check_wanted.is_set():  # otherwise, a pause may be newer than this result
+            for loop in self._loops.values():
+                loop.runners.resume()
