@@ -2726,9 +2726,11 @@ CREATE INDEX workflow_values_job_id_idx ON awa.workflow_values USING btree (job_
 CREATE INDEX workflow_values_step_id_idx ON awa.workflow_values USING btree (step_id) WHERE (error IS NOT NULL);
 ALTER INDEX awa.job_results_pkey ATTACH PARTITION awa.job_results_kept_pkey;
 CREATE TRIGGER add_to_timeline AFTER INSERT ON awa.batch_operations FOR EACH ROW WHEN ((new.state = 'pending'::text)) EXECUTE FUNCTION awa.add_submission_event();
+CREATE TRIGGER announce_changed_rate AFTER UPDATE OF rate_limit ON awa.queue_meta FOR EACH ROW WHEN ((new.rate_limit IS DISTINCT FROM old.rate_limit)) EXECUTE FUNCTION awa.announce_control('changed_rate', 'queue');
 CREATE TRIGGER announce_finished AFTER INSERT ON awa.finished_jobs REFERENCING NEW TABLE AS ended FOR EACH STATEMENT EXECUTE FUNCTION awa.announce_finished();
-CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused ON awa.queue_meta FOR EACH ROW WHEN (new.paused) EXECUTE FUNCTION awa.announce_pause('queue');
-CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused_at ON awa.releases FOR EACH ROW WHEN ((new.paused_at IS NOT NULL)) EXECUTE FUNCTION awa.announce_pause('release');
+CREATE TRIGGER announce_first_rate AFTER INSERT ON awa.queue_meta FOR EACH ROW WHEN ((new.rate_limit IS NOT NULL)) EXECUTE FUNCTION awa.announce_control('changed_rate', 'queue');
+CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused ON awa.queue_meta FOR EACH ROW WHEN (new.paused) EXECUTE FUNCTION awa.announce_control('paused_queue', 'queue');
+CREATE TRIGGER announce_pause AFTER INSERT OR UPDATE OF paused_at ON awa.releases FOR EACH ROW WHEN ((new.paused_at IS NOT NULL)) EXECUTE FUNCTION awa.announce_control('paused_release', 'release');
 CREATE TRIGGER append_only BEFORE UPDATE OR TRUNCATE ON awa.batch_operation_events FOR EACH STATEMENT EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE DELETE OR UPDATE OF held_at, held_by, held_login, reason OR TRUNCATE ON awa.batch_operation_holds FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();
 CREATE TRIGGER append_only BEFORE UPDATE OF id, op_kind, filter, spec, submitted_by, submitted_at, reason, max_jobs, not_before, undo_of, hold_jobs, continues, first_operation OR TRUNCATE ON awa.batch_operations FOR EACH STATEMENT WHEN ((NOT awa.is_owner())) EXECUTE FUNCTION awa.refuse_change();

@@ -68,13 +68,15 @@ SELECT r.id, %(runtime)s FROM awa.active_rules r WHERE r.id = ANY (%(rules)s::uu
 ON CONFLICT DO NOTHING
 
 
--- name: paused_queues
--- Returns those of a runtime's queues that are paused, or all of them if its release is paused.
+-- name: queue_controls
+-- Returns for each queue whether it is paused for this runtime, and whether it has a rate limit.
 -- index: queue_meta, runtimes and releases primary keys
 -- params: queues, runtime
-SELECT CASE WHEN awa.is_paused_runtime(%(runtime)s) THEN %(queues)s::text[]
-            ELSE ARRAY(SELECT settings.queue FROM awa.queue_meta settings
-                        WHERE settings.queue = ANY (%(queues)s::text[]) AND settings.paused) END
+SELECT served.queue,
+       settings.paused IS TRUE OR (SELECT awa.is_paused_runtime(%(runtime)s)) AS is_paused,
+       settings.rate_limit IS NOT NULL AS has_rate_limit
+  FROM unnest(%(queues)s::text[]) served(queue)
+  LEFT JOIN awa.queue_meta settings ON settings.queue = served.queue
 
 
 -- name: record_connections

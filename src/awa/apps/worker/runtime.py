@@ -24,9 +24,9 @@ from awa.apps.worker.attempts.attempt import (
 )
 from awa.apps.worker.attempts.cancellation import drop, read_control
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
+from awa.apps.worker.claiming.controls import Controls
 from awa.apps.worker.claiming.idle_check import check_idle_queues
 from awa.apps.worker.claiming.listening import Events, ListenerLoop
-from awa.apps.worker.claiming.pauses import Pauses
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
 from awa.apps.worker.claiming.shared_slots import SharedSlots
@@ -121,7 +121,7 @@ class Worker:
         self._max_workers = max_workers
         self.queues = self._make_queues(queues)
         self._new_rules = NewRules(self, self.queues.values(), self.processes)
-        self._pauses = Pauses(self, self.queues, self.processes)
+        self._controls = Controls(self, self.queues, self.processes)
         self._sleepers = {
             sleeper.name: sleeper
             for sleeper in (*sleepers, *(q.wake for q in self.queues.values()))
@@ -181,7 +181,7 @@ class Worker:
             pending = PendingFollowUps(self, self.queues)
             self._spawn(self._services, "pending follow-ups", pending.run)
             self._spawn(self._services, "new rules", self._new_rules.run)
-            self._spawn(self._services, "pauses", self._pauses.run)
+            self._spawn(self._services, "controls", self._controls.run)
             self._spawn(self._services, "suspects", self.suspects.run)
             self._spawn(self._services, "crashing kinds", self.suspects.containment.run)
             sleepers = [loop.wake for loop in self.queues.values()]
@@ -428,10 +428,10 @@ class Worker:
             self.suspects.containment.check_soon()
         if control.get("rules"):
             self._new_rules.announce()
-        self._pauses.receive(control)
+        self._controls.receive(control)
 
     def _listening(self, listener: Listener | None) -> None:
-        self._pauses.listen(listener is not None)
+        self._controls.listen(listener is not None)
         self._new_rules.listen(listener is not None)
         for sleeper in self._sleepers.values():
             sleeper.listen(listener)

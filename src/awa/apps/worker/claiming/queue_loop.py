@@ -91,6 +91,7 @@ class QueueLoop:
             min(CLAIMED_AHEAD_MAX_S, self._half_deadline_s), self._prefetched, self.hand_back_these
         )
         self._paused_during_claim = False
+        self._has_rate_limit = False  # in the database, for all workers
         self._last_error: AwaError = AwaError("none yet")
         self._retry = Retry(f"claim from {options.queue}")
         self.claiming_since_s = math.inf
@@ -200,6 +201,16 @@ class QueueLoop:
         if self._waits_for_rule:
             self.wake.notify()
 
+    def note_rate_limit(self, *, exists: bool) -> None:
+        """Record whether the queue has a rate limit in the database, which rules out prefetching.
+
+        The limit counts claims, so a prefetched job could start on top of the next period's jobs.
+        """
+        self._has_rate_limit = exists
+        if exists and self.slots.goes_ahead:
+            self.slots.goes_ahead = False
+            self.slots.reset_prefetch()
+
     def hand_back_these(self, positions: Container[int]) -> None:
         """Hand back the claimed jobs at these positions that haven't started."""
         self._return_unstarted(self.runners.remove(positions))
@@ -295,6 +306,7 @@ class QueueLoop:
         # before they have started.
         self.slots.goes_ahead = (
             self._may_claim_ahead
+            and not self._has_rate_limit
             and claimed.held is None
             and not [job for job in claimed.jobs if job.attempt >= job.max_attempts]
         )

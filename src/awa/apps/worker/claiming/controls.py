@@ -1,7 +1,10 @@
-"""Hand back the jobs that were claimed before a pause of their queue or of this worker's release.
+"""Apply pauses and rate limits to the time between a job's claim and its start.
 
-Later claims obey the pause by themselves. Any role can send a notification, so it only delays the
-starts of jobs until the database has confirmed the pause.
+The database enforces both only in claims. So at a pause of a queue or of its release, the worker
+hands back its unstarted jobs. Under a rate limit, it doesn't prefetch.
+
+Any role can send a notification. The notification of a pause therefore only delays the starts of
+jobs, until the worker has read the controls from the database.
 """
 
 import asyncio
@@ -17,14 +20,14 @@ from awa.core.db.pool import connection
 from awa.core.errors import AwaError
 from awa.core.support.waiting import wait
 
-# How often a worker that has unstarted jobs and gets no notifications looks for pauses.
+# How often a worker that has unstarted jobs and gets no notifications reads the controls.
 POLL_S: Final = 0.25
 # How long a notification delays starts if the database doesn't respond.
 SUSPEND_MAX_S: Final = 3.0
 
 
-class Pauses:
-    """Applies pauses to the claimed jobs of one worker."""
+class Controls:
+    """Applies pauses and rate limits to the queues of one worker."""
 
     def __init__(
         self, worker: WorkerContext, loops: Mapping[str, QueueLoop], processes: Processes
@@ -37,17 +40,17 @@ class Pauses:
         self._paused_queues: list[str] = []
 
     def receive(self, message: Mapping[str, object]) -> None:
-        """Handle a control message, which may come from awa.announce_pause."""
+        """Handle a control message, which may come from awa.announce_control."""
         match message:
             case {"paused_queue": str(queue)} if queue in self._loops:
-                loops = [self._loops[queue]]
+                self._loops[queue].runners.suspend(SUSPEND_MAX_S)
+                self._check_wanted.set()
             case {"paused_release": str(release)} if release == self._worker.settings.release:
-                loops = list(self._loops.values())
-            case _:
-                return
-        for loop in loops:
-            loop.runners.suspend(SUSPEND_MAX_S)
-        self._check_wanted.set()
+                for loop in self._loops.values():
+                    loop.runners.suspend(SUSPEND_MAX_S)
+                self._check_wanted.set()
+            case {"changed_rate": str(queue)} if queue in self._loops:
+                self._check_wanted.set()
 
     def listen(self, is_listening: bool) -> None:
         """Record whether notifications arrive. Some may have been missed in between."""
@@ -55,8 +58,9 @@ class Pauses:
         self._check_wanted.set()
 
     async def run(self) -> None:
-        """Apply pauses until cancelled."""
-        retry = Retry("checking for pauses")
+        """Apply the controls until cancelled."""
+        retry = Retry("reading pauses and rate limits")
+        self._check_wanted.set()
         while True:
             # A job that was in its middleware at the pause may still begin to wait for a process.
             polls = not self._is_listening or bool(self._paused_queues)
@@ -81,7 +85,10 @@ class Pauses:
         ledger = self._worker.ledger
         params = {"queues": list(self._loops), "runtime": ledger.runtime_id}
         async with connection(self._worker.pool) as conn:
-            self._paused_queues = await run.value(conn, "worker/paused_queues", params)
+            rows = await run.rows(conn, "worker/queue_controls", params)
+        for row in rows:
+            self._loops[row["queue"]].note_rate_limit(exists=row["has_rate_limit"])
+        self._paused_queues = [row["queue"] for row in rows if row["is_paused"]]
         for queue in self._paused_queues:
             positions = {attempt.row.lane_seq for attempt in ledger if attempt.row.queue == queue}
             self._loops[queue].hand_back_at_pause(positions)

@@ -1,4 +1,4 @@
-"""A pause of a queue or a release makes workers hand back the jobs that they haven't started."""
+"""Workers hand back unstarted jobs at a pause, and don't prefetch under a rate limit."""
 
 import asyncio
 import json
@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 import awa
-from awa.apps.worker.claiming import pauses, queue_loop
+from awa.apps.worker.claiming import controls, queue_loop
 from tests.apps.worker.claiming.prefetching import (
     SlowJobs,
     delay_claims,
@@ -29,20 +29,20 @@ def settings(settings):
 def _no_time_limits(monkeypatch):
     monkeypatch.setattr(queue_loop, "CLAIMED_AHEAD_MAX_S", 3600.0)
     monkeypatch.setattr(queue_loop, "BUFFERED_MAX_S", 3600.0)
-    monkeypatch.setattr(pauses, "SUSPEND_MAX_S", 3600.0)
+    monkeypatch.setattr(controls, "SUSPEND_MAX_S", 3600.0)
 
 
 @pytest.fixture
 def checks(monkeypatch):
     """A lock that delays the worker's checks for pauses."""
     lock = asyncio.Lock()
-    check = pauses.Pauses._check
+    check = controls.Controls._check
 
     async def locked_check(self):
         async with lock:
             await check(self)
 
-    monkeypatch.setattr(pauses.Pauses, "_check", locked_check)
+    monkeypatch.setattr(controls.Controls, "_check", locked_check)
     return lock
 
 
@@ -51,7 +51,7 @@ def listening(client, worker_of, checks):
     """Wait until only a notification can tell the worker about a pause."""
 
     def is_settled():
-        watch = worker_of(client)._pauses
+        watch = worker_of(client)._controls
         return watch._is_listening and not watch._check_wanted.is_set() and not checks.locked()
 
     return lambda: eventually(is_settled)
@@ -155,9 +155,9 @@ async def test_notification_without_a_pause_hands_nothing_back(client, conn, slo
 async def test_jobs_start_if_a_notification_cant_be_verified(
     client, slow, checks, worker_of, monkeypatch
 ):
-    monkeypatch.setattr(pauses, "SUSPEND_MAX_S", 0.2)
+    monkeypatch.setattr(controls, "SUSPEND_MAX_S", 0.2)
     async with checks:
-        worker_of(client)._pauses.receive({"paused_queue": "default"})
+        worker_of(client)._controls.receive({"paused_queue": "default"})
         await slow.finish()
 
 
@@ -170,7 +170,7 @@ async def test_claim_in_flight_starts_no_job(database_url, monkeypatch, worker_o
         await client.start([("default", 2)], roles=["worker"])
         await committed.wait()
         await client.pause_queue("default")
-        await eventually(lambda: worker_of(client)._pauses._paused_queues)
+        await eventually(lambda: worker_of(client)._controls._paused_queues)
         may_arrive.set()
         await slow.until_available(2)
         assert slow.started == []
@@ -185,7 +185,7 @@ async def test_pause_keeps_the_order_of_a_queue_with_one_slot(client, monkeypatc
     await client.start([("default", 1)], roles=["worker"])
     await committed.wait()
     await client.pause_queue("default")
-    await eventually(lambda: worker_of(client)._pauses._paused_queues)
+    await eventually(lambda: worker_of(client)._controls._paused_queues)
     may_arrive.set()
     await client.resume_queue("default")
     await slow.finish()
@@ -203,7 +203,7 @@ async def test_job_that_waits_for_a_process_is_handed_back(
     @client.middleware
     async def outlast_the_pause(job, call_next):
         if is_in_middleware and job.id == second.id and not (tmp_path / "go").exists():
-            await eventually(lambda: worker_of(client)._pauses._paused_queues)
+            await eventually(lambda: worker_of(client)._controls._paused_queues)
         return await call_next(job)
 
     await client.start([("default", 2)], roles=["worker"])
@@ -216,3 +216,25 @@ async def test_job_that_waits_for_a_process_is_handed_back(
     await client.resume_queue("default")
     ended = await client.wait_job(second, timeout=60)
     assert (ended.state, ended.attempt) == ("completed", 1)
+
+
+@pytest.mark.parametrize("is_set_first", [True, False])
+async def test_queue_doesnt_prefetch_while_it_has_a_rate_limit(
+    client, worker_of, listening, is_set_first
+):
+    client.task(dict, kind="quick")(lambda job: None)
+
+    async def prefetches_after_a_job():
+        await client.wait_job(await client.insert({}, kind="quick"), timeout=60)
+        return slots.goes_ahead
+
+    if is_set_first:
+        await client.set_queue_limits("default", rate_limit=1000, rate_period_seconds=1)
+    await client.start(["default"], roles=["worker"])
+    slots = worker_of(client).queues["default"].slots
+    await listening()
+    await client.set_queue_limits("default", rate_limit=1000, rate_period_seconds=1)
+    await eventually(lambda: not slots.goes_ahead)
+    assert not await prefetches_after_a_job()
+    await client.set_queue_limits("default", rate_limit=None)
+    await eventually(prefetches_after_a_job)
