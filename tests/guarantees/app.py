@@ -13,6 +13,7 @@ from tests.guarantees import log
 KEY_LIMIT = 2
 QUEUE_LIMIT = 3
 ACCOUNTS = 3
+RATE_PER_S = 15
 
 client = awa.Client(backoff=0)
 app = Celery("guarantees", broker="awa://", backend="awa://", set_as_current=False)
@@ -58,6 +59,36 @@ async def keyed(number: int) -> str:
 @client.task(kind="limited", queue="limited")
 async def limited(number: int) -> str:
     return await work(number)
+
+
+@client.task(kind="rated", queue="rated")
+async def rated(job: awa.Job, number: int) -> None:
+    log.record("start", job, number)
+
+
+@client.task(kind="quick", queue="mixed")
+async def quick(job: awa.Job, number: int) -> None:
+    """Makes workers prefetch the slow jobs that follow it."""
+    log.record("start", job, number)
+
+
+@client.task(kind="slow", queue="mixed")
+async def slow(number: int) -> str:
+    return await work(number)
+
+
+@client.task(kind="slow_once", queue="mixed")
+async def slow_once(number: int) -> str:
+    """Gets `max_attempts=1` from its producer, so workers can't know that before the claim."""
+    return await work(number)
+
+
+@client.task(kind="blocking", queue="paused")
+async def blocking(job: awa.Job, number: int) -> None:
+    """Keeps its slot until the fault is over."""
+    log.record("start", job, number)
+    while not (log.folder() / "hurry").exists():  # noqa: ASYNC110
+        await asyncio.sleep(0.1)
 
 
 @client.task(

@@ -18,7 +18,7 @@ JOBS = """
            errors -> -1 ->> 'kind' AS error
       FROM awa.jobs
 """
-SINGLE_ATTEMPT_KINDS = ("once", "bare_once")
+SINGLE_ATTEMPT_KINDS = ("once", "bare_once", "slow_once")
 INTERRUPTIONS = ("RuntimeLost", "Stranded", "WorkerLostError")
 
 
@@ -97,6 +97,25 @@ def strict_order(evidence):
 def limits(evidence):
     yield from _above_limit(evidence.logged("start end", "keyed"), app.KEY_LIMIT)
     yield from _above_limit(evidence.logged("start end", "limited"), app.QUEUE_LIMIT)
+    yield from _above_rate(evidence.logged("start", "rated"), app.RATE_PER_S)
+    yield from _started_in_pause(evidence.logged("start paused resumed", "blocking"))
+
+
+def _above_rate(starts, per_second):
+    """Yield the starts that exceed a rate. It counts claims, whose commits a fault may delay."""
+    starts = sorted(starts, key=lambda entry: entry.claimed_s)
+    for earlier, later in zip(starts, starts[per_second:], strict=False):
+        if round(later.claimed_s - earlier.claimed_s, 6) < 1:
+            yield f"more than {per_second} jobs in the second before {later}"
+
+
+def _started_in_pause(entries):
+    is_paused = False
+    for entry in entries:
+        if entry.event != "start":
+            is_paused = entry.event == "paused"
+        elif is_paused:
+            yield f"started in a paused queue: {entry}"
 
 
 def _above_limit(entries, limit):

@@ -18,12 +18,25 @@ from tests.fixtures.waiting import InvariantBroken, until
 from tests.guarantees import app, log
 from tests.guarantees.cluster import query
 
-QUEUES = ("default=6", "once=2", "bare=2", "keys=6", "limited=3", "unwanted=50", "celery=1")
+PAUSED_SLOTS = 3
+QUEUES = (
+    "default=6",
+    "once=2",
+    "bare=2",
+    "keys=6",
+    "limited=3",
+    "unwanted=50",
+    "celery=1",
+    "rated=4",
+    "mixed=4",
+    f"paused={PAUSED_SLOTS}",
+)
 BACKLOG_JOBS = 60  # of each kind
+QUICK_PER_SLOW = 10
 UNWANTED_JOBS = 500
 CANCELLED_PER_S = 20
 PAUSE_S = 0.25
-NUMBERED = (app.once, app.bare_once, app.keyed, app.limited, app.parent, app.order)
+NUMBERED = (app.once, app.bare_once, app.keyed, app.limited, app.rated, app.parent, app.order)
 QUICK_RESCUE = {
     "awa.core.engine.maintaining.stranded.INTERVAL_MAX_S": 0.5,
     "awa.apps.maintenance.rounds.QUIET_INTERVAL_S": 0.5,
@@ -84,6 +97,7 @@ class Workload:
         self._operator = operator
         self._operation_id = None
         self._unreported = {}
+        self._paused_job = None
         self._numbers = count()
         self._stopping = threading.Event()
         self._threads = []
@@ -93,16 +107,18 @@ class Workload:
         operator = self._operator
         query(self.cluster.primary, "CREATE TABLE bookings (number int)")
         operator.set_queue_limits("limited", max_running=app.QUEUE_LIMIT)
+        operator.set_queue_limits("rated", rate_limit=app.RATE_PER_S, rate_period_seconds=1)
         operator.pause_queue("unwanted")
         self.workers = [Worker(name, stale_s) for name in ("first", "second")]
         unwanted = operator.insert_many([app.unwanted.draft(n) for n in range(UNWANTED_JOBS)])
         self._unreported = {job.id: job for job in unwanted}
         until(lambda: all(worker.is_ready() for worker in self.workers))
+        self._pause_busy_queue()
         self._operation_id = operator.submit_batch_operation(
             "cancel", {}, filter={"queue": "unwanted"}, max_rows_per_second=CANCELLED_PER_S
         )["id"]
         self._in_background(self._watch_operation)
-        until(log.read)
+        until(lambda: any(entry.event == "cancelled" for entry in log.read()))
         self._enqueue(BACKLOG_JOBS)
         self._in_background(self._enqueue)
         awaited = {(event, worker.name) for event in ("celery", "end") for worker in self.workers}
@@ -119,6 +135,7 @@ class Workload:
         with suppress(awa.Conflict):  # it has ended
             operator.cancel_batch_operation(self._operation_id)
         operation = operator.wait_batch_operation(self._operation_id, timeout=120)
+        self._resume_busy_queue()
         operator.pause_cron_job("each second")
         try:
             until(lambda: not query(self.cluster.primary, UNFINISHED), invariant=True)
@@ -132,6 +149,24 @@ class Workload:
             worker.kill()
         self.cluster.resume()
         self._stop_threads()
+
+    def _pause_busy_queue(self):
+        """Pause a queue when slow jobs, which follow quick ones, have filled all its slots."""
+        quick = app.quick.options(queue="paused")
+        drafts = [quick.draft(n) for n in range(BACKLOG_JOBS * QUICK_PER_SLOW)]
+        drafts += [app.blocking.draft(n) for n in range(BACKLOG_JOBS)]
+        self._paused_job = self._operator.insert_many(drafts)[-1]
+        slots = PAUSED_SLOTS * len(self.workers)
+        until(lambda: sum(entry.kind == "blocking" for entry in log.read()) == slots)
+        self._operator.pause_queue("paused")
+        log.record("paused", self._paused_job, 0)
+
+    def _resume_busy_queue(self):
+        """Resume the queue after its slots have become free, so that kept jobs have started."""
+        running = "SELECT FROM awa.jobs WHERE queue = 'paused' AND state = 'running'"
+        until(lambda: not query(self.cluster.primary, running), invariant=True)
+        log.record("resumed", self._paused_job, 0)
+        self._operator.resume_queue("paused")
 
     def _stop_threads(self):
         self._stopping.set()
@@ -151,6 +186,9 @@ class Workload:
         numbers = [next(self._numbers) for _ in range(jobs)]
         drafts = [(n, task.draft(n)) for n in numbers for task in NUMBERED]
         drafts += [(n, app.ordered.draft(n, n % app.ACCOUNTS)) for n in numbers]
+        drafts += [(n, app.quick.draft(n)) for n in numbers * QUICK_PER_SLOW]
+        slow_tasks = app.slow, app.slow_once.options(max_attempts=1)
+        drafts += [(n, slow_tasks[n % 2].draft(n)) for n in numbers]
         last_number, last = drafts.pop(0)
         inserted = self._producer.insert_many([draft for _, draft in drafts])
         for (number, _), job in zip(drafts, inserted, strict=True):
