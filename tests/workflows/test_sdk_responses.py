@@ -62,8 +62,11 @@ async def run_workflow(client, path, hint, value):
     return await client.get_job(job.id)
 
 
-@pytest.mark.parametrize("path", ["step", "child"])
-@pytest.mark.parametrize("name", RESPONSES)
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [(name, "step") for name in RESPONSES]
+    + [(name, "child") for name in ("generic", "subclass", "unknown literal")],
+)
 async def test_unrestorable_result_recommends_model_dump(client, name, path):
     job = await run_workflow(client, path, *RESPONSES[name])
     assert job.state == "failed"

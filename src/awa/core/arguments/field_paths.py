@@ -29,7 +29,7 @@ def at_place(place: str) -> str:
 
 def place_of(is_faulty: Callable[..., bool], *values: Any) -> str:
     """Return the place of the innermost faulty part. `is_faulty` gets that part of each value."""
-    return _joined(_faulty_path(is_faulty, values))
+    return place_at(_faulty_path(is_faulty, values))
 
 
 def _faulty_path(is_faulty: Callable[..., bool], values: tuple[Any, ...]) -> Iterator[object]:
@@ -76,7 +76,7 @@ def place_of_crash(problem: Exception, text: bytes | str, read: Callable[[bytes]
             return type(other) is type(problem)
         return False
 
-    return _joined(_crashing_path(document, crashes_with))
+    return place_at(_crashing_path(document, crashes_with))
 
 
 def _crashing_path(container: Any, crashes_with: Callable[[Any, Any], bool]) -> Iterator[object]:
@@ -95,7 +95,8 @@ def _crashing_path(container: Any, crashes_with: Callable[[Any, Any], bool]) -> 
         yield " or ".join(map(str, parts))
 
 
-def _joined(path: Iterator[object]) -> str:
+def place_at(path: Iterator[object]) -> str:
+    """Return the place that these keys lead to."""
     names = []
     with suppress(Exception):  # a part that can't be inspected must not replace the first error
         for key in islice(path, PLACE_MAX_LEVELS):

@@ -6,14 +6,18 @@ from functools import partial
 from typing import Any, Protocol
 
 from awa.core.arguments.changed_values import MODEL_DUMP
+from awa.core.logs import Log
 from awa.core.tasks.task import Task
 from awa.workflows.calls.defaults import with_defaults
 from awa.workflows.errors import WorkflowError
 from awa.workflows.journal import Entry
 from awa.workflows.replay.state import Replay
+from awa.workflows.values.empty_models import empty_models
 from awa.workflows.values.exact import CHANGED
 from awa.workflows.values.private_attributes import restored
 from awa.workflows.values.storing import ClassChanged, Reader, omitted_in, task_reader
+
+log = Log("awa.worker")
 
 
 class _Call(Protocol):
@@ -34,10 +38,11 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
     journal = replay.journal
     try:
         if not reader.annotation.has_factories and job_id not in journal.details:
-            return reader.read_as(text, classes)
-        details = journal.details.get(job_id)
-        read = partial(reader.read_as, classes=classes, omitted=omitted_in(details))
-        return restored(with_defaults(replay, call.key, reader, text, read), details)
+            value = reader.read_as(text, classes)
+        else:
+            details = journal.details.get(job_id)
+            read = partial(reader.read_as, classes=classes, omitted=omitted_in(details))
+            value = restored(with_defaults(replay, call.key, reader, text, read), details)
     except ClassChanged as problem:
         message = f"the result of step {call.key} can't be restored: {problem}"
         if classes is not None and CHANGED in classes:  # a retry would read the same result
@@ -49,6 +54,22 @@ def value_of(replay: Replay, call: _Call, entry: Entry, job_id: int) -> Any:
         if reader.annotation.has_models:
             hint += f"; for a library's model, use dict and return its {MODEL_DUMP}"
         replay.changed(call.key, f"has a result that can't be read, because {problem}", hint)
+    if reader.annotation.has_base_model:
+        _report_empty_fields(call.task.kind, reader, value)
+    return value
+
+
+def _report_empty_fields(kind: str, reader: Reader, value: object) -> None:
+    """Log each field once. A Python warning could be raised as an error, and fail the workflow."""
+    for empty in empty_models(reader.annotation, value):
+        if empty.field not in reader.reported_fields:
+            reader.reported_fields.add(empty.field)
+            log.warning(
+                "the field %s in the result of %s reaches workflows empty, because it is annotated "
+                "as plain BaseModel; to use it, declare its class, or return it separately",
+                empty.field,
+                kind,
+            )
 
 
 def result_reader_of(replay: Replay, call: _Call) -> Reader:

@@ -15,7 +15,7 @@ from awa.core.db.run import Connection
 from awa.core.outcome import Snooze
 from awa.core.tasks.prepare import NewJob
 from awa.workflows.journal import as_notes
-from awa.workflows.values.exact import CHANGED, classes_of
+from awa.workflows.values.exact import change_mark, classes_of
 from awa.workflows.values.storing import ClassChanged, task_reader
 
 
@@ -69,14 +69,13 @@ class ResultClasses:
             if converts:
                 _, classes, details, _ = reader.stored_as(result, text, None, omitted)
             else:
-                _, classes, details, _ = reader.describe(result, text, omitted)
+                _, classes, details, _ = reader.describe_child(result, text, omitted)
         except Exception as problem:
             # The child has done its work, so it completes. Its workflow reports the error.
             classes = None
             details = {"omitted": omitted} if omitted else None
             if isinstance(problem, ClassChanged):
-                place = problem.place.encode("unicode_escape").decode()  # for any database
-                classes = f"{classes_of(result)} {CHANGED} {place}".rstrip()
+                classes = classes_of(result) + change_mark(problem.place)
         return cls(classes, details) if classes or details else None
 
     async def write_all(self, conn: Connection, by_job: Mapping[int, ResultClasses]) -> None:

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+import pydantic
+
 from awa.core.arguments.changed_values import are_equal, is_table
 from awa.core.arguments.details import fields_of, is_model
 from awa.core.arguments.factories import is_computed
@@ -27,6 +29,8 @@ class Annotation:
         nodes = list(nodes_of(schema))
         self.names = {node["cls"].__name__ for node in nodes if node["type"] in _CLASSES}
         self.has_models = any(node["type"] == "model" for node in nodes)
+        self.has_base_model = any(node.get("cls") is pydantic.BaseModel for node in nodes)
+        self.field_names = {name for node in nodes for name in _field_names(node)}
         self.has_private = any(
             getattr(node.get("cls"), name, None)
             for node in nodes
@@ -108,6 +112,12 @@ class Annotation:
             else may_convert and fields_of(member) is None
             for member in original
         )
+
+
+def _field_names(node: Mapping[str, Any]) -> Iterable[str]:
+    if node["type"] in ("model-fields", "dataclass", "typed-dict"):
+        return list(node["fields"])
+    return ["root"] if node.get("root_model") else []
 
 
 def _validated_defaults(original: Any, read: Any) -> dict[str, Any]:

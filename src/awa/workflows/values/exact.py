@@ -49,6 +49,12 @@ def classes_of(value: Any) -> str:
     return " ".join([name, *sorted(set(_inner_names(value)) - {name})])[:NAMES_MAX_CHARS]
 
 
+def change_mark(place: str) -> str:
+    """Return what follows the classes of a value that JSON changes at this place."""
+    escaped = place.encode("unicode_escape").decode()  # for any database
+    return f" {CHANGED} {escaped}".rstrip()
+
+
 def has_classes(value: Any) -> bool:
     """Return whether a value has a class that JSON lacks."""
     return next(_inner_names(value), None) is not None

@@ -33,7 +33,15 @@ from awa.core.json import plain_value
 from awa.core.outcome import Cancel, RetryAfter, Snooze, WaitForCallback
 from awa.workflows.definition import Workflow
 from awa.workflows.values.annotation import Annotation
-from awa.workflows.values.exact import CHANGED, EXACT_HINT, classes_of, in_zone, is_same
+from awa.workflows.values.empty_models import WithEmptyModels, empty_models
+from awa.workflows.values.exact import (
+    CHANGED,
+    EXACT_HINT,
+    change_mark,
+    classes_of,
+    in_zone,
+    is_same,
+)
 from awa.workflows.values.json_type import JsonType
 from awa.workflows.values.private_attributes import differences, private_of, put_private
 from awa.workflows.values.typed import build, rebuild
@@ -163,6 +171,7 @@ class Reader:
         self.read = self._type.read
         self.omitted_keys = self._type.omitted_keys
         self.annotation = Annotation(self.adapter.core_schema)
+        self.reported_fields: set[str] = set()  # the empty fields that the log has named
 
     @property
     def remedy(self) -> str:
@@ -191,7 +200,26 @@ class Reader:
         for reading in self._readings(text, omitted):
             if classes_of(value := in_zone(reading, classes)) == classes:
                 return value
+            if CHANGED in classes and self._is_marked_for_empty_model(reading, classes):
+                return reading
         raise self._changed(classes.split()[0], classes.partition(f"{CHANGED} ")[2])
+
+    def _is_marked_for_empty_model(self, value: object, classes: str) -> bool:
+        """Return whether 0.10.0 has marked a child's result as changed for an emptied field."""
+        return any(
+            classes.endswith(change_mark(empty.place)) and empty.owners <= set(classes.split())
+            for empty in empty_models(self.annotation, value)
+        )
+
+    def describe_child(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
+        """Like `describe`, but a child's result may have fields that JSON empties."""
+        try:
+            return self.describe(value, text, omitted)
+        except ClassChanged:
+            readings = self._readings(text, omitted)
+            if not any(any(empty_models(self.annotation, reading)) for reading in readings):
+                raise
+        return self._closest(value, text, omitted, WithEmptyModels(self.adapter.core_schema))
 
     def describe(self, value: object, text: bytes, omitted: Keys | None) -> Stored:
         """Return what a replay needs besides the JSON of a value. Raises ClassChanged."""
@@ -208,10 +236,16 @@ class Reader:
             with suppress(ValueError):
                 if is_same(value, (stored := self.stored_as(value, text, classes, omitted)).value):
                     return stored
+        return self._closest(value, text, omitted, self.annotation)
+
+    def _closest(
+        self, value: object, text: bytes, omitted: Keys | None, annotation: Annotation
+    ) -> Stored:
+        """Return an inexact form of a value that the annotation accepts. Raises ClassChanged."""
         readings = list(self._readings(text, omitted))
         kinds = (type(value), type(plain_value(value)))
         closest = readings[0]
-        accepts = self.annotation.accepts
+        accepts = annotation.accepts
         for classes in (
             None,
             *(classes_of(reading) for reading in readings if type(reading) in kinds),
