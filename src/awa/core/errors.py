@@ -120,10 +120,33 @@ class UnknownJobKind(AwaError):
     code = "unknown_job_kind"
 
 
+class _DatabaseDetails(dict[str, Any]):
+    """Details in which `outcome_unknown` is false unless it is set."""
+
+    def __missing__(self, key: str) -> bool:
+        if key != "outcome_unknown":
+            raise KeyError(key)
+        return False
+
+
 class DatabaseError(AwaError):
-    """The database rejected the statement or can't be reached."""
+    """The database rejected the statement or can't be reached.
+
+    Its `details` are never None. If `details["outcome_unknown"]` is true, the call may have been
+    committed.
+    """
 
     code = "database"
+    _details: _DatabaseDetails
+
+    @property
+    def details(self) -> dict[str, Any]:
+        """JSON values for programs."""
+        return self._details
+
+    @details.setter
+    def details(self, details: Mapping[str, Any] | None) -> None:
+        self._details = _DatabaseDetails(details or {})
 
 
 class NoDatabase(DatabaseError):

@@ -120,7 +120,7 @@ async def test_single_database_raises_its_own_error() -> None:
     single: Any = {SOLE: nullcontext}
     with pytest.raises(awa.DatabaseError, match=r"^why$") as raised:
         await gather(single, work)
-    assert raised.value.details is None
+    assert raised.value.details == {}
 
 
 async def test_object_is_found_although_another_database_is_busy(fleet: awa.Fleet) -> None:

@@ -1,11 +1,14 @@
 """Which errors prove that a call was rolled back, and what the others tell the caller."""
 
+import pickle
+
 import orjson
 import psycopg
 import pytest
 
 import awa
-from awa.core.db.errors import is_lost_connection, may_have_committed, translate
+from awa.core.db.errors import is_lost_connection, may_have_committed, translate, unknown_outcome
+from awa.core.fleet.gather import Gathered, unnamed, with_name
 from awa.toolkit.http.errors import of_awa_error
 
 
@@ -27,7 +30,7 @@ async def test_wrong_number_of_parameters_is_not_a_lost_connection(conn):
     result = conn.pgconn.exec_params(b"SELECT $1::int", [])
     error = psycopg.errors.error_from_result(result)
     assert (error.sqlstate, is_lost_connection(error)) == ("08P01", False)
-    assert translate(error).details is None
+    assert translate(error).details == {}
 
 
 async def test_terminated_session_has_an_unknown_outcome_also_over_http(conn):
@@ -40,7 +43,7 @@ async def test_terminated_session_has_an_unknown_outcome_also_over_http(conn):
 async def test_refused_connection_has_a_known_outcome(tmp_path):
     with pytest.raises(psycopg.Error) as raised:
         await psycopg.AsyncConnection.connect(host=str(tmp_path))
-    assert translate(raised.value).details is None
+    assert translate(raised.value).details == {}
 
 
 @pytest.mark.parametrize("many", [False, True])
@@ -62,3 +65,29 @@ async def test_timeout_after_the_commit_of_an_enqueue_is_not_reported_as_a_rollb
         with pytest.raises(awa.DatabaseError, match="may have been committed"):
             await inserting
     assert len(await client.list_jobs()) == 1
+
+
+@pytest.mark.parametrize("details", [None, {"retryable": True}])
+@pytest.mark.parametrize(
+    "pass_on",
+    [
+        lambda error: error,
+        lambda error: pickle.loads(pickle.dumps(error)),
+        lambda error: with_name("eu", error),
+        lambda error: unnamed("eu", with_name("eu", error)),
+    ],
+    ids=["plain", "pickled", "named", "unnamed"],
+)
+def test_every_database_error_can_be_asked_for_its_outcome(details, pass_on):
+    error = pass_on(awa.DatabaseError("refused", details=details))
+    assert not error.details.get("outcome_unknown")
+    assert error.details["outcome_unknown"] is False
+    with pytest.raises(KeyError):
+        error.details["outcome"]
+
+
+def test_outcome_in_a_fleet_is_unknown_if_it_is_unknown_in_any_database():
+    errors = {"eu": awa.DatabaseError("refused"), "us": unknown_outcome("lost")}
+    with pytest.raises(awa.DatabaseError) as raised:
+        Gathered({}, errors).check_all()
+    assert raised.value.details["outcome_unknown"]

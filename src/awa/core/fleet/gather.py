@@ -118,6 +118,8 @@ class Gathered(Generic[T]):
         for error in self.errors.values():
             if isinstance(error, UNREACHABLE):
                 error.details = {**(error.details or {}), "unreachable": self.unreachable}
+                if any((e.details or {}).get("outcome_unknown") for e in self.errors.values()):
+                    error.details["outcome_unknown"] = True
                 error.message = "; ".join(self.unreachable.values())
                 error.hint = hint or error.hint
             raise error
