@@ -11,6 +11,7 @@ from tests.fixtures.server_defaults import DEFAULTS, run_jobs, set_defaults
 from tests.pooler.conftest import SERVER_CONNECTIONS
 
 UNTRACKED = {
+    "client_min_messages": "error",
     "default_transaction_isolation": "serializable",
     "idle_session_timeout": "10min",
     "IntervalStyle": "sql_standard",
@@ -30,7 +31,7 @@ async def test_jobs_run_behind_a_pooler_with_unusual_defaults(
             assert row == {"transaction_isolation": "read committed"}
         async with client.connection() as own:
             found = {finding.code for finding in await installation.examine(own)}
-            assert "isolation_level" in found
+            assert {"isolation_level", "hidden_warnings"} <= found
     with ExitStack() as stack:
         for _ in range(SERVER_CONNECTIONS):
             conn = stack.enter_context(psycopg.connect(pooled_url))

@@ -382,6 +382,7 @@ SELECT coalesce(o.kind, p.kind) AS kind, coalesce(o.name, p.name) AS name,
 SELECT current_setting('server_version') AS version, pg_is_in_recovery() AS in_recovery,
        current_setting('default_transaction_read_only')::boolean AS read_only,
        current_setting('server_encoding') AS encoding, clock_timestamp() AS now,
+       current_setting('client_min_messages') = 'error' AS hides_warnings,
        current_setting('synchronous_standby_names') <> ''
            AND current_setting('synchronous_commit') NOT IN ('local', 'off')
            AND NOT EXISTS (SELECT FROM pg_stat_replication) AS lacks_standby

@@ -251,7 +251,7 @@ SELECT count(*) = 3 AS found FROM pg_catalog.pg_attribute
 -- Behind a pooler, the driver knows another process id. PgBouncer restores the first three settings
 -- for each client. It doesn't restore the others, so they would reach other programs. A database
 -- with the encoding SQL_ASCII stores any bytes, and refuses to send some of them as UTF8.
--- Compiling plans (jit) takes longer than running them.
+-- Compiling plans (jit) takes longer than running them. commits.py needs the server's warnings.
 SELECT set_config('client_encoding', CASE current_setting('server_encoding')
                       WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END, false),
        set_config('DateStyle', 'ISO', false),
@@ -262,6 +262,8 @@ SELECT set_config('client_encoding', CASE current_setting('server_encoding')
        CASE WHEN pg_backend_pid() = %(pid)s
             THEN set_config('IntervalStyle', 'postgres', false) || set_config('jit', 'off', false)
                  || set_config('idle_session_timeout', '0', false) END AS own,
+       CASE WHEN pg_backend_pid() = %(pid)s AND current_setting('client_min_messages') = 'error'
+            THEN set_config('client_min_messages', 'warning', false) END AS messages,
        (SELECT extract(epoch FROM a.backend_start)::float8
           FROM pg_stat_get_activity(pg_backend_pid()) a WHERE a.pid = %(pid)s) AS start_s
 

@@ -169,6 +169,17 @@ def _session(server: Row, *, is_slow: bool) -> Iterator[Finding]:
             "Use a database with the encoding UTF8.",
             "createdb --encoding=UTF8 --template=template0 NAME",
         )
+    if server["hides_warnings"]:
+        yield Finding(
+            "hidden_warnings",
+            Severity.WARNING,
+            "The database hides its warnings from Awa",
+            "client_min_messages is error, and a connection pooler keeps Awa from changing it for "
+            "the session. If a commit's wait for a synchronous standby is cancelled, Awa can "
+            "confirm a job that a failover would lose.",
+            "Set the default of Awa's role, and reconnect the pooler.",
+            f'{PSQL} -c "ALTER ROLE CURRENT_USER SET client_min_messages = warning"',
+        )
     if is_slow:
         yield Finding(
             "isolation_level",

@@ -29,6 +29,7 @@ from psycopg.errors import InsufficientPrivilege
 from typing_extensions import TypeVar
 
 from awa.core.db import run as sql
+from awa.core.db.commits import take_unreplicated_error
 from awa.core.db.errors import mapped_errors
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connect
@@ -377,6 +378,8 @@ def connections(urls: Mapping[str, str]) -> Databases:
         async with await connect(url) as conn:
             with mapped_errors():
                 yield conn
+        if unreplicated := take_unreplicated_error(conn):
+            raise unreplicated
 
     return {name: partial(connected, url) for name, url in urls.items()}
 
