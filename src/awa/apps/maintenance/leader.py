@@ -10,7 +10,9 @@ tasks. Tasks that start later are rejected.
 No lock outlives a transaction, so this works behind a pooler.
 
 While the database is down, nobody can send a heartbeat. So a candidate that has lost contact gives
-all runtimes time to reconnect, and rescues no job before it has done so.
+all runtimes the full heartbeat timeout to reconnect, and rescues no job before it has done so. The
+first leader after a restart or failover does the same. A candidate that was suspended, or replaces
+a lost leader, knows of no outage. It allows only a third of the timeout, so that rescues stay fast.
 """
 
 import asyncio
@@ -84,7 +86,7 @@ class Timing:
 
     @property
     def outage_s(self) -> float:
-        """The time without contact that counts as an outage, and the time allowed to reconnect."""
+        """The time without contact that may be an outage, and the least time to reconnect."""
         return self.stale_s / 3
 
     @classmethod
@@ -109,6 +111,7 @@ class Leader:
         self._timing = timing
         self._locks = LockCheck()
         self._contact_s = time.monotonic()
+        self._asking_since_s: float | None = None  # the first call since the last contact
         self._has_failed = False
         self.led_since_s: float | None = None
         """When this process began to lead. It is reset only when another leader is seen."""
@@ -146,8 +149,11 @@ class Leader:
                     "idle_ms": leases.IDLE_IN_TRANSACTION_MAX_MS,
                 }
                 if await run.value(conn, "maintenance/close_barrier", candidate):
+                    await run.count(
+                        conn, "maintenance/extend_interrupted_heartbeats", {"name": LEASE_NAME}
+                    )
                     if previous and not previous["is_released"]:  # its holder may have lost contact
-                        await self._extend_heartbeats(conn)
+                        await self._extend_heartbeats(conn, self._timing.outage_s)
                     ttl_s = self._timing.lease_ttl_s
                     lease = await leases.take(conn, LEASE_NAME, holder, ttl_s=ttl_s)
                     if lease.held:
@@ -191,6 +197,7 @@ class Leader:
 
     async def give_back(self, term: Term) -> None:
         """Release the lease, so that the next leader doesn't have to wait."""
+        self._note_call()
         try:
             async with self._borrow() as conn:
                 await self._note_contact(conn)  # the next leader may not know of an outage
@@ -208,6 +215,7 @@ class Leader:
     @asynccontextmanager
     async def _contact(self) -> AsyncIterator[Connection]:
         """Borrow a connection, and note whether the database has responded."""
+        self._note_call()
         try:
             async with self._borrow() as conn:
                 yield conn
@@ -219,17 +227,31 @@ class Leader:
             )
             raise
 
+    def _note_call(self) -> None:
+        if self._asking_since_s is None:
+            self._asking_since_s = time.monotonic()
+
+    def _has_waited(self) -> bool:
+        """Return whether calls have failed or hung for long enough to explain a lost contact."""
+        min_s = self._timing.outage_s - self._timing.renew_interval_s
+        return self._asking_since_s is not None and time.monotonic() - self._asking_since_s > min_s
+
     async def _note_contact(self, conn: Connection) -> None:
         now_s = time.monotonic()
         has_failed = self._has_failed
         self._has_failed = False
         if (gap_s := now_s - self._contact_s) > self._timing.outage_s:
-            await self._extend_heartbeats(conn)
+            is_outage = has_failed or self._has_waited()
+            allowed_s = self._timing.stale_s if is_outage else self._timing.outage_s
+            await self._extend_heartbeats(conn, allowed_s)
             if has_failed:  # otherwise this process may only have been suspended
                 outage = {"runtime": self._identity(), "seconds": gap_s}
                 await run.value(conn, "awa.report_outage", outage)
         self._contact_s = now_s
+        self._asking_since_s = now_s
+        if not self._has_waited():  # otherwise the extension has hung too, and the outage went on
+            self._asking_since_s = None
 
-    async def _extend_heartbeats(self, conn: Connection) -> None:
-        age_s = self._timing.stale_s - self._timing.outage_s
+    async def _extend_heartbeats(self, conn: Connection, allowed_s: float) -> None:
+        age_s = self._timing.stale_s - allowed_s
         await run.count(conn, "maintenance/extend_heartbeats", {"age_s": age_s})

@@ -53,3 +53,17 @@ UPDATE awa.runtimes r SET heartbeat_at = now() - make_interval(secs => %(age_s)s
                  WHERE s.state = 'alive'
                    AND s.heartbeat_at < now() - make_interval(secs => %(age_s)s)
                    FOR UPDATE SKIP LOCKED)
+
+
+-- name: extend_interrupted_heartbeats
+-- Gives the full timeout to runtimes that have been silent since a restart or failover, unless
+-- another leader has been elected since.
+-- bound: the runtimes that count as alive
+-- params: name (of the lease)
+UPDATE awa.runtimes r SET heartbeat_at = now()
+ WHERE r.id IN (SELECT silent.id
+                  FROM awa.server_interrupted_at() interrupted_at
+                  JOIN awa.leases lease ON lease.acquired_at <= interrupted_at
+                  JOIN awa.runtimes silent ON silent.heartbeat_at <= interrupted_at
+                 WHERE lease.name = %(name)s AND silent.state = 'alive'
+                   FOR UPDATE OF silent SKIP LOCKED)

@@ -35,3 +35,15 @@ LANGUAGE sql VOLATILE AS $$
             AND l.holder = p_holder RETURNING 1
     ) SELECT EXISTS (SELECT FROM released);
 $$;
+
+-- Returns a time that separates the commits before the server's last restart, crash or promotion
+-- from the commits after it. A new leader learns from it of an outage that it hasn't seen.
+CREATE OR REPLACE FUNCTION awa.server_interrupted_at() RETURNS timestamptz
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    -- After a recovery, the second time stays at the last commit that was replayed.
+    RETURN greatest(pg_postmaster_start_time(), pg_last_xact_replay_timestamp());
+EXCEPTION WHEN feature_not_supported OR object_not_in_prerequisite_state
+            OR insufficient_privilege THEN
+    RETURN pg_postmaster_start_time();  -- some managed servers refuse the functions of recovery
+END $$;
