@@ -9,7 +9,8 @@ LANGUAGE sql VOLATILE
     RETURN pg_try_advisory_xact_lock_shared(awa.runtime_lock(), uuid_hash(p_runtime));
 
 -- Ends the sessions in which runtimes without a heartbeat have left a transaction open. Returns
--- each session, and whether this role was allowed to end it.
+-- each session, and whether this role was allowed to end it. That takes the privileges of the
+-- session's role, or both pg_read_all_stats and pg_signal_backend.
 -- bound: the runtimes; reads pg_locks only while one of them has to be rescued
 -- params: as awa.rescue
 CREATE OR REPLACE FUNCTION awa.end_abandoned_transactions(p_stale_after_s float8, p_now timestamptz)
@@ -19,24 +20,28 @@ DECLARE
     marks constant oid[] := ARRAY(
         SELECT uuid_hash(r.id)::oid FROM awa.runtimes r
          WHERE NOT r.settled AND r.heartbeat_at < p_now - make_interval(secs => p_stale_after_s));
+    is_hidden boolean;  -- this role can't see what the session is waiting for
 BEGIN
     IF marks = '{}' OR NOT has_table_privilege('pg_locks', 'SELECT') THEN
         RETURN;
     END IF;
-    FOR pid IN
-        SELECT mark.pid
+    FOR pid, is_hidden IN
+        SELECT mark.pid, activity.state IS NULL
           FROM pg_locks mark
           JOIN pg_database db ON db.oid = mark.database
          CROSS JOIN LATERAL pg_stat_get_activity(mark.pid) activity
          WHERE db.datname = current_database() AND activity.pid = mark.pid
            AND mark.locktype = 'advisory' AND mark.objsubid = 2
            AND mark.classid = awa.runtime_lock() AND mark.objid = ANY (marks)
-           -- Never a commit that waits for a standby. The activity of other roles is hidden.
+           -- Never a commit that waits for a standby. A hidden session may be in one, so it is
+           -- only reported.
            AND (activity.wait_event_type = 'Client' OR activity.state IS NULL)
     LOOP
         BEGIN
-            PERFORM pg_terminate_backend(pid);
-            is_ended := true;
+            IF NOT is_hidden THEN
+                PERFORM pg_terminate_backend(pid);
+            END IF;
+            is_ended := NOT is_hidden;
         EXCEPTION WHEN insufficient_privilege THEN
             is_ended := false;
         END;
