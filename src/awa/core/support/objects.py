@@ -20,13 +20,14 @@ def create_all(objects: Iterable[T]) -> list[T]:
 
 def without_collections(function: Callable[[A], T], argument: A) -> T:
     """Call a function that creates many lasting objects, with the garbage collector paused."""
-    was_on = gc.isenabled()
+    # Only a caller that will turn it on may turn it off, because another thread's pause can end.
+    if not gc.isenabled():
+        return function(argument)
     gc.disable()
     try:
         return function(argument)
     finally:
-        if was_on:
-            gc.enable()
+        gc.enable()
 
 
 @contextmanager
