@@ -165,6 +165,35 @@ WithoutRunner().debug()
 print("after a test:", len(client.list_jobs_sync()))
 """
 
+OWN_RUNNER = """
+from django.core.management import call_command
+from django.db import connection, connections
+from django.test.utils import setup_databases, teardown_databases
+
+def count_after_flush():
+    connection.cursor().execute("SELECT awa.enqueue(kind => 'report', args => '{}')")
+    call_command("flush", interactive=False)
+    return connection.cursor().execute("SELECT count(*) FROM awa.jobs").fetchone()[0]
+
+databases = setup_databases(0, False, parallel=2)
+print("test:", count_after_flush())
+name = connection.settings_dict["NAME"]
+connection.creation.setup_worker_connection(1)
+print("clone:", count_after_flush())
+connection.settings_dict["NAME"] = name
+connections.close_all()
+teardown_databases(databases, 0, parallel=2)
+print("real:", count_after_flush())
+"""
+
+
+@pytest.mark.slow
+def test_flush_empties_test_databases_under_any_runner(tmp_path, database_url):
+    given = {"port": "", **conninfo_to_dict(database_url)}
+    (tmp_path / "site_settings.py").write_text(SETTINGS % given)
+    printed = manage(tmp_path, "shell", "-c", OWN_RUNNER)
+    assert printed.splitlines()[-3:] == ["test: 0", "clone: 0", "real: 1"]
+
 
 @pytest.mark.slow
 def test_flush_removes_jobs_only_while_a_test_is_running(tmp_path, database_url):

@@ -22,6 +22,10 @@ CHECKED = {
         "BaseDatabaseWrapper.close= Atomic.__enter__= Atomic.__exit__= django.db.transaction"
     ),
     "contrib/django/library.py": "_return_value",
+    "contrib/django/test_runs.py": (
+        "BaseDatabaseCreation.create_test_db= BaseDatabaseCreation.setup_worker_connection= "
+        "django.db.backends.base.creation"
+    ),
     "contrib/django/threads.py": "thread_sensitive_context",
     "contrib/sentry.py": "sentry_sdk.serializer sentry_sdk.utils",
     "core/arguments/decorators.py": "__pydantic_decorators__",

@@ -25,7 +25,9 @@ class AwaConfig(AppConfig):
     def ready(self) -> None:
         """Migrate Awa's schema before Django's, add the system check, and adopt shared tasks."""
         from awa.apps.client.discovery import SHARED
+        from awa.contrib.django.test_runs import track_test_databases
 
+        track_test_databases()
         SHARED.find_client = partial(import_string, "awa.contrib.django.worker.client")
         pre_migrate.connect(_migrate, sender=self)
         checks.register(check_driver, checks.Tags.compatibility)

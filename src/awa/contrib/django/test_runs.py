@@ -8,21 +8,21 @@ from __future__ import annotations
 
 import os
 import sys
-from traceback import walk_stack
+from collections.abc import Callable
+from functools import cache, wraps
 from typing import Any, Final, TypeAlias
 
 from django.conf import ENVIRONMENT_VARIABLE, settings
 from django.core import mail
 from django.db import connections
+from django.db.backends.base.creation import BaseDatabaseCreation
 
 Addresses: TypeAlias = dict[str, dict[str, Any]]
 
 _ADDRESS_KEYS: Final = ("NAME", "HOST", "PORT", "USER", "PASSWORD")
-_RUNNER_MODULES: Final = frozenset(
-    {"django.test.runner", "django.test.testcases", "unittest.suite", "_pytest.runner"}
-)
 
 _inherited: Final[Addresses] = {}
+_test_databases: Final[set[tuple[str, ...]]] = set()
 
 
 def may_be_test_run() -> bool:
@@ -34,13 +34,31 @@ def may_be_test_run() -> bool:
     return "django.test" in sys.modules and hasattr(mail, "outbox")
 
 
-def is_test_running() -> bool:
-    """Return whether a runner is executing Django's tests or their fixtures, in any thread."""
-    return hasattr(mail, "outbox") and any(
-        frame.f_globals.get("__name__") in _RUNNER_MODULES
-        for innermost in sys._current_frames().values()
-        for frame, _ in walk_stack(innermost)
-    )
+@cache
+def track_test_databases() -> None:
+    """Record the databases that Django sets up for tests. It sends no signal for that."""
+    BaseDatabaseCreation.create_test_db = _recording(BaseDatabaseCreation.create_test_db)
+    if select_clone := getattr(BaseDatabaseCreation, "setup_worker_connection", None):
+        BaseDatabaseCreation.setup_worker_connection = _recording(select_clone)
+
+
+def _recording(set_up: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(set_up)
+    def set_up_and_record(creation: Any, /, *args: Any, **kwargs: Any) -> Any:
+        result = set_up(creation, *args, **kwargs)
+        _test_databases.add(_database_of(creation.connection))
+        return result
+
+    return set_up_and_record
+
+
+def is_test_database(alias: str) -> bool:
+    """Return whether Django has set up the current database of an alias for tests."""
+    return _database_of(connections[alias]) in _test_databases
+
+
+def _database_of(connection: Any) -> tuple[str, ...]:
+    return tuple(str(connection.settings_dict[key]) for key in ("HOST", "PORT", "NAME"))
 
 
 def addresses_under_test() -> Addresses:

@@ -1,4 +1,4 @@
-"""Django's `flush`, which also empties Awa's tables after a `TransactionTestCase`."""
+"""Django's `flush`, which also empties Awa's tables in tests."""
 
 from typing import Any
 
@@ -7,17 +7,22 @@ from django.core.management.commands import flush
 from awa.apps.client.blocking import Client
 from awa.contrib.django.apps import _is_only_choice
 from awa.contrib.django.databases import connection_string, is_in_use
-from awa.contrib.django.test_runs import is_test_running
+from awa.contrib.django.test_runs import is_test_database, may_be_test_run
 
 
 class Command(flush.Command):
     """A signal isn't enough: `flush` sends none without tables, or with `serialized_rollback`."""
 
     def handle(self, **options: Any) -> None:
-        """Flush the database. Jobs are removed only while a test is running."""
+        """Flush the database. A real database keeps its jobs."""
         super().handle(**options)
         using = options["database"]
-        if is_test_running() and (is_in_use(using) or _is_only_choice(using)):
+        # A `TransactionTestCase` also flushes a database that Django hasn't set up. It passes this
+        # option, which the command line lacks.
+        is_teardown = may_be_test_run() and "inhibit_post_migrate" in options
+        if (is_teardown or is_test_database(using)) and (
+            is_in_use(using) or _is_only_choice(using)
+        ):
             from awa.testing.databases import empty
 
             with Client(connection_string(using)) as client:
