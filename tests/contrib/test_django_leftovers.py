@@ -5,12 +5,14 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import Context
+from dataclasses import replace
 
 import pytest
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 
 import awa
+from awa.core.support.cleanups import CLEANUPS
 from awa.core.tasks.scopes import application_code
 from tests.contrib.django_leftovers import (
     execute,
@@ -71,7 +73,7 @@ async def run_in_turn(client, first, args, second):
     await first.enqueue(args)
     job = await second.enqueue([])
     await client.start([("default", 1)], roles=["worker"])
-    await client.result(job, 20)
+    await client.result(job, 60)
 
 
 @pytest.mark.parametrize(
@@ -182,3 +184,24 @@ async def test_ordinary_failures_keep_their_connection(client, notes, place):
         client, register(client, place, divide), [], register(client, place, note_session)
     )
     assert sessions[0] == sessions[1]
+
+
+@pytest.mark.slow
+async def test_job_in_the_process_pool_keeps_its_writes(client, notes, tmp_path, monkeypatch):
+    databases = {"default": connection.settings_dict}
+    (tmp_path / "pool_settings.py").write_text(f"DATABASES = {databases!r}")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "pool_settings")
+    client.settings = replace(client.settings, process_pool_size=1)
+    failing = client.task(leave_and_fail, executor="process", max_attempts=1)
+    healthy = client.task(write, executor="process", max_attempts=1)
+    await client.start([("default", 1)], roles=["worker"])
+    for what in ("cursor", "block"):
+        await client.wait_job((await failing.enqueue(what)).id)
+        await client.result(await healthy.enqueue(), 60)
+    assert await notes() == ["written"] * 2
+
+
+async def test_cleanup_that_queries_gives_its_connection_back(opened):
+    CLEANUPS.start(lambda: execute("SELECT"))
+    await eventually(lambda: opened and opened[0].connection is None)

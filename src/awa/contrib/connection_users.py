@@ -28,6 +28,7 @@ from django.db.transaction import Atomic, get_connection
 
 from awa.contrib.open_work import OpenWork, ignoring_late_exits
 from awa.core.logs import Log
+from awa.core.support.cleanups import CLEANUPS
 from awa.core.support.waiting import running_loop
 from awa.core.tasks.scopes import framework_scopes
 
@@ -217,6 +218,7 @@ def track_connection_users() -> None:
     Atomic.__enter__ = _recording_blocks(Atomic.__enter__)
     Atomic.__exit__ = ignoring_late_exits(Atomic.__exit__)
     framework_scopes.append(_User)
+    CLEANUPS.scope = _User
 
 
 def _with_preparation(method: Callable[..., Any]) -> Callable[..., Any]:

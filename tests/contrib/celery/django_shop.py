@@ -24,6 +24,8 @@ app = Celery("django_shop", broker="awa://", backend="awa://")
 app.conf.update(
     accept_content=["json", "pickle"], worker_max_tasks_per_child=2, worker_concurrency=1
 )
+if pool := os.environ.get("SHOP_REUSING_POOL"):
+    app.conf.update(CELERY_DB_REUSE_MAX=100, worker_pool=pool)
 
 
 @app.task(name="query_on_own_loop")
@@ -36,6 +38,13 @@ def query_on_own_loop(statement):
     except Error:
         return "lost"
     return "done"
+
+
+@app.task(name="leftovers")
+def leftovers(function, *args):
+    from tests.contrib import django_leftovers
+
+    getattr(django_leftovers, function)(*args)
 
 
 @app.task(name="inspect")

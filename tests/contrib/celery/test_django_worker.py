@@ -51,6 +51,28 @@ def test_task_with_its_own_event_loop_recovers_from_a_lost_connection(idle, conn
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    ("pool", "connections"), [("prefork", "direct"), ("threads", "direct"), ("", "pool")]
+)
+def test_task_after_a_failure_keeps_its_writes(idle, pool, connections):
+    environment = {
+        "SHOP_CONNECTIONS": connections,
+        "SHOP_DATABASE_URL": idle.url,
+        "SHOP_REUSING_POOL": pool,
+        "DJANGO_SETTINGS_MODULE": "tests.contrib.celery.django_shop",
+        "AWA_PROCESS_POOL_SIZE": "1",
+    }
+    with psycopg.connect(idle.url, autocommit=True) as conn:
+        conn.execute("DROP TABLE IF EXISTS notes; CREATE TABLE notes (note text)")
+        with idle.worker(["mail"], "django_shop", **environment):
+            for what in ("cursor", "block"):
+                with pytest.raises(ValueError, match=what):
+                    app.send_task("leftovers", ["leave_and_fail", what], queue="mail").get(WAIT_S)
+                app.send_task("leftovers", ["write"], queue="mail").get(WAIT_S)
+        assert conn.execute("TABLE notes").fetchall() == [("written",)] * 2
+
+
+@pytest.mark.long
 def test_the_worker_names_djangos_migrate_which_creates_the_schema(empty_database_url):
     module = "tests.contrib.celery.django_shop"
     settings = {"SHOP_DATABASE_URL": empty_database_url, "DJANGO_SETTINGS_MODULE": module}

@@ -15,12 +15,14 @@ import asyncio
 import gc
 import sys
 from collections import Counter, deque
-from contextlib import suppress
-from functools import cache
+from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import cache, partial
 from itertools import chain
 from traceback import walk_tb
 from types import FrameType, ModuleType, TracebackType
 from typing import Any, Final
+
+from awa.core.support.cleanups import CLEANUPS
 
 CHAIN_MAX_EXCEPTIONS: Final = 100
 NEARBY_MAX_OBJECTS: Final = 2_000
@@ -34,10 +36,20 @@ _TRACEBACK_PARTS: Final = (FrameType, TracebackType, BaseException)
 _LASTING: Final = (type, ModuleType, asyncio.AbstractEventLoop)
 
 
-def free_soon(error: BaseException | None) -> None:
-    """Free an exception's variables in the next turn of the event loop, unless it is still used."""
-    if error is not None and (frames := frames_of(error)):
+def free_soon(error: BaseException | None, *, on_loop: bool = False) -> None:
+    """Free an exception's variables after this turn of the event loop, unless it is still used.
+
+    That happens in a thread, because the cleanup of a generator can block. Whoever drops an
+    exception on the loop calls this, so that the last reference to its frames isn't dropped there.
+    """
+    if error is None or not (frames := frames_of(error)):
+        return
+    if on_loop:
         asyncio.get_running_loop().call_soon(free_unused, frames)
+    else:
+        # Without the lock, two searches would take each other's references for uses.
+        cleanup = partial(free_unused, frames, CLEANUPS.turn)
+        asyncio.get_running_loop().call_soon(CLEANUPS.start, cleanup)
 
 
 def frames_of(error: BaseException) -> list[FrameType]:
@@ -55,12 +67,16 @@ def frames_of(error: BaseException) -> list[FrameType]:
     return list(dict.fromkeys(frames))
 
 
-def free_unused(frames: list[FrameType]) -> None:
+def free_unused(
+    frames: list[FrameType], search_lock: AbstractContextManager[object] | None = None
+) -> None:
     """Empty the list, and clear those of its frames that the program can no longer reach."""
     while frames and sys.getrefcount(frames[-1]) == _OWN_REFERENCES:
         frames.pop()  # without a cycle, this frees them all
     if frames and can_count_references():
-        for frame in _unreachable_frames(frames):
+        with search_lock or nullcontext():
+            unreachable = _unreachable_frames(frames)
+        for frame in unreachable:
             with suppress(RuntimeError):  # an abandoned coroutine, which the collector closes
                 frame.clear()
                 _ = frame.f_locals  # before Python 3.13, this empties the copy that a reader left

@@ -174,6 +174,7 @@ class Attempt:
         "ending",
         "executor",
         "followers",
+        "has_sync_code",
         "if_failed",
         "is_unwanted",
         "latest_keys",
@@ -206,6 +207,7 @@ class Attempt:
         self.is_unwanted = False  # its workflow is cancelled
         self.stopped_s = 0.0  # monotonic clock, when `why` was set
         self.executor: Executor | None = None  # until its handler has ended
+        self.has_sync_code = False  # its exception may have the variables of a thread
         self.recorded = False  # has a row in awa.attempts
         self.changes: dict[str, Any] | None = None  # all changes of the metadata
         self.progress: dict[str, Any] | None = None
@@ -248,14 +250,23 @@ class Attempt:
     def amend(self, ending: AttemptResult) -> None:
         """Replace a result that the database can't store."""
         assert self.state is ENDED
+        self.free_variables(self.ending.exception)
         self.ending = ending
 
     def forget_exception(self) -> None:
         """Drop the exception once it is reported. Its traceback refers back to this attempt, so the
         handler's variables would otherwise wait for the garbage collector.
         """
-        free_soon(self.ending.exception)
+        self.free_variables(self.ending.exception)
         self.ending = self.ending._replace(exception=None)
+
+    def note_sync_code(self) -> None:
+        """Record that its exception may come from a thread, with variables whose cleanup blocks."""
+        self.has_sync_code = True
+
+    def free_variables(self, error: BaseException | None) -> None:
+        """Free an exception's variables soon. The objects of async code may need their loop."""
+        free_soon(error, on_loop=not self.has_sync_code)
 
     def run_in(self, executor: Executor | None) -> None:
         """Record where the handler runs, or with None that it has ended."""

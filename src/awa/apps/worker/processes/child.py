@@ -29,6 +29,7 @@ from awa.apps.worker.processes.channel import (
 )
 from awa.apps.worker.processes.replies import Reply, pack_error, unpack
 from awa.apps.worker.running.lifespans import in_this_thread
+from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.support import workflow_parts
 from awa.core import json
 from awa.core.arguments.signature import Signature
@@ -121,13 +122,13 @@ def serve(socket_fd: int, as_job: Callable[[], AbstractContextManager[None]]) ->
                 except BaseException as problem:
                     reply = pack_error(problem)
                     frames = frames_of(problem)
+                free_unused(frames)  # now, or the cleanup would use up the next job's timeout
             sys.stdout.flush()
             if isinstance(work, tuple):
                 link.send("reply", work[0], reply)
             else:
                 link.end(reply)
             del work, reply  # an idle process must not keep the last job in memory
-            free_unused(frames)
 
 
 def _load(source: Source, runner: asyncio.Runner, opened: ExitStack) -> Callable[[Job[Any]], Any]:
@@ -158,6 +159,8 @@ def _run(
     job: Job[Any],
 ) -> object:
     CURRENT_JOB.set(job)
+    if ENGINE_MODULE in sys.modules:
+        watch_engines()
     with ExitStack() as stack:
         for context in contexts:
             stack.enter_context(context(job))

@@ -14,7 +14,6 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
-from types import FrameType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 from uuid import UUID
 
@@ -37,7 +36,6 @@ from awa.core.db import run
 from awa.core.db.pool import Pool, connection
 from awa.core.engine.working.results import encode_result
 from awa.core.errors import AwaError, DatabaseError
-from awa.core.interpreter.cycles import frames_of, free_unused
 from awa.core.job import CURRENT_JOB
 from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.query.redaction.masking import Mask
@@ -130,7 +128,6 @@ class _Server:
         self._link.send("started", number)
         self._keep_reporting(number)
         tasks = self.application.tasks
-        frames: list[FrameType] = []
         reply: Reply | None
         try:
             task = tasks.need(attempt.row.kind)
@@ -140,7 +137,7 @@ class _Server:
             result = await call_handler(attempt, task, job, on_loop, self._threads)
             reply = _pack_result(result)
         except BaseException as problem:
-            frames = frames_of(problem)
+            attempt.free_variables(problem)
             reply = None if isinstance(problem, asyncio.CancelledError) else pack_error(problem)
         attempt.run_in(None)
         # Like a runner, keep the slot of a stopped attempt while a thread still works for it.
@@ -152,7 +149,6 @@ class _Server:
             self._link.send("secrets", number, of_steps)
         self._link.send("ended", number, attempt.take_reports(), reply)
         del reply  # an exception's traceback refers to this frame
-        asyncio.get_running_loop().call_soon(free_unused, frames)
 
     def _keep_alive(self) -> None:
         self._link.send("alive")

@@ -13,6 +13,7 @@ from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import watched
 from awa.core.job import CURRENT_JOB
+from awa.core.support.cleanups import CLEANUPS
 
 T = TypeVar("T")
 
@@ -38,6 +39,7 @@ def run_worker_loop(main: Coroutine[Any, Any, T]) -> T:
         _abandoned.update(_finish(loop.create_task(_cancel_other_tasks())))
         if not _abandoned:
             runner.close()
+        CLEANUPS.finish()
 
 
 def _finish(task: asyncio.Task[T]) -> T:
@@ -106,5 +108,8 @@ def _call_for_attempt(call: Callable[[], T]) -> T:
     calls[get_ident()] = job._attempt
     try:
         return call()
+    except BaseException:
+        job._attempt.note_sync_code()
+        raise
     finally:
         del calls[get_ident()]

@@ -48,7 +48,6 @@ from awa.core.callback import check_callback_id
 from awa.core.engine.working.finish import AttemptError, AttemptOutcome
 from awa.core.engine.working.results import EncodedResult, encode_result
 from awa.core.errors import UnknownJobKind, ValidationError, invalid_fields, text_of
-from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CURRENT_JOB, KEEP_KEY, Job
 from awa.core.json import bounded
 from awa.core.logs import Log
@@ -96,13 +95,13 @@ async def run_attempt(
         context_token = CURRENT_JOB.set(job)
         result = await call_handler(attempt, task, job, on_loop, threads)
     except asyncio.CancelledError as cancelled:
-        free_soon(cancelled)
+        attempt.free_variables(cancelled)
         return _stopped(attempt, cancelled), monotonic() - began_s
     except BaseException as problem:
         if is_from_outside(problem):
             raise
-        if attempt.why is not None or error_in(problem) is None:  # it won't be reported
-            free_soon(problem)
+        if attempt.why is not None or attempt.is_unwanted or error_in(problem) is not problem:
+            attempt.free_variables(problem)  # it may not be reported
         result = problem if job is not None else _without_argument_values(problem)
     finally:
         attempt.run_in(None)

@@ -6,6 +6,7 @@ Each is an `Executor`. The process of a crashing kind is a fourth one, in `proce
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from threading import get_ident
@@ -20,6 +21,7 @@ from awa.apps.worker.attempts.stacks import (
     stack_of_thread,
 )
 from awa.apps.worker.attempts.starts import uptime_s
+from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.support.threads import Threads
 from awa.core.job import Job
 from awa.core.tasks.scopes import application_code, framework_scopes
@@ -38,7 +40,11 @@ def call_handler(
     else:
         executor = on_loop if task.is_async else InThread(threads)
     attempt.run_in(executor)
-    if framework_scopes:
+    if task.is_workflow or not task.is_async:
+        attempt.note_sync_code()
+    if ENGINE_MODULE in sys.modules:
+        watch_engines()
+    if framework_scopes or (attempt.tasks.middleware and isinstance(executor, InThread)):
         return _call_in_scopes(attempt, task, executor, job)
     if attempt.tasks.middleware or attempt.why is not None:
         return _call_next(attempt, task, executor, attempt.tasks.middleware, job)
@@ -48,8 +54,12 @@ def call_handler(
 async def _call_in_scopes(
     attempt: Attempt, task: Task[Any], executor: Executor, job: Job[Any]
 ) -> object:
-    with application_code():
-        return await _call_next(attempt, task, executor, attempt.tasks.middleware, job)
+    try:
+        with application_code():
+            return await _call_next(attempt, task, executor, attempt.tasks.middleware, job)
+    finally:
+        if isinstance(executor, InThread):
+            executor.free_error(attempt)
 
 
 def _call_next(
@@ -96,15 +106,19 @@ class OnLoop(Executor):
 class InThread(Executor):
     """Runs a synchronous handler, with the synchronous middleware, in a thread."""
 
-    __slots__ = ("_thread_id", "_threads")
+    __slots__ = ("_error", "_thread_id", "_threads")
 
     def __init__(self, threads: Threads) -> None:
         self._threads = threads
         self._thread_id: int | None = None
+        self._error: BaseException | None = None
 
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
+        self.free_error(attempt)  # a middleware may call the handler again
         result, problem = await self._threads.submit(self._call, attempt, task.handler, job)
         if problem is not None:
+            if attempt.tasks.middleware:  # which would free it on the loop by catching it
+                self._error = problem
             try:
                 raise problem
             finally:
@@ -112,6 +126,12 @@ class InThread(Executor):
         if result is not None and task.is_wrapped and isinstance(result, Coroutine):
             return await _continue_on_loop(attempt, result)
         return result
+
+    def free_error(self, attempt: Attempt) -> None:
+        """Drop the exception that was kept while the async middleware ran."""
+        if self._error is not None:
+            attempt.free_variables(self._error)
+            self._error = None
 
     def stop(self, attempt: Attempt, grace_s: float) -> None:
         """Do nothing, because a thread can't be interrupted. The handler has to ask its job."""

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import only_exceptions
 from awa.core.engine.observing import metrics
-from awa.core.interpreter.cycles import free_soon
 from awa.core.interpreter.tasks import ReusedTask
 from awa.core.logs import Log
 from awa.core.tasks.scopes import application_code
@@ -110,8 +109,8 @@ class Hooks:
                 raise
             finally:
                 warning.cancel()
-            if not self._calls:
-                free_soon(event.exception)
+            if not self._calls and isinstance(event.job, RunningJob):
+                event.job._attempt.free_variables(event.exception)
             del event  # so that its exception doesn't stay in memory until the next event
         return True
 

@@ -15,6 +15,7 @@ from queue import SimpleQueue
 from typing import Any, TypeAlias, TypeVar
 
 from awa.core.errors import Conflict
+from awa.core.interpreter.cycles import free_soon
 
 T = TypeVar("T")
 
@@ -103,5 +104,7 @@ class Threads:
         while self._done:
             future, result = self._done.popleft()
             self._busy -= 1
-            if not future.done():  # otherwise the caller was cancelled
+            if future.done():  # the caller was cancelled
+                free_soon(result[1])
+            else:
                 future.set_result(result)
