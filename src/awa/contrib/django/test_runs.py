@@ -31,7 +31,8 @@ def may_be_test_run() -> bool:
     Django's test runner, its test cases and pytest-django create the outbox. So do the email
     backend `locmem`, and `setup_test_environment()` in a shell.
     """
-    return "django.test" in sys.modules and hasattr(mail, "outbox")
+    has_test_tools = "django.test" in sys.modules or "pytest" in sys.modules
+    return has_test_tools and hasattr(mail, "outbox")
 
 
 @cache
