@@ -120,7 +120,7 @@ async def test_jobs_with_a_free_slot_stay_if_their_runners_are_late(client, monk
     await slow.enqueue(6, max_attempts=1)
     await client.start([("default", 2)], roles=["worker"])
     worker = worker_of(client)
-    worker.queues["default"].runners.suspend(3600)
+    monkeypatch.setattr(worker.queues["default"].runners, "_wake_one", lambda: None)
     may_arrive.set()
     await eventually(lambda: worker.finisher.returned)
     assert worker.finisher.returned == 4
