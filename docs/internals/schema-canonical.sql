@@ -288,6 +288,12 @@ CREATE TABLE awa.crashes (
     CONSTRAINT crashes_place_check CHECK ((place = ANY (ARRAY['worker'::text, 'trial'::text, 'process'::text])))
 );
 ALTER TABLE ONLY awa.crashes REPLICA IDENTITY FULL;
+CREATE SEQUENCE awa.relay_lease
+    START WITH 0
+    INCREMENT BY 1
+    MINVALUE -9223372036854775807
+    NO MAXVALUE
+    CACHE 1;
 CREATE TABLE awa.approval_policies (
     id bigint NOT NULL,
     at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -557,6 +563,7 @@ CREATE TABLE awa.runtimes (
     connected_as text,
     task_version text,
     releases_turns boolean,
+    knows_relay boolean,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');

@@ -84,3 +84,14 @@ UPDATE awa.callbacks c SET applied_at = clock_timestamp()
 SELECT c.* FROM set_config('awa.callback_id', coalesce(%(id)s::uuid::text, ''), true) s(id),
        awa.register_callback(CASE WHEN s.id IS NOT NULL THEN %(runtime)s::uuid END, %(lane)s::int,
                              %(claim_no)s::bigint, %(seq)s::bigint, %(timeout_s)s::float8) c
+
+
+-- name: resolve
+-- Records the response to a callback.
+-- params: those of awa.resolve_callback; forwards (see awa.notify_or_forward)
+-- The call refers to the subquery, so the setting is made first.
+SELECT resolved.*
+  FROM (SELECT %(id)s::uuid AS id, set_config('awa.forwards', %(forwards)s::text, true)
+        OFFSET 0) request,
+       awa.resolve_callback(request.id, %(resolution)s::text, %(payload)s::jsonb, %(error)s::jsonb,
+                            %(by)s::text, %(timeout_s)s::float8) resolved

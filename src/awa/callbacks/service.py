@@ -25,6 +25,7 @@ from awa.core import json
 from awa.core.callback import Action, check_action, check_callback_id, check_timeout
 from awa.core.checks import check_actor
 from awa.core.db import run
+from awa.core.db.forwarding import will_forward
 from awa.core.db.run import Connection
 from awa.core.engine.working.documents import documents
 from awa.core.errors import Conflict, NotFound, invalid_field
@@ -189,8 +190,9 @@ async def resolve(
     """Record the response to a callback."""
     row = await run.row(
         conn,
-        "awa.resolve_callback",
+        "callbacks/resolve",
         {
+            "forwards": will_forward(conn),
             "id": callback_id,
             "resolution": resolution,
             "payload": None if payload is None else orjson.dumps(payload).decode(),

@@ -99,7 +99,9 @@ UPDATE awa.workflow_chores c SET due_at = c.added_at WHERE c.action IN ('abandon
 -- The commit doesn't wait for the disk, and its loss has no effect: a woken workflow runs only after
 -- a durable claim, which follows this commit in the WAL. If a crash comes first, the rows of the
 -- inbox are back, and the leader wakes the workflow again.
-SELECT awa.advance_workflows(%(ids)b::bigint[]), set_config('synchronous_commit', 'off', true)
+SELECT awa.advance_workflows(%(ids)b::bigint[])
+  FROM set_config('synchronous_commit', 'off', true) skips_wait,
+       set_config('awa.forwards', 'true', true) forwards
 
 
 -- name: signal

@@ -1,6 +1,6 @@
 -- name: listen
--- Subscribes to new jobs (the payload is the queue) and to control messages.
-LISTEN awa_ready; LISTEN awa_control;
+-- Subscribes to new jobs (the payload is the queue), to control messages and to news for the relay.
+LISTEN awa_ready; LISTEN awa_control; LISTEN awa_relay;
 
 
 -- name: open_attempts

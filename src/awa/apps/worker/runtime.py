@@ -39,6 +39,7 @@ from awa.apps.worker.pending_follow_ups import (
     known_kinds,
 )
 from awa.apps.worker.processes.pool import Processes
+from awa.apps.worker.relay.relay import Relay
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
 from awa.apps.worker.running.execution import past_deadline
@@ -129,7 +130,10 @@ class Worker:
         self.ledger: HeldAttempts
         self.stopping = False
         self.end_s = math.inf  # monotonic clock, when a shutdown must be over
-        events = Events(self._ready, self._control, self._listening)
+        self.relay = Relay(
+            self.reserved, lambda: self.runtime_id, self._sleepers, has_handlers=bool(queues)
+        )
+        events = Events(self._ready, self._control, self._listening, self.relay.receive)
         self._listener = ListenerLoop(
             connect, self.reserved, events, is_elsewhere=listens_elsewhere
         )
@@ -139,6 +143,7 @@ class Worker:
         self._claiming: list[asyncio.Task[None]] = []
         self._finishing: list[asyncio.Task[None]] = []
         self._calling_hooks: list[asyncio.Task[None]] = []
+        self._relaying: list[asyncio.Task[None]] = []
         self._hurry = asyncio.Event()
 
     @property
@@ -187,6 +192,8 @@ class Worker:
             sleepers = [loop.wake for loop in self.queues.values()]
             self._spawn(self._beating, "idle queues", partial(check_idle_queues, self, sleepers))
         self._spawn(self._services, "listening", self._listener.run)
+        self._spawn(self._services, "commit times", self.relay.load.keep_measuring)
+        self._spawn(self._relaying, "relay", self.relay.run)
         self._spawn(self._finishing, "finisher", self.finisher.run)
         if self.hooks is not None:
             self._spawn(self._calling_hooks, "hooks", self.hooks.run)
@@ -218,6 +225,7 @@ class Worker:
         self.stopping = True
         self.announce_shutdown(timeout_s)
         self.stop_claiming()
+        self.relay.stop()
         if self.ledger.open:
             self.heartbeat.soon()  # reports the shutdown
         running = [attempt for attempt in self.running() if not attempt.ended]
@@ -239,6 +247,7 @@ class Worker:
         self.watchdog.stop()
         await self._unregister(self.runtime_id, self.end_s - monotonic())
         self.ledger.leave_page()
+        await end_tasks(self._relaying, min(self.end_s - monotonic(), UNWIND_S))
         await end_tasks(self._beating, 0.0)
         if last is not None:
             await last()
@@ -344,6 +353,7 @@ class Worker:
                 kinds=kinds,
                 isolates=True,
                 releases_turns=True,
+                knows_relay=True,
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)
@@ -435,6 +445,8 @@ class Worker:
         self._new_rules.listen(listener is not None)
         for sleeper in self._sleepers.values():
             sleeper.listen(listener)
+        if listener is not None:
+            self.relay.check_lease()
 
     def _spawn(
         self, tasks: list[asyncio.Task[None]], name: str, run: Callable[[], Awaitable[None]]

@@ -155,7 +155,7 @@ BEGIN
              WHERE coalesce((k.refusal).job_id, 0) > 0) left_alone,
            (SELECT array_agg(DISTINCT l.queue) AS queues FROM lanes l) woken;
     PERFORM awa.admit(own_txid, array_remove(done.to_admit, NULL));
-    PERFORM awa.notify_if_idle(q) FROM unnest(done.queues) q;
+    PERFORM awa.announce_jobs(q) FROM unnest(done.queues) q;
     PERFORM awa.pause_point('rerun.before_end');
     RETURN QUERY SELECT * FROM awa.rerun_results(p_ids, done.originals, done.ids, done.lanes,
                                                  open_slot, done.refused, done.holders);

@@ -20,7 +20,7 @@ from psycopg import IsolationLevel
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg_pool import AsyncConnectionPool, PoolTimeout
 
-from awa.core.db import disk, own_pool, prepared, run
+from awa.core.db import disk, forwarding, own_pool, prepared, run
 from awa.core.db.arrays import register_dumpers
 from awa.core.db.commits import take_unreplicated_error, watch_commits
 from awa.core.db.dead_connections import backend_start_s, has_input, response_limit
@@ -159,6 +159,7 @@ async def _configure(
         await first(conn)
     register_loaders(conn)
     watch_commits(conn)
+    forwarding.add_outbox(conn)
     await conn.set_isolation_level(IsolationLevel.READ_COMMITTED)
     with response_limit(conn):
         if private:
@@ -190,6 +191,8 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
         if task is not None and task.cancelling() > requests:
             await self._pool.putconn(self._conn)
             raise asyncio.CancelledError
+        self._outbox = forwarding.outboxes.get(self._conn) or forwarding.Outbox()
+        self._outbox.is_open = True
         return self._conn
 
     async def __aexit__(self, kind: Any, error: BaseException | None, trace: Any) -> None:
@@ -199,7 +202,10 @@ class connection:  # noqa: N801 (every job uses it, and a class is faster than a
             try:
                 if run.in_transaction(self._conn):
                     await self._conn.__aexit__(kind, error, trace)
+                if self._outbox.unsent and not isinstance(error, asyncio.CancelledError):
+                    await self._outbox.send(self._conn)
             finally:
+                self._outbox.is_open = False
                 if error is not None and is_read_only(error):
                     self._reconnect()
                 unreplicated = take_unreplicated_error(self._conn)

@@ -27,6 +27,7 @@ FREQUENT: Final = (
     "awa.mark_busy",
     "awa.announce_line",
     "awa.notify_line",
+    "awa.send_notifications",
     "worker/queues_to_wake",
     "maintenance/lease_left",
     "maintenance/renew_lease",

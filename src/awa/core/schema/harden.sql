@@ -82,6 +82,7 @@ LANGUAGE sql VOLATILE AS $$
                      'fleet_members')
                    THEN '{SELECT}'
                WHEN c.relkind = 'v' THEN '{SELECT,UPDATE}'  -- to lock rows
+               WHEN c.relname = 'relay_lease' AND p_purpose = 'runtime' THEN '{SELECT,USAGE,UPDATE}'
                WHEN c.relkind = 'S' THEN '{SELECT,USAGE}'
                WHEN c.relispartition AND p_purpose = 'runtime' THEN '{SELECT,TRUNCATE}'
                WHEN c.relispartition THEN '{SELECT}'

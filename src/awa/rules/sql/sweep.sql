@@ -213,7 +213,7 @@ BEGIN
     ELSE
         PERFORM awa.enter_lanes(own_txid, p_ids, p_ahead);
     END IF;
-    PERFORM awa.notify_if_idle(queue_name) FROM unnest(jobs.queues) queue_name;
+    PERFORM awa.announce_jobs(queue_name) FROM unnest(jobs.queues) queue_name;
 END $$;
 
 -- Releases the jobs whose rule has ended or only observes, and returns how many.

@@ -94,7 +94,7 @@ BEGIN
       FROM changed;
     IF woken.ids IS NOT NULL THEN
         PERFORM awa.make_ready(pg_current_xact_id(), woken.ids);
-        PERFORM awa.notify_if_idle(queue_name) FROM unnest(woken.queues) queue_name;
+        PERFORM awa.announce_jobs(queue_name) FROM unnest(woken.queues) queue_name;
     END IF;
     -- The session that holds a workflow may leave it waiting, so it is checked again.
     INSERT INTO awa.workflow_inbox (workflow_id)

@@ -46,5 +46,5 @@ BEGIN
     )
     SELECT array_agg(DISTINCT changed.queue) INTO queues FROM changed;
     PERFORM awa.make_ready(pg_current_xact_id(), p_ids);
-    PERFORM awa.notify_if_idle(queue_name) FROM unnest(queues) queue_name;
+    PERFORM awa.announce_jobs(queue_name) FROM unnest(queues) queue_name;
 END $$;

@@ -185,6 +185,21 @@ async def test_stand_in_calls_off_the_others_only_for_jobs_before_its_claim(line
     assert line.standing_by() == ([line[0], *line[2:]] if job_meanwhile else [])
 
 
+async def test_worker_that_has_taken_its_turn_calls_off_the_stand_ins(line, monkeypatch):
+    await line.enqueue()
+    monkeypatch.setattr(round_robin, "STAND_IN_MIN_S", 0.0)
+    await line[0].claim(1)
+    await eventually(lambda: not line.standing_by())
+    assert await line.woken() == []
+
+
+async def test_claim_that_began_before_its_turn_calls_off_nobody(line):
+    line[0].begin()
+    await line.enqueue()
+    await line[0].end_claim()
+    assert line[0]._call_off is None
+
+
 async def test_stand_in_of_a_paused_release_calls_off_nobody(line, world):
     await world.conn.execute("UPDATE awa.runtimes SET release = 'v2'")
     await world.conn.execute("""INSERT INTO awa.releases (release, paused_at) VALUES ('v2', now())

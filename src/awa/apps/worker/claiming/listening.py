@@ -37,11 +37,12 @@ log = Log("awa.worker")
 
 
 class Events(NamedTuple):
-    """The callbacks for new jobs, for control messages, and for a change of the listener."""
+    """The callbacks for new jobs, control messages, a change of the listener, and the relay."""
 
     on_ready: Callable[[str], None]
     on_control: Callable[[str], None]
     on_change: Callable[[Listener | None], None]
+    on_relay: Callable[[str], None]
 
 
 class ListenerLoop:
@@ -64,7 +65,7 @@ class ListenerLoop:
         self._reserved = reserved
         self._listens = connect is not None
         self._is_elsewhere = is_elsewhere and self._listens
-        self._on_ready, self._on_control, self._on_change = events
+        self._events = events
         self._listener = Listener(connect or partial(connect_like, pool), self._on_notification)
         self._token = uuid4().hex
         self._test_arrived = asyncio.Event()
@@ -141,13 +142,15 @@ class ListenerLoop:
 
     def _set_listener(self, listener: Listener | None) -> None:
         metrics.listening(listener is not None)
-        self._on_change(listener)
+        self._events.on_change(listener)
 
     def _on_notification(self, channel: str, payload: str) -> None:
         if channel == "awa_ready":
-            self._on_ready(payload)
+            self._events.on_ready(payload)
+        elif channel == "awa_relay":
+            self._events.on_relay(payload)
         elif read_control(payload).get("ping") == self._token:
             self._arrived_in_call = self._listener.is_in_call
             self._test_arrived.set()
         else:
-            self._on_control(payload)
+            self._events.on_control(payload)

@@ -7,7 +7,9 @@ and knows whose turn each one is without a further message.
 - The worker whose turn it is claims. Unless it then sees the end of the queue, it wakes others.
 - If it can't claim, it leaves the line and wakes the next worker.
 - A frozen or killed worker does neither. So each of the others *stands in* within a second, unless
-  it has claimed since. The first one that sees the end of the queue calls off the rest.
+  it has claimed since.
+- A worker that has seen the end of the queue calls off the stand-ins. After its own turn, it first
+  waits a moment, because the next job makes that message unnecessary.
 
 A worker that isn't in the line claims for every notification.
 """
@@ -15,7 +17,7 @@ A worker that isn't in the line claims for every notification.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from time import monotonic
 from typing import Any, Final, Literal
 from uuid import UUID
@@ -57,6 +59,8 @@ class RoundRobinSleeper(Sleeper):
         self._stand_in: asyncio.TimerHandle | None = None
         self._is_standing_in = False
         self._checks: str | None = None  # the last notification before the claim of a stand-in
+        self._turn: str | None = None  # the last notification, if it was this worker's turn
+        self._call_off: asyncio.TimerHandle | None = None
         self._is_away = False
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -74,6 +78,7 @@ class RoundRobinSleeper(Sleeper):
     def announced(self) -> None:
         """Handle the notification of a new job."""
         self._notifications += 1
+        self._forget_turn()
         if self._pid is None or not self.has_company:
             self.notify()
         elif position := self.line.index(self._pid):
@@ -82,6 +87,7 @@ class RoundRobinSleeper(Sleeper):
             if len(self._skipped) == 1:
                 self._plan_stand_in()
         else:
+            self._turn = self._last_notification
             self._take_turn("next")
         self.line = self.line[1:] + self.line[:1]
 
@@ -133,6 +139,8 @@ class RoundRobinSleeper(Sleeper):
                 await self._send({"wake": whom if is_single else "all"})
         elif checks is not None and len(self.line) > 2:
             await self._send({"checked": checks}, runtime_id)
+        elif self._wake_after_next is None:  # otherwise, the turn came during this claim
+            self._plan_call_off(runtime_id)
         is_old = self.has_company and monotonic() - self._line_s > LINE_MAX_S
         if self._is_left_out or (claimed.jobs and is_old):
             await self._send_line()
@@ -141,12 +149,11 @@ class RoundRobinSleeper(Sleeper):
         """Pass on the turns that come before the next claim begins, which may take long."""
         self._is_away = True
         if (self._wake_after_next or self._wake_after_current) and self.has_company:
-            task = asyncio.create_task(self._leave())
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._spawn(self._leave())
 
     def close(self) -> None:
         """Leave the line, because this worker claims no more jobs."""
+        self._forget_turn()
         self._wake_after_next = "next"
         self.step_away()
 
@@ -179,6 +186,24 @@ class RoundRobinSleeper(Sleeper):
         self._skipped.clear()
         self._is_standing_in = True
         self.notify()
+
+    def _plan_call_off(self, runtime_id: UUID) -> None:
+        if self._turn is not None and self._call_off is None:
+            message = {"checked": self._turn}
+            self._call_off = asyncio.get_running_loop().call_later(
+                STAND_IN_MIN_S / 2, lambda: self._spawn(self._send(message, runtime_id))
+            )
+
+    def _forget_turn(self) -> None:
+        if self._call_off is not None:
+            self._call_off.cancel()
+        self._turn = None
+        self._call_off = None
+
+    def _spawn(self, sending: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(sending)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     async def _leave(self) -> None:
         if self._is_away and (self._wake_after_next or self._wake_after_current):

@@ -1,9 +1,8 @@
 """Sleep until there is something to do, for the queues of a worker and for the maintenance leader.
 
 While a sleeper is *idle*, the listener's session holds a lock that producers probe, and only then
-do they notify, because NOTIFY in every enqueue would serialize all commits of the server. When a
-sleeper keeps finding work, it becomes *busy*: producers don't notify, and it polls after a short
-sleep.
+do they notify. Under load, the relay does that for them. When a sleeper keeps finding work, it
+becomes *busy*: nobody notifies, and it polls after a short sleep.
 
 A transaction that began before the lock was taken may have found no sleeper. So an idle sleeper
 polls until all these transactions have ended. After that, everything is announced, and it sleeps

@@ -124,13 +124,15 @@ async def register(
     isolates: bool = False,
     release: str | None = None,
     releases_turns: bool = False,
+    knows_relay: bool = False,
 ) -> datetime:
     """Register a runtime, and return the database's time.
 
     `schedules` are the names of the schedules that its program `app` declares, or None. `kinds`
     lists the kinds that it can run, and `on_failed` the kinds with such a hook. If it `isolates`
     the jobs that may kill it, its crash doesn't count as an attempt. If it `releases_turns`,
-    sequential keys wait for its handlers to stop.
+    sequential keys wait for its handlers to stop. Unless it `knows_relay`, producers notify even
+    under load.
     """
     db_now = await run.value(
         conn,
@@ -149,6 +151,7 @@ async def register(
             "isolates": isolates,
             "release": release,
             "releases_turns": releases_turns,
+            "knows_relay": knows_relay,
         },
     )
     assert isinstance(db_now, datetime)

@@ -106,7 +106,7 @@ BEGIN
     )
     SELECT r.* FROM placed c,
                     awa.moved(c.job_id, c.before, c.lane_id, c.lane_seq, open_slot, c.attempt) r;
-    PERFORM awa.notify_if_idle(k.queue) FROM (SELECT DISTINCT unnest(wanted.queues)) k(queue);
+    PERFORM awa.announce_jobs(k.queue) FROM (SELECT DISTINCT unnest(wanted.queues)) k(queue);
 END $$;
 
 -- Writes the jobs whose target is awa.deferred_jobs. Those that are there already keep their rows,

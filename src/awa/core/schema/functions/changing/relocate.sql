@@ -56,7 +56,7 @@ BEGIN
         old_stamps := awa.stamps_of(p_lanes, p_seqs, p_slots);
     END IF;
     placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, p_before);
-    PERFORM awa.notify_if_idle(q.queue)
+    PERFORM awa.announce_jobs(q.queue)
        FROM (SELECT DISTINCT l.queue FROM awa.lanes l WHERE l.lane_id = ANY (moves.targets)) q;
 
     -- 4. Return each job's old values and new position.

@@ -40,7 +40,7 @@ BEGIN
         RETURN;
     END IF;
     placed := awa.relocate_ready(own_txid, p_lanes, p_seqs, p_slots, moves, NULL);
-    PERFORM awa.notify_if_idle(l.queue) FROM awa.lanes l WHERE l.lane_id = moves.targets[1];
+    PERFORM awa.announce_jobs(l.queue) FROM awa.lanes l WHERE l.lane_id = moves.targets[1];
     RETURN QUERY
     SELECT CASE WHEN placed.ids = p_ids THEN placed.seqs
                 ELSE ARRAY(SELECT u.seq FROM unnest(placed.ids, placed.seqs) u(id, seq)

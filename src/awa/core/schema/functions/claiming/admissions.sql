@@ -238,7 +238,7 @@ DECLARE
                                      WHERE d.job_id = ANY (p_ids));
 BEGIN
     PERFORM awa.enter_lanes(p_txid, p_ids);
-    PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;
+    PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
 END $$;
 
 -- Finds keys with parked jobs and free permits, and admits those jobs. This catches permits that

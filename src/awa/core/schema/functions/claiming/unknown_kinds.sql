@@ -53,6 +53,6 @@ BEGIN
     -- These jobs become due now.
     UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() WHERE d.job_id = ANY (ids);
     PERFORM awa.make_ready(own_txid, ids);
-    PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;
+    PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
     RETURN cardinality(ids);
 END $$;

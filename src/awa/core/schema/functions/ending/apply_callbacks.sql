@@ -95,7 +95,7 @@ BEGIN
     IF moved.lines IS NOT NULL THEN PERFORM awa.admit(p_txid, moved.lines); END IF;
     IF moved.resumed IS NOT NULL THEN
         PERFORM awa.make_ready(p_txid, moved.resumed);
-        PERFORM awa.notify_if_idle(q) FROM unnest(moved.queues) q;
+        PERFORM awa.announce_jobs(q) FROM unnest(moved.queues) q;
     END IF;
     RETURN QUERY SELECT * FROM unnest(moved.ids, moved.seqs, moved.states);
 END $$;

@@ -118,8 +118,8 @@ BEGIN
     IF decision = 'applied' THEN
         SELECT a.state INTO state_ FROM awa.apply_callbacks(own_txid, ARRAY[p_id]) a;
     ELSIF decision = 'recorded' THEN
-        PERFORM pg_notify('awa_control', json_build_object('callbacks',
-                                                           json_build_array(p_id))::text);
+        PERFORM awa.notify_or_forward(
+            'awa_control', json_build_object('callbacks', json_build_array(p_id))::text);
     END IF;
     RETURN QUERY SELECT coalesce(decision, 'resolved'), c.job_id,
                         coalesce(state_, (SELECT j.state FROM awa.find_job(c.job_id) j)),

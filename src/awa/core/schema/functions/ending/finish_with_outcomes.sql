@@ -171,7 +171,7 @@ BEGIN
               FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
                    awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m
              WHERE j.outcome = 'returned' ORDER BY j.lane_seq OFFSET 0) k;
-    PERFORM awa.notify_if_idle(j.queue) FROM unnest(p_ended) j WHERE j.outcome = 'returned'
+    PERFORM awa.announce_jobs(j.queue) FROM unnest(p_ended) j WHERE j.outcome = 'returned'
       GROUP BY j.queue;
 END $$;
 

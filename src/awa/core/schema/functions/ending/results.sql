@@ -69,7 +69,7 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 
 -- Returns whether a client waits for a job of this bucket (its id modulo 32), or for any job (-1).
--- The client's listener holds shared locks, which this function probes like awa.notify_if_idle.
+-- The client's listener holds shared locks, which this function probes like awa.has_idle_worker.
 CREATE OR REPLACE FUNCTION awa.is_awaited(p_bucket int DEFAULT -1) RETURNS boolean
 LANGUAGE sql VOLATILE
     RETURN CASE WHEN pg_try_advisory_lock(awa.awaited_lock(), p_bucket)
@@ -80,7 +80,7 @@ LANGUAGE sql VOLATILE
 CREATE OR REPLACE FUNCTION awa.announce_ends(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    PERFORM pg_notify('awa_ended', string_agg(k.id::text, ','))
+    PERFORM awa.notify_or_forward('awa_ended', string_agg(k.id::text, ','))
        FROM (SELECT id, row_number() OVER () / 300 AS part FROM unnest(p_ids) id
               WHERE awa.is_awaited((id % 32)::int)) k
       GROUP BY k.part;

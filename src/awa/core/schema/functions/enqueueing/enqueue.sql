@@ -107,7 +107,7 @@ BEGIN
       FROM (SELECT unnest(job_ids) AS id, unnest(p_args) AS args) job;
 
     -- 5. Wake an idle worker.
-    unused := awa.notify_if_idle(o.queue);
+    unused := awa.announce_jobs(o.queue);
 END $$;
 
 -- Returns the lane of p_shard, or the lanes of all shards if it is null. Creates missing lanes.
@@ -182,8 +182,7 @@ DECLARE
 BEGIN
     -- A full notification queue would fail the commit, where the handler below can't catch it.
     IF pg_notification_queue_usage() < 0.9 THEN
-        -- This transaction only notifies, and no notification outlives a crash anyway.
-        unused := set_config('synchronous_commit', 'off', true);
+        unused := awa.skip_commit_wait();
         unused := awa.notify_if_idle(p_queue);
     END IF;
 EXCEPTION WHEN OTHERS OR query_canceled THEN

@@ -103,7 +103,7 @@ BEGIN
       JOIN lanes l ON l.queue = g.queue AND l.priority = g.priority AND l.shard = g.shard
      CROSS JOIN awa.ring c
      WHERE NOT g.later AND g.concurrency_key IS NULL;
-    PERFORM awa.notify_if_idle(k.queue)
+    PERFORM awa.announce_jobs(k.queue)
        FROM (SELECT DISTINCT o.queue FROM unnest(p_options) o
               WHERE o.concurrency_key IS NULL AND (o.run_at > p_started) IS NOT TRUE
               ORDER BY o.queue) k;

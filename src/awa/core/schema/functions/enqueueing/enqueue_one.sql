@@ -74,7 +74,7 @@ BEGIN
             CASE WHEN o.ordering_key IS NOT NULL THEN shard END, o.kind, p_args, o.tags, o.metadata,
             p_recipe, awa.route_key(o.ordering_key), o.concurrency_key,
             CASE WHEN o.concurrency_key IS NOT NULL THEN o.concurrency_limit END);
-    PERFORM awa.notify_if_idle(o.queue);
+    PERFORM awa.announce_jobs(o.queue);
 END $$;
 
 -- Takes a unique key for a job if it is free, and returns the job that holds it now. With a null

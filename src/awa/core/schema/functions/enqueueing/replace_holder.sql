@@ -117,7 +117,7 @@ BEGIN
         PERFORM awa.admit(p_txid, ARRAY[j.concurrency_key]);
     ELSIF j.run_at <= j.replaced_at THEN
         PERFORM awa.make_ready(p_txid, ARRAY[j.job_id]);
-        PERFORM awa.notify_if_idle(j.queue);
+        PERFORM awa.announce_jobs(j.queue);
     END IF;
 END $$;
 
@@ -141,7 +141,7 @@ BEGIN
                g.current_slot, j.attempt, j.max_attempts, j.route_shard, j.kind, j.args, j.tags,
                j.metadata, j.errors, j.kept_columns
           FROM awa.ring g LEFT JOIN awa.queue_meta m ON m.queue = j.queue;
-        PERFORM awa.notify_if_idle(j.queue);
+        PERFORM awa.announce_jobs(j.queue);
         RETURN;
     END IF;
     INSERT INTO awa.deferred_jobs

@@ -4,9 +4,11 @@
 -- a worker mark their transaction, and the leader ends the marked sessions of dead workers.
 
 -- Marks this transaction as a runtime's, without ever waiting. Does nothing for null.
+-- A runtime also forwards its notifications under load: see awa.notify_or_forward.
 CREATE OR REPLACE FUNCTION awa.mark_transaction(p_runtime uuid) RETURNS boolean
 LANGUAGE sql VOLATILE
-    RETURN pg_try_advisory_xact_lock_shared(awa.runtime_lock(), uuid_hash(p_runtime));
+    RETURN CASE WHEN pg_try_advisory_xact_lock_shared(awa.runtime_lock(), uuid_hash(p_runtime))
+                THEN set_config('awa.forwards', 'true', true)::boolean END;
 
 -- Ends the sessions in which runtimes without a heartbeat have left a transaction open. Returns
 -- each session, and whether this role was allowed to end it. That takes the privileges of the

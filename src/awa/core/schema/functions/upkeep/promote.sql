@@ -18,7 +18,7 @@ BEGIN
     IF ids IS NULL THEN RETURN 0; END IF;
     PERFORM awa.pause_point('promote.after_locks');
     PERFORM awa.make_ready(own_txid, ids);
-    PERFORM awa.notify_if_idle(q) FROM unnest(queues) q;
+    PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
     RETURN cardinality(ids);
 END $$;
 
