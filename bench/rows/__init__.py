@@ -18,7 +18,8 @@ Row = Callable[[Testbed], dict[str, Figure]]
 
 # The rows that are published for each release, under their headings in docs/explain/numbers.md.
 RELEASE_SECTIONS = {
-    "Ordinary traffic": ("traffic", "workers"),
+    "Transactions": ("transactions",),
+    "Ordinary traffic": ("traffic", "workers", "busy-traffic"),
     "Jobs with options": ("options",),
     "Backlogs": ("payloads", "drain"),
     "Bulk operations": ("cancel", "operations", "move", "export"),

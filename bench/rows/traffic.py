@@ -6,6 +6,8 @@ its default settings. The CPU time is that of the whole server, so it includes A
 The row `traffic` has one worker, on an empty database and after a day of this traffic. `workers` has
 four. `many-workers` has 16, and also four workers with a single slot each. The traffic keeps three of
 those four slots busy, so the pickup latency includes the wait for a free slot.
+
+`busy-traffic` has 300 jobs a second from three producers, and two workers with 50 slots each.
 """
 
 import time
@@ -22,6 +24,7 @@ from bench.peers import (
     PROCRASTINATE,
     TRAFFIC_RUNNER,
     BenchError,
+    Running,
     System,
     run,
     running,
@@ -53,12 +56,15 @@ class Case(NamedTuple):
     slots: int = SLOTS
     has_history: bool = False
     variant: str = "simple"
+    rate: int = RATE
+    producers: int = 1
 
     def __str__(self) -> str:
         slots = " with one slot each" if self.slots == 1 else ""
         day = ", a day of history" if self.has_history else ""
         jobs = f", {self.variant} jobs" if self.variant != "simple" else ""
-        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{day}{jobs}"
+        rate = f", {self.rate} jobs a second" if self.rate != RATE else ""
+        return f"{self.workers} worker{'s' if self.workers > 1 else ''}{slots}{day}{jobs}{rate}"
 
 
 # For each line: the field to compare, Awa's case, and the case that it is compared with.
@@ -108,7 +114,10 @@ ONE_WORKER = {
 }
 FOUR_WORKERS = _against_peers("workers", Case(AWA, 4), {PGQUEUER.name: PGQUEUER})
 MANY_WORKERS = _against_peers("many-workers", Case(AWA, 16), PEERS) | _single_slots()
-LINES = (*ONE_WORKER, *FOUR_WORKERS, *MANY_WORKERS)
+BUSY_TRAFFIC = _against_peers(
+    "busy-traffic", Case(AWA, 2, slots=50, rate=300, producers=3), {PGQUEUER.name: PGQUEUER}
+)
+LINES = (*ONE_WORKER, *FOUR_WORKERS, *BUSY_TRAFFIC, *MANY_WORKERS)
 
 
 def measure(testbed: Testbed) -> dict[str, Figure]:
@@ -119,6 +128,11 @@ def measure(testbed: Testbed) -> dict[str, Figure]:
 def measure_workers(testbed: Testbed) -> dict[str, Figure]:
     """Compare four workers with PgQueuer, the other queue with the lowest latency."""
     return compare(testbed, FOUR_WORKERS)
+
+
+def measure_busy_traffic(testbed: Testbed) -> dict[str, Figure]:
+    """Compare ten times the ordinary traffic with PgQueuer."""
+    return compare(testbed, BUSY_TRAFFIC)
 
 
 def measure_many_workers(testbed: Testbed) -> dict[str, Figure]:
@@ -181,15 +195,16 @@ def run_case(testbed: Testbed, case: Case) -> dict[str, float]:
         for worker in workers:
             worker.event("ready")
         earlier_claims = claims()
-        producer = stack.enter_context(start("produce", rate=RATE, periods_s=periods_s))
-        warm_up = producer.event("sent")
+        produce = partial(start, "produce", rate=case.rate / case.producers, periods_s=periods_s)
+        producers = [stack.enter_context(produce(seed=n + 1)) for n in range(case.producers)]
+        warm_up = _sent_by(producers)
         before_s = testbed.current_server_cpu_s()
-        sent = producer.event("sent")
+        sent = _sent_by(producers)
         cpu_ms = (testbed.current_server_cpu_s() - before_s) / sent["jobs"] * 1e3
         claims_per_job = (claims() - earlier_claims) / (warm_up["jobs"] + sent["jobs"])
         pickups = [pickup for worker in workers for pickup in worker.finish()["pickups"]]
     waits_ms = [(started - at) * 1e3 for at, started in pickups if at >= sent["began"]]
-    if len(waits_ms) != sent["jobs"]:
+    if len(pickups) != warm_up["jobs"] + sent["jobs"]:
         raise LateJobs(f"{system.name}, {case}: {len(waits_ms)} of {sent['jobs']} jobs have run")
     seen = {"cpu": cpu_ms, "p50": median(waits_ms), "p99": percentile(waits_ms, 0.99)}
     output = [f"{field} {ms:.2f} ms" for field, ms in seen.items()]
@@ -198,3 +213,12 @@ def run_case(testbed: Testbed, case: Case) -> dict[str, float]:
         output.append(f"{claims_per_job:.2f} claims a job")
     testbed.log(f"{system.name}, {case}: {', '.join(output)}")
     return seen
+
+
+def _sent_by(producers: list[Running]) -> dict[str, float]:
+    """Wait for the end of a period. Returns its number of `jobs`, and when it `began`."""
+    periods = [producer.event("sent") for producer in producers]
+    return {
+        "jobs": sum(period["jobs"] for period in periods),
+        "began": min(period["began"] for period in periods),
+    }

@@ -52,7 +52,11 @@ class Request:
     periods_s: Sequence[float] = ()
     """How long to enqueue jobs: for the warm-up, and for the measurement."""
     variant: str = "simple"
-    """The jobs of ordinary traffic: simple, unique, keyed or retried. Or else a backlog."""
+    """The jobs of ordinary traffic: simple, unique, keyed or retried. Or else backlog or checkout."""
+    queues: Sequence[str] = ("bench",)
+    """The queues of a worker of ordinary traffic."""
+    seed: int = 1
+    """Chooses the moments at which a producer enqueues."""
 
 
 def read_request() -> Request:

@@ -61,7 +61,8 @@ async def _awa(request: protocol.Request) -> Queue:
             return task.options(concurrency_key=str(sent)).enqueue(sent, takes)
         return task.enqueue(sent, takes)
 
-    return Queue(client.migrate, enqueue, partial(client.start, [("bench", request.slots)]))
+    queues = [(name, request.slots) for name in request.queues]
+    return Queue(client.migrate, enqueue, partial(client.start, queues))
 
 
 async def _pgqueuer(request: protocol.Request) -> Queue:
@@ -72,9 +73,11 @@ async def _pgqueuer(request: protocol.Request) -> Queue:
     driver = AsyncpgDriver(await asyncpg.connect(request.url))
     queries, app = Queries(driver), PgQueuer(driver)
 
-    @app.entrypoint("handle")
     async def decode(job: Any) -> None:
         await handle(*json.loads(job.payload))
+
+    for name in request.queues if request.variant == "checkout" else ["handle"]:
+        app.entrypoint(name)(decode)
 
     async def enqueue(sent: float, takes: float) -> None:
         await queries.enqueue("handle", json.dumps([sent, takes]).encode())
@@ -173,7 +176,7 @@ async def produce(request: protocol.Request) -> dict[str, Any]:
     """Enqueue jobs at random moments, and report the end of each period."""
     queue = await SYSTEMS[request.library](request)
     for period_s in request.periods_s:
-        generator, jobs = random.Random(1), 0
+        generator, jobs = random.Random(request.seed), 0
         due = began = time.monotonic()
         while (due := due + generator.expovariate(request.rate)) < began + period_s:
             await asyncio.sleep(max(0.0, due - time.monotonic()))
