@@ -60,7 +60,7 @@ def violations_after(pg_binaries, tmp_path, monkeypatch):
                 query(servers.primary, mutation)
 
             with closing(Workload(servers, relay, producer, operator)) as workload:
-                workload.start(fault.stale_s)
+                workload.start(fault.stale_s, is_heavy=setup == "heavy load")
                 void = fault.inject(workload)
                 operation = workload.finish()
             evidence = checker.Evidence.gather(
@@ -80,7 +80,8 @@ def test_manual_has_a_row_for_each_check_and_a_column_for_each_fault():
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize(
-    "setup", [pytest.param("direct", marks=pytest.mark.essential), "PgBouncer", "canonical"]
+    "setup",
+    [pytest.param("heavy load", marks=pytest.mark.essential), "direct", "PgBouncer", "canonical"],
 )
 def test_guarantees_hold_as_documented(violations_after, fault, setup):
     if violations := violations_after(fault, setup):

@@ -42,6 +42,8 @@ QUICK_RESCUE = {
     "awa.apps.maintenance.rounds.QUIET_INTERVAL_S": 0.5,
     "awa.apps.worker.health.heartbeat.UNANSWERED_WATCH_S": 5.0,
 }
+# Makes this workload count as heavy, so that the relay of notifications runs during the fault.
+HEAVY_LOAD = {"awa.apps.worker.relay.load.HEAVY_MAX_PER_S": 4.0}
 UNFINISHED = """
     SELECT id, kind, state::text, metadata, errors -> -1 ->> 'error' FROM awa.jobs
      WHERE state NOT IN ('completed', 'failed', 'cancelled') LIMIT 10
@@ -51,11 +53,11 @@ UNFINISHED = """
 class Worker:
     """`awa worker run` with all its processes."""
 
-    def __init__(self, name, stale_s):
+    def __init__(self, name, stale_s, limits):
         self.name = name
         self.output = log.folder() / f"{name}.txt"
         command = [sys.executable, "-m", "awa", "worker", "run", f"{app.__name__}:app"]
-        variables = with_limits(QUICK_RESCUE) | {
+        variables = with_limits(limits) | {
             "GUARANTEES_WORKER": name,
             "AWA_HEARTBEAT_INTERVAL_S": "1",
             "AWA_RUNTIME_STALE_S": str(stale_s),
@@ -102,14 +104,15 @@ class Workload:
         self._stopping = threading.Event()
         self._threads = []
 
-    def start(self, stale_s):
+    def start(self, stale_s, *, is_heavy=False):
         """Return when both workers are in the middle of the backlog, and so is the operation."""
         operator = self._operator
         query(self.cluster.primary, "CREATE TABLE bookings (number int)")
         operator.set_queue_limits("limited", max_running=app.QUEUE_LIMIT)
         operator.set_queue_limits("rated", rate_limit=app.RATE_PER_S, rate_period_seconds=1)
         operator.pause_queue("unwanted")
-        self.workers = [Worker(name, stale_s) for name in ("first", "second")]
+        limits = QUICK_RESCUE | (HEAVY_LOAD if is_heavy else {})
+        self.workers = [Worker(name, stale_s, limits) for name in ("first", "second")]
         unwanted = operator.insert_many([app.unwanted.draft(n) for n in range(UNWANTED_JOBS)])
         self._unreported = {job.id: job for job in unwanted}
         until(lambda: all(worker.is_ready() for worker in self.workers))
@@ -123,6 +126,8 @@ class Workload:
         self._in_background(self._enqueue)
         awaited = {(event, worker.name) for event in ("celery", "end") for worker in self.workers}
         until(lambda: awaited <= {(entry.event, entry.worker) for entry in log.read()})
+        if is_heavy:
+            until(lambda: query(self.cluster.primary, "SELECT WHERE awa.is_relayed()"))
 
     def finish(self):
         """Enqueue new jobs, and run all that are left. Returns the operation."""
