@@ -8,7 +8,11 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, Final, Protocol, TypeVar
+
+from awa.core.interpreter.cycles import frames_of, free_unused
+from awa.core.support.cleanups import CLEANUPS
 
 T = TypeVar("T")
 
@@ -45,6 +49,44 @@ def watched(call: Callable[[], T]) -> Callable[[], T]:
             ended.set_result(None)
 
     return run
+
+
+async def in_thread(function: Callable[[], object]) -> object:
+    """Call a synchronous step in the loop's executor.
+
+    Its error bypasses the executor's future. After a cancellation, asyncio would drop that future
+    on the loop, and with it the step's variables, whose cleanup can block.
+    """
+    errors: list[BaseException] = []
+    is_abandoned = False
+
+    def call() -> object:
+        try:
+            return function()
+        except BaseException as problem:
+            errors.append(problem)
+        if is_abandoned:
+            _free(errors)
+        return None
+
+    try:
+        result = await asyncio.to_thread(watched(call))
+    except asyncio.CancelledError:
+        is_abandoned = True
+        _free(errors)
+        raise
+    if errors:
+        raise errors.pop()
+    return result
+
+
+def _free(errors: list[BaseException]) -> None:
+    """Pass the variables of an abandoned call to a cleanup thread."""
+    try:
+        frames = frames_of(errors.pop())
+    except IndexError:  # it hasn't failed, or the other thread has taken its error
+        return
+    CLEANUPS.start(partial(free_unused, frames, CLEANUPS.turn))
 
 
 def still_running(step: RunningStep) -> list[Future[None]]:

@@ -21,7 +21,7 @@ from awa.core.units.formatting import quantity
 from awa.workflows.calls.children import NOT_DETERMINISTIC
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.calls.inline import Step
-from awa.workflows.calls.threads import watched
+from awa.workflows.calls.threads import in_thread
 from awa.workflows.definition import AWAITS_KEY, UNAWAITED, Workflow
 from awa.workflows.errors import WorkflowChanged
 from awa.workflows.hidden import named_values
@@ -320,7 +320,7 @@ class _Attempt:
             admit()  # it may have waited for a free thread
             return self._attempt.tasks.call_sync(lambda _: function(), self._job)
 
-        return await asyncio.to_thread(watched(call))
+        return await in_thread(call)
 
     def _result(self, replay: Replay) -> object:
         if (key := next(iter(replay.unawaited), None)) is not None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 import awa
 from awa.apps.worker.running.event_loop import run_worker_loop, watch_threads
 from awa.core.support.cleanups import CLEANUPS
+from awa.workflows.calls.threads import in_thread
 from tests.fixtures.documents import collector_off, fail_in_cycle, fail_with_cleanup
 from tests.fixtures.waiting import eventually
 
@@ -97,14 +99,16 @@ async def test_variables_of_an_async_handler_are_freed_on_its_loop(client, clean
     assert await is_freed_on_loop(client, handle, cleanups)
 
 
-async def test_abandoned_step_that_fails_later_is_freed_in_a_thread(client, cleanups):
+@pytest.mark.parametrize("how", ["error", "cycle"])
+@pytest.mark.parametrize("loop", ["worker's", "application's"])
+async def test_abandoned_step_that_fails_later_is_freed_in_a_thread(client, cleanups, loop, how):
     has_begun, is_abandoned = threading.Event(), threading.Event()
 
     def slow() -> None:
         _rows = suspended(cleanups)
         has_begun.set()
         is_abandoned.wait(60)
-        end("error")
+        end(how)
 
     async def begun() -> None:
         await eventually(has_begun.is_set)
@@ -114,8 +118,23 @@ async def test_abandoned_step_that_fails_later_is_freed_in_a_thread(client, clea
         await awa.first(awa.step(slow), awa.step(begun), wait=False)
 
     client.on("completed")(lambda _: is_abandoned.set())
-    watch_threads(asyncio.get_running_loop())
+    if loop == "worker's":
+        watch_threads(asyncio.get_running_loop())
     assert not await is_freed_on_loop(client, flow, cleanups)
+
+
+async def test_step_that_is_cancelled_as_it_fails_is_freed_in_a_thread(cleanups):
+    def fail() -> None:
+        _rows = suspended(cleanups)
+        end("cycle")
+
+    with ThreadPoolExecutor(1) as executor:
+        asyncio.get_running_loop().set_default_executor(executor)
+        call = asyncio.create_task(in_thread(fail))
+        await asyncio.sleep(0)
+    call.cancel()  # the thread has ended, but the loop doesn't know yet
+    await eventually(lambda: cleanups, invariant=True)
+    assert cleanups[0] is not threading.current_thread()
 
 
 async def test_handler_that_fails_after_its_cancellation_is_freed_in_a_thread(client, cleanups):
