@@ -1,16 +1,19 @@
 """The admin pages for jobs and queues."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from io import StringIO
 from typing import Any
 
+import psycopg
 import pytest
 from django.core.management import call_command
 from django.test import Client
 
 import awa
 from awa.batch.kinds import KINDS
-from tests.contrib.django_site import Staff
+from tests.contrib.django_site import Staff, on_database
+from tests.fixtures.waiting import until
 
 JOBS, QUEUES = "/admin/awa/job/", "/admin/awa/queue/"
 
@@ -88,6 +91,27 @@ def test_queues_are_paused_and_resumed(client: awa.Client) -> None:
     for action, paused in ("pause", True), ("resume", False):
         page = web.post(QUEUES, {"action": action, "selected": "email"}, follow=True)
         assert ("paused by ada" in page.text) == client.queue_stats("email")[0]["paused"] == paused
+
+
+@pytest.mark.server
+def test_change_is_not_confirmed_if_its_wait_for_the_standby_is_cancelled(own_server: Any) -> None:
+    url = own_server.url()
+    with awa.Client(url) as client, psycopg.connect(url, autocommit=True) as conn:
+        client.migrate()
+        conn.execute("ALTER SYSTEM SET synchronous_standby_names = 'gone'")
+    own_server.halt()
+    own_server.restart()
+    cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    with (
+        on_database(url),
+        ThreadPoolExecutor() as threads,
+        psycopg.connect(url, autocommit=True) as conn,
+    ):
+        pause = {"action": "pause", "selected": "email"}
+        posting = threads.submit(browser("change_queue").post, QUEUES, pause)
+        until(lambda: conn.execute(cancel) and posting.done())
+    assert posting.result().status_code == 503
+    assert "synchronous standby" in posting.result().text
 
 
 def test_pages_require_permissions_and_a_csrf_token(django_db: Any) -> None:

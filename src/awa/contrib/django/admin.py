@@ -31,6 +31,7 @@ from awa.bridge.django import conninfo_of
 from awa.contrib.django import stopped_keys
 from awa.contrib.django.models import Job, Queue
 from awa.core.checks import check_queue
+from awa.core.db.commits import take_unreplicated_error
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect
 from awa.core.errors import AwaError, Conflict, Forbidden, NotFound, ValidationError
@@ -305,7 +306,10 @@ def _run(function: Callable[..., Awaitable[T]], *args: Any, **kwargs: Any) -> T:
 
     async def call() -> T:
         async with await connect(url) as conn:
-            return await function(conn, *args, **kwargs)
+            result = await function(conn, *args, **kwargs)
+        if unreplicated := take_unreplicated_error(conn):
+            raise unreplicated
+        return result
 
     # Filters on masked values are refused, because their matches would reveal the values.
     with mapped_errors(), masking(_mask(), searchable=False), closing(Portal()) as portal:
