@@ -15,6 +15,7 @@ from celery.exceptions import WorkerLostError
 from kombu.exceptions import OperationalError
 
 import awa
+from awa.contrib.celery.threads import ThreadPool
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S, started
 from tests.conventions.walk import ROOT
@@ -69,6 +70,51 @@ def test_queues_share_the_threads_and_inspect_lists_their_tasks(idle, own_app):
         go.set()
         assert [one.get(timeout=WAIT_S) for one in sent] == [True] * 3
     assert "the pool threads" in str(idle.rows("SELECT notes FROM awa.celery_notes"))
+
+
+@pytest.mark.parametrize("how", ["pause", "hold"])
+def test_task_that_waits_for_a_thread_is_handed_back(idle, own_app, monkeypatch, how):
+    calls, begun, go = [], [], threading.Event()
+
+    class OneThread(ThreadPool):
+        """Has fewer threads than the worker has slots, as `solo` does in `awa worker run`."""
+
+        def __init__(self, size, **options):
+            super().__init__(1, **options)
+
+        async def run(self, *call):
+            calls.append(call)
+            return await super().run(*call)
+
+    @own_app.task(name="wait", shared=False)
+    def wait(n):
+        begun.append(n)
+        return go.wait(WAIT_S)
+
+    monkeypatch.setattr("awa.contrib.celery.worker.ThreadPool", OneThread)
+    options = {"pool": "threads", "concurrency": 2, "shutdown_timeout": WAIT_S}
+    with start_worker(own_app, perform_ping_check=False, **options), awa.Client(idle.url) as client:
+        try:
+            running = wait.delay(1)
+            until(lambda: begun)
+            waiting = wait.delay(2)
+            until(lambda: len(calls) == 2)
+            if how == "pause":
+                client.pause_queue("celery")
+            else:
+                rule = client.create_rule("hold", {}, {"kind": "wait"})
+            until(lambda: idle.job(waiting) != "running", invariant=True)
+        finally:
+            go.set()
+        assert running.get(timeout=WAIT_S)
+        assert begun == [1]
+        if how == "pause":
+            client.resume_queue("celery")
+        else:
+            client.end_rule(rule["id"])
+        assert waiting.get(timeout=WAIT_S)
+    assert begun == [1, 2]
+    assert idle.job(waiting, "attempt") == 1
 
 
 def test_the_test_helper_does_not_hang_without_a_schema(empty_database_url, own_app):

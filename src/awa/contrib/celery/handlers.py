@@ -62,6 +62,7 @@ class Handlers:
 
     def __init__(self, client: AsyncClient, celery: Application) -> None:
         self.threads: ThreadPool | None = None  # of the pools threads and solo
+        self.waiting: set[Attempt] = set()  # for the pool; a hold or a pause hands them back
         self.totals: Counter[str] = Counter()  # started tasks, by name
         self._client = client
         self._celery = celery
@@ -154,6 +155,7 @@ class Handlers:
 
         async def begin() -> None:
             nonlocal has_begun
+            self.waiting.discard(attempt)
             if self.threads is not None and job.should_stop():  # since it began to wait
                 raise RuntimeGone("this worker is shutting down")
             if not (limits.acks_late or await self._starts.record(attempt)):
@@ -198,8 +200,13 @@ class Handlers:
     async def _run_in_pool(
         self, job: Job[Any], call: Call, limit_s: float | None, begin: Callable[[], Awaitable[None]]
     ) -> Report:
+        attempt = _attempt_of(job)
         if self.threads is not None:
-            return await self.threads.run(partial(self._celery.run, call), begin)
+            self.waiting.add(attempt)
+            try:
+                return await self.threads.run(partial(self._celery.run, call), begin)
+            finally:
+                self.waiting.discard(attempt)
         task = self._in_process
         if limit_s:
             task = replace(task, timeout_s=limit_s + KILL_AFTER_S)
@@ -212,7 +219,6 @@ class Handlers:
         sent.args = tuple(call)
         if "_awa_cron" in job.metadata:  # a periodic task reads its tick from awa.current_job()
             sent.metadata = {"_awa_cron": job.metadata["_awa_cron"]}
-        attempt = _attempt_of(job)
         assert attempt.ledger.processes is not None
         in_pool: Any = InPool(attempt.runner, attempt.ledger.processes, begin)
         attempt.run_in(in_pool)

@@ -147,6 +147,7 @@ class CeleryClient(AsyncClient):
         assert isinstance(node, Node)
         if self._template is not None:
             node.worker.processes.start_keeper = self._template.start_keeper
+        self._handlers.waiting = node.worker.processes.waiting
         node.worker.finisher.saturated_interval_s = FINISH_INTERVAL_S
         for loop in node.worker.queues.values():
             loop.slots.ahead_s = CLAIM_AHEAD_S
