@@ -9,6 +9,7 @@ import awa
 from awa.contrib.django.backend import retries
 from awa.contrib.django.library import NAME
 from awa.core.checks import METADATA_MAX_BYTES
+from tests.contrib import django_leftovers
 
 if NAME == "django.tasks":
     from django.tasks import task
@@ -103,3 +104,13 @@ def database() -> str:
     with connection.cursor() as cursor:
         cursor.execute("SELECT current_database()")
         return str(cursor.fetchone()[0])
+
+
+@task
+def leftovers(function: str, args: list[str]) -> None:
+    getattr(django_leftovers, function)(*args)
+
+
+@task
+async def async_leftovers(function: str, args: list[str]) -> None:
+    await sync_to_async(getattr(django_leftovers, function))(*args)

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 from asgiref.sync import sync_to_async
-from django.db import connection, transaction
+from django.db import connection, connections, transaction
 
 import awa
 from awa.core.support.cleanups import CLEANUPS
@@ -52,7 +52,24 @@ async def notes(opened, conn, monkeypatch):
     return read
 
 
+class DjangoTask:
+    """Calls a function in one of Django's own tasks, and is enqueued like a task of the client."""
+
+    def __init__(self, function, *, is_async):
+        from tests.contrib.django_jobs import async_leftovers, leftovers
+
+        self.task = async_leftovers if is_async else leftovers
+        self.name = function.__name__
+
+    async def enqueue(self, args):
+        result = await self.task.aenqueue(self.name, args)
+        await sync_to_async(connections.close_all)()  # the jobs need the pool's only connection
+        return int(result.id)
+
+
 def register(client, place, function):
+    if place.endswith("@task"):
+        return DjangoTask(function, is_async=place == "async @task")
     calls = {
         "async": lambda *call: sync_to_async(call[0])(*call[1:]),
         "to_thread": asyncio.to_thread,
@@ -81,7 +98,7 @@ async def run_in_turn(client, first, args, second):
     [("sync", what) for what in LEFTOVERS]
     + [
         (place, what)
-        for place in ("async", "to_thread", "step")
+        for place in ("async", "to_thread", "step", "@task", "async @task")
         for what in ("cursor", "block", "statement")
     ],
 )
