@@ -203,3 +203,17 @@ def test_flush_removes_jobs_only_while_a_test_is_running(tmp_path, database_url)
         client.insert({}, kind="report")
     printed = manage(tmp_path, "shell", "-c", FLUSHES)
     assert printed.splitlines()[-3:] == ["after a mail: 1", "in a shell: 1", "after a test: 0"]
+
+
+def test_flush_in_pytest_empties_a_database_that_the_suite_has_set_up(
+    django_db, database_url, monkeypatch
+):
+    monkeypatch.setattr("django.core.mail.outbox", [], raising=False)  # as pytest-django does
+    with awa.Client(database_url) as client:
+        client.insert({}, kind="report")
+        with monkeypatch.context() as outside_of_tests:
+            outside_of_tests.delenv("PYTEST_CURRENT_TEST")
+            call_command("flush", interactive=False)
+        assert len(client.list_jobs()) == 1
+        call_command("flush", interactive=False)
+        assert client.list_jobs() == []

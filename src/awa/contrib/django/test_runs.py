@@ -35,6 +35,12 @@ def may_be_test_run() -> bool:
     return has_test_tools and hasattr(mail, "outbox")
 
 
+def is_in_pytest() -> bool:
+    """Return whether pytest is running a test of Django or one of its fixtures."""
+    # Subprocesses of a test inherit the variable.
+    return "PYTEST_CURRENT_TEST" in os.environ and "pytest" in sys.modules and may_be_test_run()
+
+
 @cache
 def track_test_databases() -> None:
     """Record the databases that Django sets up for tests. It sends no signal for that."""
