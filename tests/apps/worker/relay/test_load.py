@@ -24,12 +24,25 @@ from tests.fixtures.waiting import eventually
 def test_slower_commits_make_a_lower_rate_heavy(monkeypatch, commit_ms, per_s, is_heavy):
     traffic = load.Load(None, None)
     traffic.commit_s = commit_ms / 1e3
+    traffic.measured_at_s = 0.9
     for number in range(per_s):
         monkeypatch.setattr(load, "monotonic", lambda now_s=number / per_s: now_s)
         traffic.count_commit()
     assert traffic.is_heavy() == traffic.stays_heavy(per_s) == is_heavy
     monkeypatch.setattr(load, "monotonic", lambda: 2.0)
     assert not traffic.is_heavy()
+
+
+def test_slow_commits_of_the_past_start_no_relay(monkeypatch):
+    monkeypatch.setattr(load, "monotonic", lambda: 60.0)
+    traffic = load.Load(None, None)
+    traffic.commit_s = 0.05
+    traffic.measured_at_s = 56.0
+    for _ in range(30):
+        traffic.count_commit()
+    assert not traffic.is_heavy()
+    traffic.measured_at_s = 60.0
+    assert traffic.is_heavy()
 
 
 async def test_measurement_includes_the_wait_of_a_commit(world, database_url, monkeypatch):

@@ -27,7 +27,9 @@ WINDOW_S: Final = 0.5
 COMMIT_SAMPLES: Final = 3
 # The shorter interval applies while the load seems heavy, so that a slow moment is soon forgotten.
 MEASURE_MIN_INTERVAL_S: Final = 1.0
-MEASURE_MAX_INTERVAL_S: Final = 20.0
+MEASURE_MAX_INTERVAL_S: Final = 5.0
+# An older measurement has to be repeated before it starts a relay.
+MEASUREMENT_VALID_S: Final = MEASURE_MIN_INTERVAL_S
 
 log = Log("awa.worker")
 
@@ -37,6 +39,7 @@ class Load:
 
     def __init__(self, pool: Pool, identity: Callable[[], UUID]) -> None:
         self.commit_s = 0.0
+        self.measured_at_s = -math.inf
         self._pool = pool
         self._identity = identity
         self._commits_at_s: deque[float] = deque(maxlen=math.ceil(HEAVY_MAX_PER_S * WINDOW_S))
@@ -54,12 +57,13 @@ class Load:
         self._commits_at_s.append(monotonic())
         if self._has_reached(HEAVY_MIN_PER_S):
             self._has_traffic.set()
-        if self.is_heavy():
+        if self._has_reached(self.heavy_per_s):
             self._seems_heavy.set()
 
     def is_heavy(self) -> bool:
         """Return whether the counted commits call for a relay."""
-        return self._has_reached(self.heavy_per_s)
+        is_measured = monotonic() < self.measured_at_s + MEASUREMENT_VALID_S
+        return self._has_reached(self.heavy_per_s if is_measured else HEAVY_MAX_PER_S)
 
     def stays_heavy(self, jobs_per_s: float) -> bool:
         """Return whether a relay is still needed. Its producers don't notify, so it counts jobs."""
@@ -83,6 +87,7 @@ class Load:
                 async with connection(self._pool) as conn:
                     durable_s = await _shortest_call_s(conn, self._identity())
                     self.commit_s = durable_s - await _shortest_call_s(conn, None)
+                self.measured_at_s = monotonic()
             except AwaError as problem:  # the heartbeat reports an outage
                 log.debug("measuring the duration of a commit failed: %s", problem)
             self._seems_heavy.clear()
