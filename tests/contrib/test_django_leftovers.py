@@ -117,7 +117,8 @@ async def test_open_block_is_rolled_back_with_a_warning(client, notes, caplog, s
 
     await run_in_turn(client, register(client, "sync", export), [], register(client, "sync", write))
     assert await notes() == ["written"]
-    assert "was left open" in caplog.text
+    job_id = min(job.id for job in await client.list_jobs())
+    assert f"was left open by job {job_id}," in caplog.text
 
 
 async def test_call_that_outlasts_its_timeout_commits_and_harms_no_job(client, notes):

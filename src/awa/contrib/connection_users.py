@@ -27,6 +27,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, get_connection
 
 from awa.contrib.open_work import OpenWork, ignoring_late_exits
+from awa.core.job import CURRENT_JOB
 from awa.core.logs import Log
 from awa.core.support.cleanups import CLEANUPS
 from awa.core.support.waiting import running_loop
@@ -48,6 +49,11 @@ class _User:
         # it to its pool. These references keep such a connection until it is released.
         self.pooled_connections: set[Any] = set()
         self.lock = threading.Lock()
+        job = CURRENT_JOB.get(None)
+        self._job_id = None if job is None else job.id
+
+    def __str__(self) -> str:
+        return "code outside of a job" if self._job_id is None else f"job {self._job_id}"
 
     def __enter__(self) -> None:
         _User.latest = self

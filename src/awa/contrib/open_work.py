@@ -63,9 +63,10 @@ class OpenWork(Generic[Owner]):
         blocks = self._connection.atomic_blocks
         while len(blocks) in self._block_owners and has_left(self._block_owners[len(blocks)]):
             log.warning(
-                "a transaction.atomic() block on %r was left open, so its writes are rolled back; "
-                "finish or close the generator that contains it",
+                "a transaction.atomic() block on %r was left open by %s, so its writes are rolled "
+                "back; finish or close the generator that contains it",
                 self._connection.alias,
+                self._block_owners[len(blocks)],
             )
             del self._block_owners[len(blocks)]
             if self._status() == "ACTIVE":
