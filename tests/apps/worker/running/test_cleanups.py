@@ -124,15 +124,19 @@ async def test_abandoned_step_that_fails_later_is_freed_in_a_thread(client, clea
 
 
 async def test_step_that_is_cancelled_as_it_fails_is_freed_in_a_thread(cleanups):
+    is_awaited = threading.Event()
+
     def fail() -> None:
         _rows = suspended(cleanups)
+        is_awaited.wait(120)
         end("cycle")
 
     with ThreadPoolExecutor(1) as executor:
         asyncio.get_running_loop().set_default_executor(executor)
         call = asyncio.create_task(in_thread(fail))
         await asyncio.sleep(0)
-    call.cancel()  # the thread has ended, but the loop doesn't know yet
+        is_awaited.set()
+    assert call.cancel()  # the thread has ended, but the loop doesn't know yet
     await eventually(lambda: cleanups, invariant=True)
     assert cleanups[0] is not threading.current_thread()
 
