@@ -78,13 +78,6 @@ async def _warnings(conn: Connection, spec: Kind) -> list[str]:
     queue = getattr(spec, "queue", None)
     if queue is not None:
         warnings += await remarks.about_target(conn, queue, needs_worker=True)
-    hold = await control.present_hold(conn)
-    if hold["held"]:
-        reason = f" (“{hold['reason']}”)" if hold["reason"] else ""
-        warnings.append(
-            f"{hold['held_by']} froze all operations{reason}. This one will wait until they are "
-            "unfrozen."
-        )
     if await runtimes.leader(conn) is None:
         warnings.append(NO_LEADER)
     return warnings

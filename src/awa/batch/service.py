@@ -13,7 +13,7 @@ from pydantic import Field
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import approval_decisions, control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
-from awa.batch.previewing import lists
+from awa.batch.previewing import lists, still_starting
 from awa.batch.previewing.preview import preview_jobs, with_limit
 from awa.batch.records import parts, read
 from awa.batch.records.arguments import shown_sample
@@ -349,6 +349,9 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         part["filter"] = operation["filter"]
         if masked_filter is not None:
             part.pop("unmatched", None)
+    preview = still_starting.for_choice(  # the parts take the option from the operation
+        preview, is_held=operation["hold_jobs"], advice=still_starting.ADVISES_PAUSE
+    )
     return with_limit(preview, parts.jobs_left(operation))
 
 

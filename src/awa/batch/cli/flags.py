@@ -74,8 +74,13 @@ class SubmitFlags(Flags):
 
     all_: All = False
     hold_jobs: Annotated[
-        bool, rare_option("--hold-jobs", help="Keep the jobs from starting until they are changed.")
-    ] = False
+        bool | None,
+        rare_option(
+            "--hold-jobs/--no-hold-jobs",
+            help="Keep the jobs from starting until they are changed. A cancellation proposes "
+            "this when it asks for confirmation.",
+        ),
+    ] = None
     trial: Annotated[
         int | None,
         rare_option(

@@ -64,6 +64,8 @@ def continue_operation(
     It keeps the search, reason, rate, priority and gates, unless an option replaces them.
     """
     options: Any = {name: value for name, value in flags.options().items() if value}
+    if flags.hold_jobs is not None:
+        options["hold_jobs"] = flags.hold_jobs
     if (source := context.get_parameter_source("priority")) and source.name == "DEFAULT":
         del options["priority"]
 
@@ -89,7 +91,10 @@ def _given_options(context: typer.Context) -> list[str]:
         is_given = source is not None and source.name == "COMMANDLINE"
         if is_given and option.opts[0].startswith("--") and option.opts[0] not in _NOT_REPEATED:
             value = context.params[option.name or ""]
-            words.append(option.opts[0] if value is True else f"{option.opts[0]}={value}")
+            if isinstance(value, bool):
+                words.append(option.opts[0] if value else option.secondary_opts[0])
+            else:
+                words.append(f"{option.opts[0]}={value}")
     return words
 
 

@@ -6,6 +6,7 @@ import typer
 from rich.console import Group
 
 from awa.batch import wording
+from awa.batch.cli.hold_choice import NOTICE, HoldChoice
 from awa.batch.cli.preview import outline_lines, preview_page
 from awa.batch.kinds.base import KINDS, Verb, get
 from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
@@ -21,15 +22,24 @@ class NothingToChange(typer.Exit):
     """Ends a command successfully, instead of a question about no jobs."""
 
 
-def ask(out: Output, preview: Preview, planned: Count | None, max_jobs: int | None) -> str | None:
+def ask(
+    out: Output,
+    preview: Preview,
+    planned: Count | None,
+    max_jobs: int | None,
+    hold: HoldChoice | None,
+) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
     out.show(preview_page(preview, max_jobs))
-    _confirm(out, preview, planned, max_jobs)
+    _confirm(out, preview, planned, max_jobs, hold)
     return preview["plan_token"]
 
 
 async def ask_separately(
-    out: Output, preview: Callable[..., Awaitable[Preview]], max_jobs: int | None
+    out: Output,
+    preview: Callable[..., Awaitable[Preview]],
+    max_jobs: int | None,
+    hold: HoldChoice | None,
 ) -> tuple[str | None, list[Consequence]]:
     """As `ask`, with a second question about the jobs that need consent, if there are others too.
 
@@ -41,10 +51,10 @@ async def ask_separately(
     others = await preview(*consent_cases) if consent_cases else full_preview
     more = jobs_to_change(full_preview) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
-        return ask(out, full_preview, None, max_jobs), []
+        return ask(out, full_preview, None, max_jobs, hold), []
     out.show(preview_page(others, max_jobs))
     out.warn([f"The search also matches {quantity(more)} that you will be asked about next."])
-    _confirm(out, others, None, max_jobs)
+    _confirm(out, others, None, max_jobs, hold)
     shown_warnings = outline(others).warnings
     warnings = [note for note in outline(full_preview).warnings if note not in shown_warnings]
     out.say(f"\nWith {quantity(more, 'more job')}:", style="yellow")
@@ -58,7 +68,13 @@ async def ask_separately(
     return full_preview["plan_token"], []
 
 
-def _confirm(out: Output, preview: Preview, planned: Count | None, max_jobs: int | None) -> None:
+def _confirm(
+    out: Output,
+    preview: Preview,
+    planned: Count | None,
+    max_jobs: int | None,
+    hold: HoldChoice | None,
+) -> None:
     jobs = jobs_to_change(preview)
     kind = KINDS.get(preview["op_kind"])
     if not (jobs or preview.get("unreachable") or (kind and kind.erases_records)):
@@ -67,6 +83,8 @@ def _confirm(out: Output, preview: Preview, planned: Count | None, max_jobs: int
     jobs = min(jobs, max_jobs or jobs)
     result = wording.prediction(preview["op_kind"], preview["spec"])
     question = (planned and offer_remaining(planned, jobs)) or "Submit"
+    if hold and hold.is_proposed:
+        out.say(NOTICE)
     confirm(out, f"{quantity(jobs)} will be {result}. {question}?")
 
 

@@ -10,7 +10,8 @@ from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from awa.batch import service, wording
+from awa.batch import holds, service, wording
+from awa.batch.continuing.continuation import Continuation
 from awa.batch.gates import approval, trial
 from awa.batch.kinds import KINDS
 from awa.batch.operation import (
@@ -219,9 +220,12 @@ async def show_remaining(session: Session, row: Operation) -> None:
     out.warn(chain.left(row))
     if title := chain.offer(row):
         keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
-        if keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
+        command = Command.of("bulk", "continue", short(row["id"]))
+        if Continuation(row).suggests_hold:
+            command = command.plus(holds.OPTION)
+        elif keeps_running and not row["hold_jobs"] and KINDS[row["op_kind"]].can_hold:
             out.say("To keep such jobs from starting before they are changed, add --hold-jobs.")
-        out.suggest(f"To {title.lower()}: ", Command.of("bulk", "continue", short(row["id"])))
+        out.suggest(f"To {title.lower()}: ", command)
 
 
 async def read_fates(session: Session, row: Operation) -> Since | None:

@@ -11,9 +11,10 @@ from typing import Annotated, Any, Final, TypeVar, cast
 import orjson
 import typer
 
-from awa.batch import kinds, service, wording
+from awa.batch import holds, kinds, service, wording
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.cli.flags import All, Flags, SubmitFlags
+from awa.batch.cli.hold_choice import HoldChoice
 from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
@@ -22,6 +23,7 @@ from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
 from awa.batch.previewing import preview as previews
+from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
@@ -101,13 +103,14 @@ async def show_operation(
     max_jobs = context.params.get("max_jobs")
     summary = await bound(session, previews.preview, *arguments(operation), max_jobs=max_jobs)()
     save_unmatched(context, session.out, summary)
+    hold = HoldChoice.of(operation.spec.name, context.params)
+    await hold.review(session, summary)
+    summary = still_starting.for_choice(summary, is_held=hold.is_requested)
+    command = submit_command(context, operation, summary["spec"])
+    if hold.is_proposed:
+        command = command.plus(holds.OPTION)
     with_list_details = cast("Preview", {**summary, **list_read(context)})
-    show_preview(
-        session.out,
-        with_list_details,
-        submit_command(context, operation, summary["spec"]),
-        max_jobs,
-    )
+    show_preview(session.out, with_list_details, command, max_jobs)
 
 
 def submit_command(
@@ -117,6 +120,8 @@ def submit_command(
     selection, options = selection_again(context, operation.filter)
     words = bulk_words(operation.spec.name, selection, spec, context.params.get("reason"))
     command = Command.of(*words, *options)
+    if context.params.get("hold_jobs") is False:
+        command = command.plus("--no-hold-jobs")
     return command.plus("--all") if operation.filter.is_empty() else command
 
 
@@ -179,23 +184,27 @@ async def submit_one(
     if flags.plan is not None:  # reject an invalid token before counting and asking
         operation, planned = await _planned(session, operation, flags.plan, flags.reason)
     op_kind, job_filter, spec = arguments(operation)
+    hold = HoldChoice.of(op_kind, context.params)
 
     async def preview(*declined: Consequence) -> Preview:
         count = bound(session, previews.preview, op_kind, max_jobs=flags.max_jobs)
         summary = await count(leaving_out(job_filter, declined), spec)
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
-        return summary
+        await hold.review(session, summary)
+        return still_starting.for_choice(summary, is_held=hold.is_held)
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:
         await preview()  # only to write the file of --unmatched
     send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
     async def submit(*declined: Consequence, **plan: str | None) -> Operation:
-        row = await send(leaving_out(job_filter, declined), spec, **plan)
+        row = await send(leaving_out(job_filter, declined), spec, hold_jobs=hold.is_held, **plan)
         return cast("Operation", {**row, **list_read(context)})
 
-    return await _submit_confirmed(session, preview, submit, flags, planned=planned, after=after)
+    return await _submit_confirmed(
+        session, preview, submit, flags, planned=planned, after=after, hold=hold
+    )
 
 
 async def _planned(
@@ -266,6 +275,7 @@ async def _submit_confirmed(
     *,
     planned: Count | None = None,
     after: Operation | None = None,
+    hold: HoldChoice | None = None,
 ) -> Operation:
     out = session.out
     plan = flags.plan
@@ -288,9 +298,9 @@ async def _submit_confirmed(
         row = await _send_previewed(out, preview, send, max_jobs)
     else:
         if plan is None:
-            token, declined = await ask_separately(out, preview, max_jobs)
+            token, declined = await ask_separately(out, preview, max_jobs, hold)
         else:
-            token = ask(out, within(planned, await preview()), planned, max_jobs)
+            token = ask(out, within(planned, await preview()), planned, max_jobs, hold)
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
@@ -300,7 +310,7 @@ async def _submit_confirmed(
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.is_fleet else drift.planned
-            row = await send(ask(out, await preview(*declined), planned, max_jobs))
+            row = await send(ask(out, await preview(*declined), planned, max_jobs, hold))
     await _report(session, row, flags)
     return row
 

@@ -10,11 +10,12 @@ from functools import partial
 from typing import Any, Unpack, cast
 from uuid import UUID
 
-from awa.batch import wording
+from awa.batch import holds, wording
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
+from awa.batch.previewing import still_starting
 from awa.batch.previewing.preview import Part, preview_part, whole_preview, with_approval
 from awa.batch.records import parts, read, remaining
 from awa.batch.records.short_ids import resolve
@@ -68,6 +69,18 @@ class Continuation:
         if trial:
             options["trial"] = {"jobs": max(trial["jobs"], 1), "min_success": trial["min_success"]}
         return cast("Options", options)
+
+    @property
+    def suggests_hold(self) -> bool:
+        """True if it continues a cancellation at once, and can add the hold that this lacked."""
+        operation = self.operation
+        request = operation["approval"]
+        return (
+            operation["op_kind"] == Cancel.name
+            and not operation["hold_jobs"]
+            and not (request and request["state"] != "not_needed")
+            and holds.is_surely_possible(operation["filter"])
+        )
 
     async def subject(self, target: Target) -> PlanSubject:
         """Return what a plan token is bound to."""
@@ -149,6 +162,7 @@ async def preview_continuation(
     continuation = await Continuation.of(target, id_or_prefix)
     options = continuation.kept | (options or {})
     preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
+    preview = still_starting.for_choice(preview, is_held=bool(options.get("hold_jobs")))
     description = wording.continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
+from awa.batch import holds
 from awa.core.command import Command
 from awa.core.errors import ValidationError
 from awa.core.query.filter import JobFilter
@@ -14,9 +15,16 @@ class _Command(NamedTuple):
 
     name: str
     options: str = ""
+    suggests_hold: bool = False
 
-    def with_search(self, search: str) -> Command:
-        return Command.of(*self.name.split(), search, *self.options.split())
+    def with_search(self, job_filter: JobFilter, states: set[str]) -> Command:
+        """Return the command for only these states. It may accept further ones."""
+        others = job_filter.model_copy(update={"state": None, "states": None})
+        search = f"state:{','.join(sorted(states))} {write(others)}".rstrip()
+        command = Command.of(*self.name.split(), search, *self.options.split())
+        if self.suggests_hold and holds.is_surely_possible(others.to_json() | {"states": states}):
+            return command.plus(holds.OPTION)
+        return command
 
     def without_search(self) -> str:
         return f"{self.name} {self.options}".rstrip()
@@ -27,7 +35,8 @@ _WORDS: Final = {"dead_letter": "in dead letters", "waiting_external": "waiting 
 # By state: what somebody who wants to stop such jobs would do, and somebody who wants them to run.
 _TO_STOP: Final = {
     **dict.fromkeys(
-        ("available", "scheduled", "retryable", "waiting_external"), _Command("bulk cancel")
+        ("available", "scheduled", "retryable", "waiting_external"),
+        _Command("bulk cancel", suggests_hold=True),
     ),
     **dict.fromkeys(("failed", "cancelled"), _Command("bulk discard")),
     "running": _Command("bulk cancel", "--running"),
@@ -86,9 +95,7 @@ def _advice(op_kind: str, job_filter: JobFilter | None, states: Iterable[str]) -
     if job_filter is None or len(write(job_filter)) > SEARCH_MAX_CHARS:
         names = (command.without_search() for command in groups)
         return f", use the same search with the command {', or '.join(names)}"
-    commands = (
-        command.with_search(_search(job_filter, group)) for command, group in groups.items()
-    )
+    commands = (command.with_search(job_filter, group) for command, group in groups.items())
     return f": {', or '.join(map(str, commands))}"
 
 
@@ -99,9 +106,3 @@ def _states_by_command(op_kind: str, states: Iterable[str]) -> dict[_Command, se
         command = _BY_KIND.get(op_kind, {}).get(state, _TO_LIST)
         groups.setdefault(command, set()).add("failed" if state == "dead_letter" else state)
     return {command: group for command, group in groups.items() if command != _TO_LIST} or groups
-
-
-def _search(job_filter: JobFilter, states: set[str]) -> str:
-    """Return the search for only these states. A command may accept further ones."""
-    others = write(job_filter.model_copy(update={"state": None, "states": None}))
-    return f"state:{','.join(sorted(states))} {others}".rstrip()

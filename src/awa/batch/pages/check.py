@@ -13,7 +13,7 @@ from uuid import UUID
 
 from fastapi import Request, Response
 
-from awa.batch import fleet, service, wording
+from awa.batch import fleet, holds, service, wording
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
@@ -27,6 +27,7 @@ from awa.batch.pages.form import (
     read_pace,
     trial_option,
 )
+from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.previewing.preview import about_running
 from awa.batch.rows import Operation, Preview
@@ -38,10 +39,11 @@ from awa.core.command import Command
 from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
+from awa.core.states import JobState
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
-from awa.toolkit.fleet import Target
+from awa.toolkit.fleet import Target, each
 from awa.toolkit.hints import for_console
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
@@ -53,6 +55,9 @@ REASON_FIELD: Final = "reason"
 ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
+_ADVISES_CHECKBOX: Final = (
+    f"{still_starting.FACT} To prevent that, select “Keep the jobs from starting” below."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +68,15 @@ class Check:
     button: str
     spec: Kind
     effects: list[str]
+    can_hold: bool = False
+    is_held: bool = False
+    """True if the checkbox of `hold_jobs` is selected."""
+
+    def with_hold(self, is_wanted: bool) -> "Check":
+        """Return the check with the checkbox in this state, and the warnings that follow."""
+        is_held = is_wanted and self.can_hold
+        preview = still_starting.for_choice(self.preview, is_held=is_held, advice=_ADVISES_CHECKBOX)
+        return replace(self, preview=preview, is_held=is_held)
 
     @property
     def outline(self) -> Outline:
@@ -112,13 +126,21 @@ class Refusal:
 async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Preview]]) -> Check:
     """Preview an operation, and add warnings and consequences.
 
-    The preview comes last, because it leaves its own time limits in the transaction.
+    The preview follows the warnings, because it leaves its own time limits in the transaction.
     """
     spec_warnings = await fleet.warnings(target, spec)
     summary = await preview()
     summary["warnings"] = list(dict.fromkeys(summary["warnings"] + spec_warnings))
     jobs = jobs_to_change(summary)
-    return Check(summary, spec.command(jobs), spec, wording.effects(spec, jobs))
+    can_hold = await _can_hold(target, spec, summary)
+    return Check(summary, spec.command(jobs), spec, wording.effects(spec, jobs), can_hold)
+
+
+async def _can_hold(target: Target, spec: Kind, preview: Preview) -> bool:
+    if not spec.can_hold or JobState.AVAILABLE not in spec.eligible:
+        return False
+    by_database = await each(target, lambda conn: holds.is_possible(conn, preview["filter"]))
+    return all(by_database.values())
 
 
 async def submit_checked(

@@ -169,7 +169,10 @@ async def _page(
                 slow = error
             except ValidationError as error:  # the change doesn't fit the search
                 operation.problems |= _field_problem(operation.spec, operation.filter, error)
-    holds = operation.kind is not None and operation.kind.holds_by_default
+    if check:
+        check = check.with_hold(
+            check.spec.holds_by_default if form is None else "hold_jobs" in form
+        )
     letters_url = _letters_url(request, operation)
     if check and letters_url and form is None and _retries_only_letters(check):
         return go_to(request, letters_url)
@@ -196,7 +199,6 @@ async def _page(
         letters_url=letters_url,
         then_letters=form is None or _LETTERS_FIELD in form,
         wants_preview=wants_preview,
-        hold_jobs=holds if form is None else "hold_jobs" in form,
         accept_growth=form is not None and _GROWTH_FIELD in form,
         search_words=search_words.WORDS,
     )
@@ -273,7 +275,7 @@ def _third_step(
     """Return the third step's context. `full_check` includes the jobs that need consent."""
     if check is None or full_check is None or form.spec is None or form.filter is None:
         return {}
-    consent_cases = [] if check is full_check else needing_consent(full_check.preview)
+    consent_cases = [] if check.jobs == full_check.jobs else needing_consent(full_check.preview)
     job_filter = leaving_out(form.filter, consent_cases)
     return {
         "reasons": lists.REASONS,
@@ -281,8 +283,7 @@ def _third_step(
         "filter_text": search_text.write(job_filter),
         "asked": consent_cases,
         "asked_jobs": full_check.jobs - check.jobs,
-        "can_hold": JobState.AVAILABLE in form.spec.eligible,
-        "commands": submit_commands(request, check.preview),
+        "commands": submit_commands(request, {**check.preview, "hold_jobs": check.is_held}),
     }
 
 

@@ -23,7 +23,7 @@ from awa.batch.pages.next_steps import after_undo
 from awa.batch.previewing.outline import with_fixed_search
 from awa.batch.records import chains
 from awa.batch.records.parts import as_known
-from awa.batch.rows import Preview
+from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.plan import PlanSubject
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.core.errors import Conflict, TooSlow, ValidationError
@@ -121,8 +121,6 @@ async def _continuation_page(
         kept_options = Continuation(await service.get(target, operation_id)).kept
     context: dict[str, Any] = {
         "hidden": {},
-        "can_hold": kept_options["hold_jobs"],
-        "hold_jobs": form is None or "hold_jobs" in form,
         "commands": pages.continuation_commands(request, operation_id),
     }
     if form is None:
@@ -142,6 +140,13 @@ async def _submit(
         return await submit_checked(request, form, subject, submit, confirms_all=True)
     except Conflict:  # another user was first, and the page says so
         return Refusal(409)
+
+
+def _with_hold(check: pages.Check, continued: Operation, form: Form | None) -> pages.Check:
+    """Return the check of a continuation, which can always keep the hold that it inherits."""
+    is_default = continued["hold_jobs"] or Continuation(continued).suggests_hold
+    check = replace(check, can_hold=check.can_hold or continued["hold_jobs"])
+    return check.with_hold(is_default if form is None else "hold_jobs" in form)
 
 
 async def _page(
@@ -174,6 +179,8 @@ async def _page(
                 read_preview = partial(preview, target, operation_id, **limits)
                 check = await pages.check(target, spec, read_preview)
                 check = replace(check, preview=with_fixed_search(check.preview))
+                if step == "continue":
+                    check = _with_hold(check, operation, form)
         except (Conflict, ValidationError) as error:
             refused = error.message
         except TooSlow:

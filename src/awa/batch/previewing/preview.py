@@ -13,6 +13,7 @@ from itertools import zip_longest
 from typing import Any, Final, cast
 
 from awa.batch.consequences.change import Change
+from awa.batch.controlling import control
 from awa.batch.gates import approval
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import Kind
@@ -32,6 +33,7 @@ from awa.batch.previewing import (
     relatives,
     sample,
     still_open,
+    still_starting,
     times,
 )
 from awa.batch.records.parts import refuse_old_ids, total
@@ -121,6 +123,8 @@ class Part:
     """Why it needs an approval, if the reason depends on the selected jobs."""
     of_queues: Sequence[str] = ()
     """Why the jobs would wait in their new queues."""
+    of_workers: str | None = None
+    """The warning that workers keep starting the jobs."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""
@@ -213,6 +217,7 @@ async def whole_preview(
         warnings = [text for text in warnings if text != LARGE_ARGS_WARNING]
     are_held = any(part.change.spec.name == "hold" for part in parts.values())
     warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
+    warnings += dict.fromkeys(part.of_workers for part in parts.values() if part.of_workers)
     return summary | {"warnings": warnings + summary["warnings"]}
 
 
@@ -401,12 +406,13 @@ async def with_approval(
 
     It gives one reason: the policy's for the whole operation, or else the first part's.
     """
-    why = await _policy_reason(target, summary) if with_policy else None
+    why = await policy_reason(target, summary) if with_policy else None
     why = why or next((part.why for part in parts.results.values() if part.why), None)
     return summary | {"warnings": summary["warnings"] + _approval_warnings(why)}
 
 
-async def _policy_reason(target: Target, summary: Preview) -> str | None:
+async def policy_reason(target: Target, summary: Preview) -> str | None:
+    """Return why the policy requires an approval of a previewed operation, or None."""
     unreachable = summary.get("unreachable", ())
     reachable = {
         name: borrow for name, borrow in as_databases(target).items() if name not in unreachable
@@ -504,6 +510,11 @@ async def preview_candidates(
         warnings += await _several_ticks(conn, change, jobs)
         warnings += await older_leader.warnings(conn, change, jobs)
         reasons = await ineligible(grouped.ineligible)
+        of_workers = await still_starting.warning(
+            conn, change, jobs, unskipped_groups.changing, partial(rows_if_quick, conn)
+        )
+    if not change.is_rule:
+        warnings += await _about_freeze(conn)
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     queue_warnings = await about_queues(conn, new_queues)
     if _misses_running(change, grouped, reasons):
@@ -535,7 +546,16 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": token_expires_at,
     }
-    return Part(summary, change, jobs, counted, warnings, why, of_queues=queue_warnings)
+    return Part(summary, change, jobs, counted, warnings, why, queue_warnings, of_workers)
+
+
+async def _about_freeze(conn: Connection) -> list[str]:
+    freeze = await control.present_hold(conn)
+    if not freeze["held"]:
+        return []
+    reason = f" (“{freeze['reason']}”)" if freeze["reason"] else ""
+    fact = f"{freeze['held_by']} froze all operations{reason}."
+    return [f"{fact} This one will wait until they are unfrozen."]
 
 
 async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
