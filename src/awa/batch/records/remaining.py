@@ -4,6 +4,9 @@ Workers keep running during an operation. So a job can be running when the scan 
 for it, and wait again a moment later. The operation's `remaining` counts such jobs by state.
 `remaining_detail` has their first `ids`. If the count has failed, it has only the code of the
 `error`. A continuation counts what is left of its first operation.
+
+A scan that has only looked up the confirmed jobs hasn't seen the jobs that are left out. Their
+counts, `arrived_later` and `unchecked`, then come from the same pass over the backlog.
 """
 
 from collections.abc import Sequence
@@ -20,6 +23,7 @@ from awa.batch.kinds.base import Verb
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import BatchOperation, operation_from_row
 from awa.batch.rows import Operation
+from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.checks import JOB_ID_MAX
@@ -27,12 +31,16 @@ from awa.core.db import run
 from awa.core.db.errors import is_lost_connection
 from awa.core.db.run import Connection, Row
 from awa.core.errors import AwaError, Conflict
+from awa.core.query.filter import JobFilter
 from awa.core.query.operations import check_kept
+from awa.core.query.sql import compile_filter
 from awa.core.states import TERMINAL_STATES, JobState, state_in_words
 from awa.core.units.formatting import quantity
 
 COUNT_MAX_MS: Final = 5_000
 LIST_MAX_MS: Final = 60_000
+# The submission had as long for the same search.
+LEFT_OUT_MAX_MS: Final = 60_000
 IDS_MAX_COUNT: Final = 200
 # For more jobs, reading all items once is faster than looking up each.
 LOOKED_UP_MAX_JOBS: Final = 20_000
@@ -69,15 +77,72 @@ async def job_ids(conn: Connection, operation: BatchOperation) -> str:
 async def _count(conn: Connection, operation_id: UUID) -> Row:
     (row,) = await run.rows(conn, "records/hold", {"id": operation_id})  # with the whole filter
     operation = operation_from_row(row)
-    if _has_changed_all(operation, ParsedOperation.of(operation)):
+    parsed = ParsedOperation.of(operation)
+    among = None
+    if await _was_listed_by_id(conn, operation):
+        matching_ids = await _store_left_out(conn, operation, parsed)
+        among = None if operation.continues else matching_ids  # its first search may differ
+    if among == [] or _has_changed_all(operation, parsed):
         return {"by_state": {}, "ids": [], "finds_changed": True}
-    counted = await _read(conn, operation, COUNT_MAX_MS, whole=False)
+    counted = await _read(conn, operation, COUNT_MAX_MS, whole=False, among=among)
     # Older releases offer the search again unless it `finds_changed` jobs.
     return {"by_state": counted["by_state"], "ids": counted["ids"], "finds_changed": True}
 
 
-async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, whole: bool) -> Row:
-    """Find the jobs that the first operation meant, and that no continuation has settled."""
+async def _was_listed_by_id(conn: Connection, operation: BatchOperation) -> bool:
+    """Return whether the scan has ended and kept the confirmed jobs, as only a lookup does."""
+    if not operation.confirmed or "phase" in operation.cursor:
+        return False
+    return bool(await run.value(conn, "records/has_confirmed", {"id": operation.id}))
+
+
+async def _store_left_out(
+    conn: Connection, operation: BatchOperation, parsed: ParsedOperation
+) -> list[int] | None:
+    """Store `arrived_later` and `unchecked`. Returns the jobs that may remain, if they are few."""
+    job_filter = parsed.filter
+    jobs = (
+        _in_any_attempt(parsed) if parsed.follows_attempts else candidates(parsed.spec, job_filter)
+    )
+    lanes = compile_filter(job_filter.only({"queue", "queues", "priority"}))
+    holes: dict[str, sql.Composable] = {"lanes": lanes.sql, "unchecked": sql.SQL("false")}
+    if job_filter.compares_args:
+        is_unchecked = unchecked.condition(job_filter)
+        holes["unchecked"] = is_unchecked.sql
+        jobs = replace(jobs, params={**is_unchecked.params, **jobs.params})
+    async with jobs.reading(conn, LEFT_OUT_MAX_MS, "they weren't counted"):
+        await _choose_plans(conn, job_filter)
+        (counted,) = await jobs.read(
+            conn,
+            "records/count_left_out",
+            holes,
+            id=operation.id,
+            bound=operation.scan_bound,
+            selected_states=sorted(parsed.spec.states & _named_states(job_filter)),
+            ids_max=LOOKED_UP_MAX_JOBS,
+        )
+        counts = {
+            "id": operation.id,
+            "later": 0 if operation.continues else counted["later"],  # as in `steps.scan`
+            "unchecked": counted["unchecked"] if job_filter.compares_args else None,
+        }
+        await run.count(conn, "records/store_left_out", counts)
+    ids: list[int] | None = counted["ids"]
+    return ids
+
+
+async def _read(
+    conn: Connection,
+    operation: BatchOperation,
+    max_ms: int,
+    *,
+    whole: bool,
+    among: list[int] | None = None,
+) -> Row:
+    """Find the jobs that the first operation meant, and that no continuation has settled.
+
+    With `among`, only these jobs are looked up.
+    """
     first_id = operation.first_operation or operation.id
     first = await run.row(conn, "records/parts", {"ids": [first_id]})
     if first is None or first["purge_began_at"]:
@@ -89,11 +154,11 @@ async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, who
     repeats = await run.rows(conn, "records/repeats", {"id": first_id}) if is_later_step else []
     parsed = ParsedOperation.parse(operation.op_kind, first["filter"], operation.spec)
     await check_kept(conn, parsed.filter)
+    if among is not None:
+        parsed = replace(parsed, filter=parsed.filter.model_copy(update={"ids": among}))
     jobs = candidates(parsed.spec, parsed.filter)
     async with jobs.reading(conn, max_ms, "they weren't counted"):
-        # With outdated statistics, the planner would read all queues to count the jobs of one.
-        if not (parsed.filter.queue or parsed.filter.queues):
-            await run.row(conn, "running/by_any_plan")
+        await _choose_plans(conn, parsed.filter)
         (counted,) = await _meant(parsed, await jobs.narrowed(conn)).read(
             conn,
             "records/remaining",
@@ -106,6 +171,12 @@ async def _read(conn: Connection, operation: BatchOperation, max_ms: int, *, who
             looked_up_max=LOOKED_UP_MAX_JOBS,
         )
     return counted
+
+
+async def _choose_plans(conn: Connection, job_filter: JobFilter) -> None:
+    # With outdated statistics, the planner would read all queues to count the jobs of one.
+    if not (job_filter.queue or job_filter.queues):
+        await run.row(conn, "running/by_any_plan")
 
 
 def _has_changed_all(operation: BatchOperation, parsed: ParsedOperation) -> bool:
@@ -123,19 +194,30 @@ def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     if jobs.before_comparison:
         return jobs
     if parsed.follows_attempts:
-        named = set(job_filter.states or JobState) & (
-            {job_filter.state} if job_filter.state else set(JobState)
-        )
-        wide = candidates(spec, job_filter.model_copy(update={"state": None, "states": None}))
-        running = run.statement("kinds/unended_or_running").format(jobs=wide.jobs)
+        named = _named_states(job_filter)
+        wide = _in_any_attempt(parsed)
         jobs = replace(
             wide,
-            jobs=wide.jobs if JobState.RUNNING in spec.states else sql.SQL("({})").format(running),
             where=run.statement("records/in_or_between_states").format(filter=wide.where),
             params={**wide.params, "named": sorted(named)},
             since=None if JobState.AVAILABLE in named else jobs.since,
         )
     return replace(jobs, where=unless_skipped(Change(spec, job_filter), jobs.where))
+
+
+def _named_states(job_filter: JobFilter) -> set[JobState]:
+    """Return the states that a filter allows."""
+    states = set(job_filter.states or JobState)
+    return states & {job_filter.state} if job_filter.state else states
+
+
+def _in_any_attempt(parsed: ParsedOperation) -> Candidates:
+    """Return the eligible and the running jobs that match the search without its states."""
+    jobs = candidates(parsed.spec, parsed.filter.model_copy(update={"state": None, "states": None}))
+    if JobState.RUNNING in parsed.spec.states:
+        return jobs
+    with_running = run.statement("kinds/unended_or_running").format(jobs=jobs.jobs)
+    return replace(jobs, jobs=sql.SQL("({})").format(with_running))
 
 
 def merged(details: Sequence[Row]) -> Row | None:

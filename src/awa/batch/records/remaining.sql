@@ -66,3 +66,44 @@ SELECT r.id, r.finalized_at
  WHERE o.id = %(id)s
    AND (r.processed <= (SELECT sum(u.processed) FROM awa.batch_operations u
                          WHERE u.undo_of = r.id)) IS NOT TRUE
+
+
+-- name: has_confirmed
+-- Returns whether the ids of an operation's confirmed jobs are still stored.
+-- index: confirmed_jobs primary key
+-- params: id
+SELECT EXISTS (SELECT FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s)
+
+
+-- name: count_left_out
+-- Counts the matching jobs that weren't confirmed, and the jobs that the filter can't evaluate.
+-- Also returns the ids of all matching jobs, unless there are more than ids_max.
+-- index: the indexes of {jobs}; confirmed_jobs primary key
+-- bound: the backlog; the caller sets a statement timeout
+-- params: id (operation), bound (greatest job id), selected_states, ids_max, and the parameters of
+--         the filter
+-- {lanes} repeats a part of the filter, because a condition inside an OR can't skip other queues.
+WITH found AS MATERIALIZED (
+    SELECT j.id, j.state = ANY (%(selected_states)s::text[]) AS is_selected,
+           ({filter}) IS TRUE AS matches
+      FROM {jobs} j
+     WHERE {lanes} AND j.id <= %(bound)s AND (({filter}) OR {unchecked})
+)
+SELECT count(*) FILTER (WHERE f.is_selected AND f.matches AND NOT f.id <@ (
+           SELECT range_agg(c.ids) FROM awa.confirmed_jobs c
+            WHERE c.operation_id = %(id)s)) AS later,
+       count(*) FILTER (WHERE f.is_selected AND NOT f.matches) AS unchecked,
+       CASE WHEN count(*) FILTER (WHERE f.matches) <= %(ids_max)s
+            THEN ARRAY(SELECT id FROM found WHERE matches) END AS ids
+  FROM found f
+
+
+-- name: store_left_out
+-- Stores the counts of records/count_left_out, and deletes the confirmed jobs.
+-- params: id, later, unchecked (null: the filter evaluates every job)
+WITH deleted AS (
+    DELETE FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s
+)
+UPDATE awa.batch_operations o
+   SET arrived_later = greatest(o.arrived_later, %(later)s), unchecked = %(unchecked)s
+ WHERE o.id = %(id)s

@@ -19,7 +19,8 @@ Some operations also list ended jobs (`ended`), or running ones (`running`). A j
 retries goes round in a circle, which no order of phases covers. So the phase `started` looks up all
 jobs that have moved during the scan.
 
-A filter with ids or an operation needs only the phase `ids`, which looks up these jobs.
+A filter with ids or an operation needs only the phase `ids`, which looks up these jobs. A few
+confirmed jobs in a large backlog are looked up too: see `scan_confirmed`.
 
 An undo has a single phase, `undone`, which lists the items that the other operation has
 changed. Kinds that select completed jobs read all places at once, by job id (`stored`). An
@@ -40,7 +41,7 @@ from psycopg import sql
 from awa.batch.consequences.change import Change
 from awa.batch.erasing import traces
 from awa.batch.operation import BatchOperation
-from awa.batch.running import sequential_order, unmatched
+from awa.batch.running import scan_confirmed, sequential_order, unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import matching, unless_skipped
 from awa.batch.selecting.plan import ParsedOperation
@@ -75,6 +76,7 @@ _SAME_FOR_COPIES: Final = {"anywhere"} | {
 #   lane, seq, txid  the position, in phases that walk lanes
 #   until            the snapshot from the start of `since`, which bounds that phase
 #   by_lanes         see `Scan._stored`
+#   confirmed_id     see `scan_confirmed`
 Cursor = dict[str, Any]
 
 
@@ -142,8 +144,11 @@ class Scan:
         self._unconfirmed_in_page = 0  # set by `_list`
         self.later = 0
         """The matching jobs that were left out, because they aren't confirmed."""
-        self._phases, predicate = _search(operation, parsed)
-        self._predicate = unchecked.noting(predicate, self._filter, self._spec.states)
+        self.is_lookup = scan_confirmed.POSITION in operation.cursor
+        """True if only the confirmed jobs are read."""
+        self._phases, self._predicate = _search(operation, parsed)
+        if not self.is_lookup:
+            self._predicate = unchecked.noting(self._predicate, self._filter, self._spec.states)
 
     @property
     def left(self) -> int | None:
@@ -159,7 +164,10 @@ class Scan:
             next_cursor = await unmatched.page(
                 self._conn, self._operation, self._filter, cursor, rows
             )
-            return ScannedPage(rows if next_cursor else 0, 0, next_cursor)
+            has_walked = next_cursor and next_cursor["id"] != cursor["id"]
+            return ScannedPage(rows if has_walked else 0, 0, next_cursor)
+        if self.is_lookup:
+            return await self._confirmed(cursor, min(rows, IDS_PAGE_ROWS))
         self._unconfirmed_in_page = 0
         walked = await self._walk(cursor, rows)
         if cursor["phase"] not in REPEATING_PHASES:
@@ -175,6 +183,21 @@ class Scan:
             await unchecked.store_total(self._conn, self._operation.id, self._filter)
             following = await unmatched.begin(self._conn, self._operation, self._filter)
         return ScannedPage(walked.rows, walked.listed, following)
+
+    async def _confirmed(self, cursor: Cursor, rows: int) -> ScannedPage:
+        """Look up the next confirmed jobs, wherever they are now."""
+        after = cursor[scan_confirmed.POSITION]
+        params = {"id": self._operation.id, "after": after, "rows": rows}
+        ids: list[int] = await run.value(self._conn, "running/confirmed_page", params)
+        listed = await self._list_ids(ids) if ids else 0
+        self._listed += listed
+        position = {scan_confirmed.POSITION: max(ids, default=after)}
+        if len(ids) == rows:
+            return ScannedPage(rows, listed, cursor | position)
+        following = await unmatched.begin(self._conn, self._operation, self._filter)
+        if following is not None:
+            following |= position | unmatched.ITEMS_FIRST
+        return ScannedPage(len(ids), listed, following)
 
     async def _walk(self, cursor: Cursor, rows: int) -> ScannedPage:
         match cursor["phase"]:

@@ -374,9 +374,10 @@ SELECT w.*, true AS due
 
 -- name: confirmed_scanned
 -- Records how many jobs a scan has left out, and deletes the confirmed jobs, which are items now.
--- params: id, later, listed (the jobs of this step, which total_matched lacks)
+-- params: id, later, listed (the jobs of this step, which total_matched lacks), by_id (whether
+--         the scan was a lookup, after which records/count_left_out needs the confirmed jobs)
 WITH deleted AS (
-    DELETE FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s
+    DELETE FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s AND NOT %(by_id)s
 )
 UPDATE awa.batch_operations o
    SET arrived_later = greatest(o.arrived_later, %(later)s),

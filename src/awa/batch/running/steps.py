@@ -23,6 +23,7 @@ from awa.batch.operation import BatchOperation, OperationState, operation_from_r
 from awa.batch.previewing import indirect_stops, relatives
 from awa.batch.records import read as batch
 from awa.batch.records import remaining
+from awa.batch.running import scan_confirmed
 from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_chunk
 from awa.batch.running.order import Earlier
 from awa.batch.running.scan import Scan
@@ -145,6 +146,7 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
         "now": context.now,
     }
     await run.row(conn, "running/begin_scan", params)
+    await scan_confirmed.begin_if_faster(conn, operation, parsed)
 
 
 async def _needs_approval_now(
@@ -204,7 +206,12 @@ async def scan(
             0 if operation.continues else operation.cursor.get("later", 0) + scanner.later
         )
         if cursor is None:
-            counts = {"id": operation.id, "later": arrived_later, "listed": listed}
+            counts = {
+                "id": operation.id,
+                "later": arrived_later,
+                "listed": listed,
+                "by_id": scanner.is_lookup,
+            }
             await run.count(conn, "running/confirmed_scanned", counts)
         else:
             cursor = cursor | {"later": arrived_later}

@@ -53,3 +53,13 @@ WITH job_values AS MATERIALIZED (
        AND u.value = ANY (ARRAY(SELECT f.value FROM job_values f WHERE NOT f.has_item))
 )
 SELECT EXISTS (SELECT FROM awa.unmatched_values u WHERE u.operation_id = %(id)s) AS are_left
+
+
+-- name: last_of_items
+-- Returns the last job id among the next items of an operation, or null at the end.
+-- index: batch_operation_items primary key
+-- params: id, after (job id), rows
+SELECT max(k.job_id)
+  FROM (SELECT i.job_id FROM awa.batch_operation_items i
+         WHERE i.operation_id = %(id)s AND i.job_id > %(after)s
+         ORDER BY i.job_id LIMIT %(rows)s) k
