@@ -23,6 +23,7 @@ RELEASE_SECTIONS = {
     "Jobs with options": ("options",),
     "Backlogs": ("payloads", "drain"),
     "Bulk operations": ("cancel", "operations", "move", "export"),
+    "A flooded queue": ("flood",),
     "Searches": ("searches",),
 }
 RELEASE_ROWS = tuple(row for rows in RELEASE_SECTIONS.values() for row in rows)

@@ -24,14 +24,14 @@ class Noop:
 
 async def install(request: protocol.Request) -> dict[str, Any]:
     """Create its schema."""
-    async with _pool(request) as pool:
+    async with pool_for(request) as pool:
         await install_schema(pool)
     return {}
 
 
 async def run_worker(request: protocol.Request) -> dict[str, Any]:
     """Run one worker until standard input is closed."""
-    async with _pool(request) as pool, Oban(pool=pool, queues={QUEUE: SLOTS}):
+    async with pool_for(request) as pool, Oban(pool=pool, queues={QUEUE: SLOTS}):
         await asyncio.sleep(1)
         protocol.emit("ready")
         await protocol.until_input_ends()
@@ -40,7 +40,7 @@ async def run_worker(request: protocol.Request) -> dict[str, Any]:
 
 async def cancel(request: protocol.Request) -> dict[str, Any]:
     """Measure the one call that cancels jobs by id. Enqueueing all of them would take long."""
-    async with _pool(request) as pool:
+    async with pool_for(request) as pool:
         oban = Oban(pool=pool)
         first = await oban.enqueue(Noop.new(protocol.SMALL))  # type: ignore[attr-defined]
         async with pool.connection() as conn:
@@ -54,7 +54,8 @@ async def cancel(request: protocol.Request) -> dict[str, Any]:
         return watch.read()
 
 
-def _pool(request: protocol.Request) -> AsyncConnectionPool[Any]:
+def pool_for(request: protocol.Request) -> AsyncConnectionPool[Any]:
+    """Return a pool that opens with its `async with` block."""
     return AsyncConnectionPool(request.url, min_size=1, max_size=POOL_SIZE, open=False)
 
 

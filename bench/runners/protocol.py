@@ -57,6 +57,8 @@ class Request:
     """The queues of a worker of ordinary traffic."""
     seed: int = 1
     """Chooses the moments at which a producer enqueues."""
+    records: str = ""
+    """The folder in which a worker notes the starts of its jobs."""
 
 
 def read_request() -> Request:

@@ -1,0 +1,2 @@
+-- How much WAL the server has written.
+select (pg_current_wal_insert_lsn() - '0/0')::bigint
