@@ -23,7 +23,12 @@ def test_generated_sql_is_up_to_date():
 
 
 async def test_claims_and_erasures_know_a_new_field(world, monkeypatch):
-    owner = FilterField("j.metadata ->> 'owner' = $value", traits=Trait.PERSONAL, rule_type="text")
+    owner = FilterField(
+        "j.metadata ->> 'owner' = $value",
+        traits=Trait.PERSONAL,
+        columns=["metadata"],
+        rule_type="text",
+    )
     monkeypatch.setitem(FIELDS, "owner", owner)
     matching = await world.enqueue(metadata={"owner": "ada"})
     others = await world.enqueue(metadata={"owner": "bob"}) + await world.enqueue()

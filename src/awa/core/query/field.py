@@ -1,6 +1,6 @@
 """The description of a filter field. `fields.py` has the descriptions."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import KW_ONLY, dataclass
 from enum import Flag, auto
 from typing import Any, Literal
@@ -77,6 +77,8 @@ class FilterField:
     """
     traits: Trait = Trait.NONE
     _: KW_ONLY
+    columns: Collection[str]
+    """The columns whose change can alter the result. They decide the order of operations."""
     singular: str = ""
     """The phrase after "1 job", if it differs."""
     is_free_text: bool = False

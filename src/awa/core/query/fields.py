@@ -10,6 +10,7 @@ from typing import Any, Final
 from psycopg.types.json import Jsonb
 
 from awa.core.query.field import FilterField, Trait, Word
+from awa.core.query.ties import COLUMNS as TIE_COLUMNS
 from awa.core.query.ties import columns_of
 
 ARG_KEY: Final = "awa.listed_key(j.args, %(f_args_in_path)s)"
@@ -59,27 +60,45 @@ _TAG: Final = Trait.PERSONAL | Trait.SCOPE | Trait.SCHEDULES | Trait.RAW
 _ARGS: Final = _TAG | Trait.ARGS | Trait.OWN_MATCH
 
 # Shared defaults of related fields.
-_kind = partial(FilterField, traits=_KIND | Trait.IN_URL, rule_type="text")
-_tag = partial(FilterField, traits=_TAG | Trait.IN_URL, rule_type="text", topic="tag")
-_tags = partial(FilterField, traits=_TAG, rule_type="text[]", topic="tag")
-_ids = partial(FilterField, traits=Trait.OWN_MATCH, refusal=_ONLY_EXISTING, topic="id")
-_args = partial(FilterField, traits=_ARGS, topic="arguments", scan=_PARSES)
+_kind = partial(FilterField, columns=["kind"], traits=_KIND | Trait.IN_URL, rule_type="text")
+_tag = partial(
+    FilterField, columns=["tags"], traits=_TAG | Trait.IN_URL, rule_type="text", topic="tag"
+)
+_tags = partial(FilterField, columns=["tags"], traits=_TAG, rule_type="text[]", topic="tag")
+_ids = partial(
+    FilterField, columns=["id"], traits=Trait.OWN_MATCH, refusal=_ONLY_EXISTING, topic="id"
+)
+_args = partial(FilterField, columns=["args"], traits=_ARGS, topic="arguments", scan=_PARSES)
 _error = partial(
     FilterField,
+    columns=["errors"],
     hint="j.errors -> 0 IS NOT NULL",
     rule_type="text",
     topic="error",
     scan=_READS_ERRORS,
 )
-_ties = partial(FilterField, traits=Trait.PUBLIC | Trait.TIES, rule_type="text[]", topic="ties")
+_ties = partial(
+    FilterField,
+    columns=[*TIE_COLUMNS, "concurrency_key"],
+    traits=Trait.PUBLIC | Trait.TIES,
+    rule_type="text[]",
+    topic="ties",
+)
 _key = partial(
     FilterField,
+    columns=["concurrency_key"],
     traits=Trait.PERSONAL | Trait.SCOPE | Trait.KEY | Trait.IN_URL,
     rule_type="text",
     topic="concurrency key",
     scan="reads the keys of all jobs once",
 )
-_attempt = partial(FilterField, traits=Trait.IN_URL, rule_type="int", topic="number of attempts")
+_attempt = partial(
+    FilterField,
+    columns=["attempt"],
+    traits=Trait.IN_URL,
+    rule_type="int",
+    topic="number of attempts",
+)
 
 
 def _time(
@@ -109,7 +128,12 @@ FIELDS: Final[dict[str, FilterField]] = {
     "kind": _kind("j.kind = $value", "of the kind {}", "kind:{}"),
     "tag": _tag("$value::text = ANY (j.tags)", "with the tag {}", "tag:{}"),
     "kinds": FilterField(
-        "j.kind = ANY ($value::text[])", "of the kind {}", "kind:{}", _KIND, rule_type="text[]"
+        "j.kind = ANY ($value::text[])",
+        "of the kind {}",
+        "kind:{}",
+        _KIND,
+        columns=["kind"],
+        rule_type="text[]",
     ),
     "kind_prefix": _kind(
         "starts_with(j.kind, $value)", "of a kind that starts with {}", "kind:{}*"
@@ -119,6 +143,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "in the queue {}",
         "queue:{}",
         _QUEUE | Trait.IN_URL,
+        columns=["queue"],
         index="reads the lanes of this queue",
     ),
     "queues": FilterField(
@@ -126,10 +151,12 @@ FIELDS: Final[dict[str, FilterField]] = {
         "in the queue {}",
         "queue:{}",
         _QUEUE,
+        columns=["queue"],
         index="reads the lanes of these queues",
     ),
     "state": FilterField(
         "j.state = $value",
+        columns=["state"],
         term="state:{}",
         traits=Trait.PUBLIC | Trait.OWN_MATCH | Trait.IN_URL,
         refusal=_WHEN_DUE,
@@ -138,6 +165,7 @@ FIELDS: Final[dict[str, FilterField]] = {
     ),
     "states": FilterField(
         "j.state = ANY ($value::text[])",
+        columns=["state"],
         term="state:{}",
         traits=Trait.PUBLIC | Trait.OWN_MATCH,
         rule_type="text[]",
@@ -149,6 +177,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "of priority {}",
         Word("priority", "number", "priority:2", "with this priority, from 1 (first) to 4"),
         Trait.SCOPE | Trait.IN_URL,
+        columns=["priority"],
         rule_type="smallint",
         index="reads the lanes of this priority",
     ),
@@ -161,13 +190,16 @@ FIELDS: Final[dict[str, FilterField]] = {
     ),
     "attempt_gte": _attempt("j.attempt >= $value", term="attempt:>={}"),
     "attempt_lt": _attempt("j.attempt < $value", term="attempt:<{}"),
-    **_stored_time("created_at", "j.created_at {}", "created", "created", topic="age"),
-    **_stored_time("run_at", "j.run_at {}", "due", "run", topic="due time"),
+    **_stored_time(
+        "created_at", "j.created_at {}", "created", "created", columns=["created_at"], topic="age"
+    ),
+    **_stored_time("run_at", "j.run_at {}", "due", "run", columns=["run_at"], topic="due time"),
     **_time(
         "finalized_at",
         "j.finalized_at {}",
         "ended",
         "ended",
+        columns=["finalized_at"],
         traits=Trait.NOT_WAITING | Trait.IN_URL,
         refusal=_ENDED,
         topic="time of ending",
@@ -179,6 +211,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         " WHEN 'retryable' THEN (j.errors -> -1 ->> 'at')::timestamptz END {}",
         "failed",
         "failed",
+        columns=["state", "finalized_at", "errors"],
         traits=Trait.OWN_MATCH,
         rule_type="timestamptz",
         refusal=_WHEN_DUE,
@@ -190,6 +223,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         HAS_ERROR_AT,
         "with an error",
         "errored",
+        columns=["errors"],
         traits=Trait.RAW | Trait.OWN_MATCH | Trait.IN_URL,
         rule_type="timestamptz",
         refusal="isn't available in a rule; select failing jobs by their error or its cause",
@@ -202,6 +236,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         " AND (j.id IN (SELECT r.id FROM awa.running_jobs r WHERE r.attempted_at {})) IS TRUE",
         "that are running and started",
         "running",
+        columns=["id", "state"],
         singular="that is running and started",
         traits=Trait.NOT_WAITING,
         refusal=_WHEN_DUE,
@@ -213,6 +248,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         f"j.state = 'failed' AND {_OF_LETTER.format('dlq_at')} {{}}",
         "that became dead letters",
         "dead",
+        columns=["id", "state"],
         singular="that became a dead letter",
         traits=Trait.NOT_WAITING,
         refusal=_ENDED,
@@ -224,6 +260,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "that are dead letters for the reason “{}”",
         Word("dlq", "text", "dlq:terminal_error", "that are dead letters for this reason"),
         Trait.NOT_WAITING | Trait.IN_URL,
+        columns=["id", "state"],
         singular="that is a dead letter for the reason “{}”",
         refusal=_ENDED,
         topic="reason of the dead letter",
@@ -245,6 +282,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "whose last error has the cause {}",
         Word("cause", "text", "cause:3f2a9c1b7d40", "whose last error has this fingerprint"),
         Trait.RAW | Trait.OWN_MATCH | Trait.IN_URL,
+        columns=["id", "errors"],
     ),
     "args_contains": _args(
         "awa.args_contain(j.args, $value::jsonb)", rule_type="jsonb", parameter=Jsonb
@@ -270,6 +308,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "large", "text", "large:include", "also with large arguments, which args and match skip"
         ),
         Trait.SCOPE | Trait.RAW | Trait.OWN_MATCH,
+        columns=[],
         singular="with arguments of any size",
         rule_type="text",
         topic="arguments",
@@ -285,6 +324,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "also if the value of arg: differs in case or punctuation",
         ),
         Trait.SCOPE | Trait.RAW,
+        columns=[],
         refusal="a rule compares its values exactly",
         topic="a list of values",
     ),
@@ -298,12 +338,14 @@ FIELDS: Final[dict[str, FilterField]] = {
             "that this workflow or its descendants have started",
         ),
         Trait.SCOPE | Trait.RAW | Trait.OWN_MATCH,
+        columns=["id"],
         singular="that belongs to workflow {}",
         rule_type="bigint",
         topic="workflow",
     ),
     "is_workflow": FilterField(
         "((j.metadata ? '_awa_workflow') IS TRUE) = $value",
+        columns=["metadata"],
         traits=Trait.SCOPE,
         rule_type="boolean",
         topic="workflow",
@@ -315,6 +357,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "that wait for the signal {}",
         Word("awaits", "text", "awaits:approved", "that are workflows waiting for this signal"),
         Trait.PERSONAL | Trait.IN_URL,
+        columns=["metadata", "state"],
         singular="that waits for the signal {}",
         refusal=_WHEN_DUE,
         topic="an awaited signal",
@@ -326,6 +369,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         " = to_jsonb($value::bigint)) IS TRUE",
         "that job {} has enqueued",
         Word("parent", "number", "parent:123", "that the handler of this job has enqueued"),
+        columns=["metadata"],
         refusal="isn't available in a rule; select the jobs by their kind",
         topic="parent",
     ),
@@ -339,6 +383,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "that this operation or its continuations have changed; for a rerun, the copies",
         ),
         Trait.PUBLIC | Trait.IN_URL,
+        columns=["id", "metadata"],
         rule_type="text",
         refusal=_ONLY_EXISTING,
         topic="operation",
@@ -349,6 +394,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "whose last attempt ran on the release {}",
         Word("release", "text", "release:1.5.0", "whose last attempt ran on this release"),
         Trait.PUBLIC | Trait.IN_URL,
+        columns=["id", "state", "attempt", "errors"],
         refusal="describes past attempts; to stop the workers of a release, "
         "use `awa release pause`",
         scan="looks up the last attempt of each job that matches the other fields",
@@ -372,6 +418,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "with a concurrency key that starts with {}",
         "key:{}*",
     ),
+    # Of the values that it reads, operations edit only the arguments.
     "anywhere": FilterField(
         "(awa.row_mentions(j.args, j.errors, j.metadata, ARRAY[$value::text])"
         " OR awa.records_mention(j.id, j.state, ARRAY[$value::text]))",
@@ -383,6 +430,7 @@ FIELDS: Final[dict[str, FilterField]] = {
             "with this whole word in any argument, result or error; only for admins",
         ),
         Trait.PERSONAL | Trait.ARGS | Trait.SCHEDULES | Trait.IN_URL,
+        columns=["args"],
         singular="that mentions “{}” anywhere",
         refusal="reads every value of a job, which would slow down each claim",
         topic="a value",
@@ -394,6 +442,7 @@ FIELDS: Final[dict[str, FilterField]] = {
         "with “{}” in their kind, queue or tags",
         Word("text", "text", "acme", "with this word anywhere in the kind, the queue or a tag"),
         Trait.PERSONAL | Trait.SCOPE | Trait.OWN_MATCH | Trait.IN_URL,
+        columns=["kind", "queue", "tags"],
         singular="with “{}” in its kind, queue or tags",
         rule_type="text",
         topic="a search text",
@@ -401,7 +450,9 @@ FIELDS: Final[dict[str, FilterField]] = {
         is_free_text=True,
     ),
     # `sql.py` negates the conditions of the fields inside.
-    "exclude": FilterField("true", traits=Trait.EXCLUDES | Trait.OWN_MATCH, topic="exclusions"),
+    "exclude": FilterField(
+        "true", columns=[], traits=Trait.EXCLUDES | Trait.OWN_MATCH, topic="exclusions"
+    ),
 }
 
 
