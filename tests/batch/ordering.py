@@ -2,20 +2,38 @@
 
 from datetime import UTC, datetime, timedelta
 
+from awa.batch.previewing.preview import preview
 from awa.batch.records import read as batch
 from awa.batch.submitting.submit import submit
-from tests.batch.kit import WORK, run_to_end
+from tests.batch.kit import WORK, check_sums, run_to_end
 
 LIMIT = ("set_max_attempts", WORK, {"max_attempts": 3})
 
 
 async def stalled(conn, runner, *request, state="pending", **options):
     """Submit an operation that gets no further than a state, as if the database were slow."""
-    operation = await submit(conn, *request, **options)
+    return await delayed(conn, runner, await submit(conn, *request, **options), state)
+
+
+async def delayed(conn, runner, operation, state):
+    """Run a submitted operation up to a state, and keep it there until `finish`."""
     while (await now(conn, operation))["state"] != state:
         assert await runner.step()
     await set_wait(conn, operation, datetime.now(UTC) + timedelta(days=1))
     return operation
+
+
+async def finish(conn, runner, operation):
+    """Run a stalled operation and all others to their end, and return it."""
+    await set_wait(conn, operation, None)
+    await run_to_end(runner)
+    return await check_sums(conn, operation["id"])
+
+
+async def confirmed(conn, *request, **options):
+    """Preview an operation, and submit it."""
+    token = (await preview(conn, *request))["plan_token"]
+    return await submit(conn, *request, plan_token=token, **options)
 
 
 async def set_wait(conn, operation, until):

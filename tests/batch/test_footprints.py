@@ -1,5 +1,6 @@
 """Which operations can disturb or feed others, judged by their kinds and filters."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -58,7 +59,8 @@ def footprint(kind, where, spec=None):
         (("rerun", X), ("erase", {"ids": [1]}), True),
         (("erase", {"state": "available"}), ("cancel", X), True),
         (("move_queue", X), ("set_priority", X), True),
-        (("retry", X), ("cancel", X), True),
+        (("retry", X), ("cancel", X), False),
+        (("retry", X, {"queue": "b"}), ("cancel", A), True),
         (("retry", X | {"state": "failed"}), ("cancel", X), False),
         (("discard", X), ("move_to_dlq", X), True),
         (("purge_dlq", X), ("move_to_dlq", X), True),
@@ -159,3 +161,8 @@ async def test_kind_and_its_undo_change_only_what_they_declare(conn, runner, kin
 def test_ties_depend_on_the_concurrency_key_whatever_the_timeline_calls_them(name, monkeypatch):
     monkeypatch.setitem(FIELDS, name, replace(FIELDS[name], topic="relations"))
     assert "concurrency_key" in footprint("cancel", {name: ["copied"]}).reads
+
+
+@pytest.mark.parametrize("name", sorted(FIELDS.keys() - {"anywhere"}))
+def test_field_declares_each_column_that_its_condition_names(name):
+    assert set(re.findall(r"\bj\.(\w+)", FIELDS[name].sql)) <= set(FIELDS[name].columns)

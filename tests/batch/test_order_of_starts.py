@@ -8,7 +8,7 @@ from awa.batch.running import order
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
 from tests.batch.kit import WORK, add_jobs, add_scheduled, jobs_by, operate, run_to_end
-from tests.batch.ordering import LIMIT, awaited_by, now, set_wait, stalled
+from tests.batch.ordering import LIMIT, awaited_by, finish, now, stalled
 
 QUEUE = {"queue": "default"}
 TAG = ("add_tags", QUEUE, {"tags": ["audit"]})
@@ -20,11 +20,6 @@ STATES = pytest.mark.parametrize("state", ["pending", "running"])
 
 def due_in(**span):
     return {"run_at": (datetime.now(UTC) + timedelta(**span)).isoformat()}
-
-
-async def finish(conn, runner, earlier):
-    await set_wait(conn, earlier, None)
-    await run_to_end(runner)
 
 
 @STATES

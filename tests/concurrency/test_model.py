@@ -9,7 +9,7 @@ Every test run uses the same examples. `make soak` uses new ones, for as long as
 
 import pytest
 
-from tests.concurrency.features.actions import RetryEpisode
+from tests.concurrency.features.actions import OverruledEpisode, RetryEpisode
 from tests.concurrency.features.schedules import ScheduledEpisode
 from tests.concurrency.features.stage import open_stage
 from tests.concurrency.model.comparison import compare
@@ -48,3 +48,12 @@ async def test_dynamic_schedules_keep_their_promises_among_other_features(
     async with open_stage(database_url, conn) as stage:
         for seed in range(SINGLE_TASK_EPISODES):
             await stage.play(seed, kind=ScheduledEpisode)
+
+
+@pytest.mark.storage
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+async def test_cancelled_job_starts_only_after_a_later_retry_or_undo(database_url, conn) -> None:
+    async with open_stage(database_url, conn) as stage:
+        for seed in range(EPISODES):
+            await stage.play(seed, kind=OverruledEpisode)

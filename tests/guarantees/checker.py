@@ -169,11 +169,18 @@ def celery(evidence):
 
 def reported_changes(evidence):
     for entry in evidence.logged("cancelled"):
-        if entry.key in evidence.started_keys or evidence.jobs[entry.key].state != "cancelled":
+        if evidence.jobs[entry.key].state != "cancelled":
             yield f"no longer cancelled: {entry}"
     cancelled = sum(job.state == "cancelled" for job in evidence.stored("unwanted"))
     if cancelled != evidence.operation["processed"]:
         yield f"{cancelled} jobs are cancelled by {evidence.operation}"
+
+
+def cancellations(evidence):
+    """The workload's only retry was requested before its cancellation."""
+    for entry in evidence.logged("cancelled"):
+        if entry.key in evidence.started_keys:
+            yield f"started without a later retry or undo: {entry}"
 
 
 def _numbers(jobs):
@@ -209,6 +216,7 @@ CHECKS = {
     "Follow-ups": follow_ups,
     "Celery": celery,
     "What an operation has reported": reported_changes,
+    "Cancellations": cancellations,
 }
 
 

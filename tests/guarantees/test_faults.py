@@ -25,6 +25,10 @@ NO_CONFIRMATION = """
     CREATE OR REPLACE FUNCTION awa.confirm_claim(
         p_runtime uuid, p_lane int, p_claim_no bigint, p_seq bigint) RETURNS boolean RETURN true;
 """
+NEVER_OVERRULED = """
+    CREATE OR REPLACE FUNCTION awa.cancelled_since(p_ids bigint[], p_since timestamptz)
+    RETURNS SETOF bigint LANGUAGE sql AS 'SELECT 0 WHERE false';
+"""
 ASYNCHRONOUS = {
     "claims": SKIP_THE_WAIT.format("lane_claims") + NO_CONFIRMATION,
     "chunks": SKIP_THE_WAIT.format("batch_operations"),
@@ -97,3 +101,9 @@ def test_guarantees_hold_as_documented(violations_after, fault, setup):
 )
 def test_checker_notices_asynchronous_commits(violations_after, fault, commits, guarantee):
     assert guarantee in violations_after(fault, mutation=ASYNCHRONOUS[commits])
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_checker_notices_a_retry_of_jobs_that_were_cancelled_later(violations_after):
+    assert "Cancellations" in violations_after("server crash", mutation=NEVER_OVERRULED)

@@ -98,6 +98,7 @@ class Workload:
         self._producer = producer
         self._operator = operator
         self._operation_id = None
+        self._retry_id = None
         self._unreported = {}
         self._paused_job = None
         self._numbers = count()
@@ -111,6 +112,9 @@ class Workload:
         operator.set_queue_limits("limited", max_running=app.QUEUE_LIMIT)
         operator.set_queue_limits("rated", rate_limit=app.RATE_PER_S, rate_period_seconds=1)
         operator.pause_queue("unwanted")
+        # A colleague's retry, which reaches the jobs only after they have been cancelled.
+        self._retry_id = operator.submit_batch_operation("retry", {}, {"queue": "unwanted"})["id"]
+        operator.pause_batch_operation(self._retry_id)
         limits = QUICK_RESCUE | (HEAVY_LOAD if is_heavy else {})
         self.workers = [Worker(name, stale_s, limits) for name in ("first", "second")]
         unwanted = operator.insert_many([app.unwanted.draft(n) for n in range(UNWANTED_JOBS)])
@@ -140,6 +144,9 @@ class Workload:
         with suppress(awa.Conflict):  # it has ended
             operator.cancel_batch_operation(self._operation_id)
         operation = operator.wait_batch_operation(self._operation_id, timeout=120)
+        operator.resume_batch_operation(self._retry_id)
+        retry = operator.wait_batch_operation(self._retry_id, timeout=120)
+        assert retry["total_matched"] >= operation["processed"], "the retry has missed the jobs"
         self._resume_busy_queue()
         operator.pause_cron_job("each second")
         try:

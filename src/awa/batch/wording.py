@@ -25,6 +25,7 @@ _REASONS: Final = {
     "claimed": "already running",
     "finished": "already finished",
     "cancelled": "already cancelled",
+    "cancelled_since": "cancelled after the retry was requested",
     "not_found": "deleted",
     "noop": "needed no change",
     "filter_drift": "no longer matched the filter",

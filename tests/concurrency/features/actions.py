@@ -259,6 +259,8 @@ class Episode:
     async def _carry_out(self, operation):
         """Run a submitted operation. Returns the jobs before it, and its items."""
         memory = self.memory
+        memory.cancelled.clear()  # this request is later than all of those cancellations
+        await self._before_chunks(operation)
         await run_to_end(self.stage.runner)
         items = await rows(self.conn, ITEMS, operation.id)
         self.story.append(f"  as {operation.id}: {[tuple(item.values()) for item in items]}")
@@ -272,6 +274,9 @@ class Episode:
         if operation.changes and KINDS[operation.kind].undoable:
             memory.undoable.append(operation)
         return before, items
+
+    async def _before_chunks(self, operation):
+        """Act between the submission of an operation and its changes."""
 
     async def undo(self):
         """Undo an operation, an ended rule or an undo: mostly the last one."""
@@ -290,7 +295,8 @@ class Episode:
         if undone.kind != "rerun":
             promises.check_undo(undone, operation, refused, before, memory)
         # A preview doesn't foresee conflicts among its own jobs, or what their workflows do.
-        if not refused and not any(job.is_related for job in before.values()):
+        is_related = any(job.is_related for job in before.values())
+        if not (refused or is_related or memory.cancelled):
             assert preview["total_matched"] == len(operation.changes), "the preview was wrong"
         return await self._lead()
 
@@ -308,6 +314,8 @@ class Episode:
             ]
         )
         self.story.append(f"{method.__name__} {job_id} {values}")
+        if method == client.retry:  # which can also restart the job's children
+            self.memory.cancelled.clear()
         with suppress(awa.Conflict, awa.UniqueConflict, awa.NotFound):
             await method(job_id, *values)
         before = await self.memory.look(self.conn)
@@ -377,3 +385,24 @@ class RetryEpisode(Episode):
     def __init__(self, stage, random, tasks=None):
         super().__init__(stage, random, tasks)
         self.kinds = ["retry", "retry", "retry", "cancel", "move_queue"]
+
+
+class OverruledEpisode(Episode):
+    """A story in which somebody cancels a job while each operation or undo is under way."""
+
+    def __init__(self, stage, random, tasks=None):
+        super().__init__(stage, random, tasks)
+        self.kinds = ["retry", "retry", "retry", *self.kinds[:2]]
+
+    async def _before_chunks(self, operation):
+        if self.random.random() < 0.5:
+            await self.stage.runner.step()
+        jobs = self.memory.jobs.values()
+        retryable = [job.id for job in jobs if job.state == "retryable"]
+        waiting = [job.id for job in jobs if job.state in ("available", "scheduled")]
+        if retryable or waiting:
+            job_id = self.random.choice(retryable or waiting)
+            self.story.append(f"  meanwhile, cancel {job_id}")
+            await self.client.cancel(job_id)
+            self.memory.cancelled.add(job_id)
+            await self.memory.look(self.conn)

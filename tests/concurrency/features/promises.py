@@ -34,6 +34,8 @@ def check_jobs(memory: Memory):
         most = max(job.most for job in jobs if job.state == "running" and job.key == key)
         assert n <= most, f"too many jobs of a key run: {running}"
     for job in jobs:
+        if job.id in memory.cancelled:
+            assert job.state == "cancelled", f"restarted without a later retry or undo: {job}"
         if job.kind in ("keyed", "child") and job.most is not None:
             assert job.key == f"tenant-{job.args['tenant']}", f"outdated concurrency key: {job}"
         if "_awa_awaits" in job.metadata:

@@ -102,6 +102,7 @@ class Memory:
         self.versions: dict[int, int] = {}
         self.replacements = Counter()
         self.left_line: set[int] = set()  # the jobs that have ever ended, or changed their key
+        self.cancelled: set[int] = set()  # since the last request that can restart jobs
         self.undoable: list[Operation] = []
         self.rule: Operation | None = None
         self.started_with: dict[int, dict] = {}  # the arguments of workflows that have started

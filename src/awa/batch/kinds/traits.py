@@ -11,6 +11,7 @@ from typing import Final
 
 from awa.batch.kinds import coverage
 from awa.batch.kinds.base import KINDS, Kind
+from awa.batch.kinds.effects import Effect
 from awa.batch.kinds.undo import Undo
 
 FILE: Final = Path(__file__).parents[1] / "sql" / "kind_traits.sql"
@@ -18,6 +19,9 @@ _TRAITS: Final[dict[str, Callable[[type[Kind]], bool]]] = {
     "irreversible": lambda kind: not kind.undoable,
     "without_runs": lambda kind: not kind.leads_to_runs,
     "without_hold": lambda kind: not kind.can_hold,
+    "cancels": lambda kind: kind.changes is not None and "cancelled" in kind.changes.states,
+    "revives": lambda kind: kind.descendants == "revived",
+    "only_moves": lambda kind: kind.effect == Effect.MOVES,
 }
 _CASE: Final = re.compile(r"WHEN '(\w+)' THEN '.*'")
 _VALUES: Final = re.compile(r"(?<=\(VALUES\n).*?(?=\n    \) c\((\w+))", re.DOTALL)

@@ -17,12 +17,17 @@ WITH matched AS MATERIALIZED (
                 'claimed', 'finished', 'cancelled', 'waiting_external', 'filter_drift'))
     UNION ALL
     SELECT s.job_id FROM awa.announced_skips s WHERE s.operation_id = %(id)s
-), unsettled AS MATERIALIZED (
+), unchanged AS MATERIALIZED (
     SELECT f.* FROM matched f
      WHERE CASE WHEN (SELECT count(*) <= %(looked_up_max)s FROM matched)
                 THEN EXISTS (SELECT FROM settled s WHERE s.job_id = f.id OFFSET 0)
                 ELSE f.id <@ (SELECT range_agg(int8range(s.job_id, s.job_id + 1)) FROM settled s)
            END IS NOT TRUE
+), unsettled AS MATERIALIZED (  -- without the jobs that a later decision has settled
+    SELECT f.* FROM unchanged f
+     WHERE (f.id <@ (SELECT range_agg(int8range(o.job_id, o.job_id + 1))
+                       FROM awa.overruled_jobs(%(id)s, ARRAY(SELECT id FROM unchanged)) o))
+           IS NOT TRUE
 )
 SELECT coalesce(jsonb_object_agg(k.state, k.jobs), jsonb_build_object()) AS by_state,
        ARRAY(SELECT id FROM unsettled WHERE NOT is_later ORDER BY id LIMIT %(ids_max)s) AS ids,

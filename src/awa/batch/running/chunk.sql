@@ -129,7 +129,7 @@ locked_jobs AS NOT MATERIALIZED (
 
 -- 2. Check the jobs again, because they may have changed since the scan.
 skip_reasons AS (
-    -- The preview announced that the job would be skipped.
+    -- The preview announced that the job would be skipped, or `pick` found a later decision.
     SELECT job_id AS id, reason, detail
       FROM awa.announced_skips
      WHERE operation_id = %(id)s

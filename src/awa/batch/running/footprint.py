@@ -1,14 +1,13 @@
 """Tell from two operations' kinds and filters whether their order can change the result.
 
 A footprint has the columns by which an operation selects jobs, and those that it changes. The first
-are derived from the SQL of the filter's fields, the others from the kind's `changes`. Each tag
+come from the `columns` of the filter's fields, the others from the kind's `changes`. Each tag
 counts as a column of its own.
 
 Workers go on meanwhile, and a job that has run is lost to every repair. So a change that can let
 jobs start sooner must not pass an operation that selects them, and a stop should pass if it can.
 """
 
-import re
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -18,10 +17,9 @@ from awa.batch.kinds import Kind
 from awa.batch.kinds.changes import DEAD_LETTER, GONE
 from awa.batch.kinds.reschedule import Reschedule
 from awa.batch.selecting.plan import ParsedOperation
-from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
-from awa.core.states import WAITING_STATES, JobState
+from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
 
 Values = frozenset[Hashable]
 
@@ -40,6 +38,7 @@ NOT_OVERWRITTEN: Final = frozenset({"state", "finalized_at", "errors", "tags"})
 # These decide when a job starts. Its arguments and tags only decide whether a rule holds it.
 START_COLUMNS: Final = frozenset({"state", "kind", "queue", "priority", "concurrency_key"})
 HELD_COLUMNS: Final = START_COLUMNS | {"args", "tags"}
+UNENDED_STATES: Final = frozenset(JobState) - TERMINAL_STATES
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +57,10 @@ class Footprint:
     """True if it only makes every job due later."""
     due_at: datetime | None = None
     """If it only sets a due time: that time."""
+    yields_to_cancel: bool = False
+    """True for a retry, and for the undo of a retry or a stop. A later cancellation wins."""
+    is_confirmed: bool = False
+    """True if a preview or an approval has determined its jobs."""
 
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
@@ -77,7 +80,9 @@ class Footprint:
         conditions = {
             name: filter_fields[name] for name in filter_fields.keys() - LISTING_FIELDS["state"]
         }
-        footprint = cls(conditions, wants, reads, _writes(spec))
+        footprint = cls(
+            conditions, wants, reads, _writes(spec), yields_to_cancel=spec.descendants == "revived"
+        )
         if isinstance(spec, Reschedule):
             return replace(footprint, postpones=(spec.shift_seconds or 0) > 0, due_at=spec.run_at)
         return footprint
@@ -100,7 +105,8 @@ class Footprint:
         conditions = self._conditions_without(frozenset(self.writes))
         for column, name in (("kind", "kinds"), ("queue", "queues")):
             conditions |= {name: list(wants[column])} if column in wants else {}
-        return type(self)(conditions, wants, None, writes)
+        yields_to_cancel = self.yields_to_cancel or self.stops_jobs
+        return type(self)(conditions, wants, None, writes, yields_to_cancel=yields_to_cancel)
 
     @property
     def stops_jobs(self) -> bool:
@@ -111,6 +117,16 @@ class Footprint:
     def prevents_runs(self) -> bool:
         """True if it stops jobs that can start as long as it hasn't reached them."""
         return self.stops_jobs and bool(self.wants.get("state", WAITING_STATES) & WAITING_STATES)
+
+    @property
+    def revives_jobs(self) -> bool:
+        """True if it can make ended jobs wait again, as a retry does."""
+        return self.yields_to_cancel and not _within(self.wants.get("state"), UNENDED_STATES)
+
+    @property
+    def restarts_cancelled(self) -> bool:
+        """True if it can make cancelled jobs wait again."""
+        return self.revives_jobs and not self._may_refuse("state", _values(JobState.CANCELLED))
 
     def can_outrun(self, earlier: "Footprint", *, with_holds: bool = False) -> bool:
         """Return whether this operation can let a job start that an earlier one selects.
@@ -129,9 +145,18 @@ class Footprint:
         """
         if self._supersedes(earlier):
             return False
-        overwritten = (self.writes.keys() & earlier.writes.keys()) - NOT_OVERWRITTEN
-        meets = overwritten or self._admitting(earlier) or self._can_remove(earlier)
+        meets = (
+            self.sets_same_column(earlier) or self._admitting(earlier) or self._can_remove(earlier)
+        )
         return bool(meets) and not self._is_apart(earlier)
+
+    def sets_same_column(self, other: "Footprint") -> bool:
+        """Return whether the second change to a job replaces the first."""
+        return bool((self.writes.keys() & other.writes.keys()) - NOT_OVERWRITTEN)
+
+    def can_share_jobs(self, other: "Footprint") -> bool:
+        """Return whether a job can belong to both operations, before or after either."""
+        return not self._is_apart(other)
 
     def can_stop(self, later: "Footprint") -> bool:
         """Return whether this operation can stop a job that a later one selects."""
@@ -167,6 +192,8 @@ class Footprint:
         states = None if "state" in admitting else self.wants.get("state")
         if states is None and among is not None and "state" in among.wants:
             states = _with_waiting(among.wants["state"])
+            if admitting == {"state"} and self._overrules(among):
+                states -= self.wants["state"]  # it can select those jobs right now
         if states is not None:
             conditions["states"] = [
                 JobState.FAILED if state == DEAD_LETTER else state for state in states
@@ -177,6 +204,8 @@ class Footprint:
         """Return whether this operation stops their common jobs in either order."""
         if not self.stops_jobs or self.reads is None or "id" in earlier.writes:
             return False
+        if self._overrules(earlier):
+            return True
         states = earlier.wants.get("state")
         if states is None or not states & self.wants["state"]:
             return False  # the earlier one can only select what this one produces
@@ -186,6 +215,16 @@ class Footprint:
             _within(earlier.writes["state"], WAITING_STATES) and states <= WAITING_STATES
         )
         return only_edits and not earlier._can_remove(self)
+
+    def _overrules(self, earlier: "Footprint") -> bool:
+        """Return whether this is a cancellation that passes an earlier retry or undo.
+
+        Without a preview, that operation may be meant to take jobs out of the cancellation's
+        search, and then keeps its position.
+        """
+        cancels = self.writes.get("state") == {JobState.CANCELLED} and self.reads is not None
+        keeps_its_jobs = self.is_confirmed or not earlier._can_remove(self)
+        return cancels and earlier.yields_to_cancel and keeps_its_jobs
 
     def _admitting(self, other: "Footprint") -> frozenset[str]:
         """Return the changed columns that can bring a job into the other's selection."""
@@ -270,11 +309,7 @@ def _columns(name: str, value: Any) -> frozenset[str]:
         return frozenset().union(*(_columns(*item) for part in value for item in part.items()))
     if name in TAG_FIELDS:
         return frozenset({ANY_TAG, *(f"tag:{tag}" for tag in _values(value))})
-    if Trait.ARGS in FIELDS[name].traits:  # `anywhere` reads the state only to find the result
-        return frozenset({"args"})
-    columns = re.findall(r"\bj\.(\w+)", FIELDS[name].sql)
-    if Trait.TIES in FIELDS[name].traits:  # the key is looked up by the job's id
-        columns.append("concurrency_key")
+    columns = FIELDS[name].columns
     return frozenset("state" if column == "finalized_at" else column for column in columns)
 
 

@@ -6,6 +6,7 @@ tags, so often only the jobs themselves show that two operations have nothing in
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final, TypedDict
 from uuid import UUID
 
@@ -38,6 +39,7 @@ STOP_WARNING: Final = (
     "Its jobs can start while it waits. To prevent that, submit it with hold_jobs, or give it a "
     "higher priority."
 )
+PASS_WARNING: Final = "If it goes first, jobs can start that the other operation is about to stop."
 
 
 class Earlier(TypedDict):
@@ -71,13 +73,13 @@ class Order:
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
             if other["id"] in named:
-                return await _wait_for(conn, operation, own, other)
+                return await _wait_for(conn, operation, own, other, footprint)
             # Two dedupes need no order, because each locks and checks the jobs that it keeps.
             is_risky = merges and other["op_kind"] != operation.op_kind and footprint.can_stop(own)
             if is_risky or (not is_fixed and footprint.can_feed(own)):
                 around = own.filter_around((ahead for _, ahead in others), among=footprint)
                 if await _may_change_any(conn, other, around):
-                    return await _wait_for(conn, operation, own, other)
+                    return await _wait_for(conn, operation, own, other, footprint)
         return False
 
     async def waits_to_change(
@@ -105,7 +107,7 @@ class Order:
             compared += 1
             is_too_many = compared > COMPARED_MAX_OPERATIONS
             if is_too_many or await _selects_any(conn, other, around, chunk, params):
-                return await _wait_for(conn, operation, own, other)
+                return await _wait_for(conn, operation, own, other, footprint)
         return False
 
     async def _with_footprints(
@@ -133,7 +135,7 @@ class Order:
     async def _load(self, conn: Connection, ids: list[str]) -> None:
         if missing := [UUID(id_) for id_ in ids if id_ not in self._footprints]:
             for operation in await _operations(conn, missing):
-                self._footprints[str(operation.id)] = await _footprint(conn, operation)
+                self._footprints[str(operation.id)] = await footprint_of(conn, operation)
 
 
 async def _named_operations(conn: Connection, operation: BatchOperation) -> list[str]:
@@ -147,7 +149,7 @@ async def _operations(conn: Connection, ids: list[UUID]) -> list[BatchOperation]
     return [operation_from_row(row) for row in rows]
 
 
-async def _footprint(
+async def footprint_of(
     conn: Connection, operation: BatchOperation, depth: int = 0
 ) -> Footprint | None:
     """Return the footprint, or None if the operation is invalid or its values were erased."""
@@ -156,9 +158,14 @@ async def _footprint(
     except ValidationError:
         return None
     if operation.undo_of is None:
-        return Footprint.of(parsed)
-    undone = await _operations(conn, [operation.undo_of]) if depth < UNDOS_MAX_DEPTH else []
-    footprint = await _footprint(conn, undone[0], depth + 1) if undone else None
+        return replace(Footprint.of(parsed), is_confirmed=operation.confirmed is not None)
+    return await footprint_of_undo(conn, operation.undo_of, depth)
+
+
+async def footprint_of_undo(conn: Connection, undo_of: UUID, depth: int = 0) -> Footprint:
+    """Return the footprint of the undo of an operation."""
+    undone = await _operations(conn, [undo_of]) if depth < UNDOS_MAX_DEPTH else []
+    footprint = await footprint_of(conn, undone[0], depth + 1) if undone else None
     return Footprint.unknown() if footprint is None else footprint.undone()
 
 
@@ -201,12 +208,18 @@ async def _may_change_any(conn: Connection, other: Earlier, around: JobFilter) -
 
 
 async def _wait_for(
-    conn: Connection, operation: BatchOperation, own: Footprint, other: Earlier
+    conn: Connection,
+    operation: BatchOperation,
+    own: Footprint,
+    other: Earlier,
+    footprint: Footprint,
 ) -> bool:
     awaited = {"id": other["id"], "op_kind": other["op_kind"], "state": other["state"]}
     if own.prevents_runs and not operation.hold_jobs and operation.undo_of is None:
         awaited["warning"] = STOP_WARNING
         message = "operation %s waits for the earlier %s operation %s. %s"
         log.warning(message, operation.id, other["op_kind"], other["id"], STOP_WARNING)
+    elif footprint.prevents_runs and not own.stops_jobs:
+        awaited["warning"] = PASS_WARNING
     await run.count(conn, "running/wait_for", {"id": operation.id, "other": Jsonb(awaited)})
     return True

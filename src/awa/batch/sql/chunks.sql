@@ -1,5 +1,5 @@
 -- Takes the next pending items of an operation and locks their jobs.
--- index: batch_operation_items primary key; the indexes of awa.lock_jobs_set
+-- index: batch_operation_items primary key; the indexes of awa.lock_jobs_set and awa.overruled_jobs
 -- bound: reads up to p_walk items, and takes up to p_rows of them
 -- params: the operation and its cursor; whether to lock ended jobs, too; the wait if this chunk
 --         ends a pass
@@ -51,7 +51,13 @@ BEGIN
     jobs := awa.lock_jobs_set(jobs.ids, jobs.lanes, jobs.seqs, jobs.slots, p_ended);
     first_unlocked_id := least(first_unlocked_id, jobs.rest[1]);
 
-    -- 3. Leave the chunk for awa.picked_chunk.
+    -- 3. Skip the jobs about which somebody has decided otherwise. This follows the locks, so that
+    -- it sees every decision. It is here because a leader of the previous release calls this too.
+    INSERT INTO awa.announced_skips (operation_id, job_id, reason)
+    SELECT p_id, job.job_id, job.reason FROM awa.overruled_jobs(p_id, jobs.ids) job
+    ON CONFLICT DO NOTHING;
+
+    -- 4. Leave the chunk for awa.picked_chunk.
     OPEN chunk NO SCROLL FOR
     SELECT cardinality(items.ids), items.ids, items.addresses,
            jobs.ids, jobs.lanes, jobs.seqs, jobs.slots,

@@ -211,7 +211,8 @@ class Submission:
         """Store which jobs of its plan an operation may change, and return their counts."""
         subject = self.subject
         jobs = await self.candidates.narrowed(conn)
-        preview = {"id": operation_id, "jobs": planned.count.jobs, "at": planned.made_at}
+        previewed_at = planned.bound.counted_at or planned.made_at
+        preview = {"id": operation_id, "jobs": planned.count.jobs, "at": previewed_at}
         await run.count(conn, "submitting/note_previewed", preview)
         counts = await _confirm_jobs(conn, operation_id, subject, jobs, planned.bound)
         skipped = await skips.store(
