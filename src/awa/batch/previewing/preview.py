@@ -30,6 +30,7 @@ from awa.batch.previewing import (
     moves,
     not_waiting,
     older_leader,
+    overlaps,
     relatives,
     sample,
     still_open,
@@ -515,6 +516,7 @@ async def preview_candidates(
         )
     if not change.is_rule:
         warnings += await _about_freeze(conn)
+    warnings = await overlaps.warnings(conn, change, jobs) + warnings
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     queue_warnings = await about_queues(conn, new_queues)
     if _misses_running(change, grouped, reasons):

@@ -222,7 +222,7 @@ class Footprint:
         Without a preview, that operation may be meant to take jobs out of the cancellation's
         search, and then keeps its position.
         """
-        cancels = self.writes.get("state") == {JobState.CANCELLED} and self.reads is not None
+        cancels = self.writes.get("state") == _values(JobState.CANCELLED) and self.reads is not None
         keeps_its_jobs = self.is_confirmed or not earlier._can_remove(self)
         return cancels and earlier.yields_to_cancel and keeps_its_jobs
 
