@@ -5,6 +5,7 @@ import pytest
 from awa.batch import wording
 from awa.batch.previewing.preview import preview
 from awa.core.fleet.gather import as_databases
+from awa.core.query.filter import LARGE_ARGS_WARNING
 from awa.rules import service as rules
 from tests.batch.kit import operate, value
 
@@ -53,3 +54,11 @@ async def test_preview_of_a_rule_says_what_becomes_of_them(conn, world, action, 
     await world.enqueue(args_json=UNREADABLE[0])
     seen = await rules.preview(as_databases(conn), action, spec, FILTERS[0])
     assert f"can't evaluate the arguments of 1 job, {outcome}." in " ".join(seen["warnings"])
+
+
+async def test_submission_mentions_large_arguments_only_if_no_preview_counted_them(client, world):
+    await world.enqueue(args_json=READABLE[0])
+    confirmed = await client.bulk.submit(await client.bulk.cancel(FILTERS[0], preview=True))
+    unpreviewed = await client.submit_batch_operation("cancel", {}, FILTERS[0])
+    assert LARGE_ARGS_WARNING not in confirmed.get("warnings", ())
+    assert LARGE_ARGS_WARNING in unpreviewed["warnings"]

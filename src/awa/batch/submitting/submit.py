@@ -50,6 +50,7 @@ from awa.core.fleet.gather import (
     sole,
 )
 from awa.core.query.advising import remarks
+from awa.core.query.filter import LARGE_ARGS_WARNING
 from awa.toolkit.fleet import Target, each
 
 Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
@@ -79,14 +80,21 @@ async def submit(
         refuse_old_ids(databases, filter)
         row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, without=row["unreachable"])
-        return await _reported(databases, row, of_request + warnings)
+        return await _reported(databases, row, of_request + _not_counted(warnings, options))
     async with sole(databases) as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
-        row = await _reported(conn, row, of_request + warnings)
+        row = await _reported(conn, row, of_request + _not_counted(warnings, options))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
+def _not_counted(warnings: list[str], options: Options) -> list[str]:
+    """Drop the general warning about large arguments if a preview has counted such jobs."""
+    if options.get("plan_token") is None:
+        return warnings
+    return [text for text in warnings if text != LARGE_ARGS_WARNING]
 
 
 async def submit_to(

@@ -49,8 +49,8 @@ EXCLUSIONS_MAX_COUNT: Final = 20
 COMPARING_FIELDS: Final = ("args_contains", "args_match", "args_in")
 """The fields that can't be evaluated for some arguments."""
 LARGE_ARGS_WARNING: Final = (
-    "Jobs with arguments above 1 MiB (256 KiB compressed) are left out. To check them, add "
-    'large:include to the search, or "large_args": "include" to the filter.'
+    "If any jobs have arguments above 1 MiB (256 KiB compressed), they are left out. To check "
+    'them, add large:include to the search, or "large_args": "include" to the filter.'
 )
 REVERSED_BOUNDS: Final = "the bounds are reversed: {low} must be below {high}"
 NOT_IN_EXCLUSIONS: Final = {
