@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from awa.batch.kinds import KINDS
-from awa.batch.running.footprint import Footprint
+from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.query.fields import FIELDS
 from tests.batch.kinds.states import jobs_in_every_state

@@ -10,7 +10,7 @@ from awa.batch.gates import approval
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.effects import Effect
 from awa.batch.operation import BatchOperation, OperationState
-from awa.batch.running.footprint import Footprint
+from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 

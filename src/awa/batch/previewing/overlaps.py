@@ -16,10 +16,10 @@ from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.undo import Undo
 from awa.batch.operation import BatchOperation, OperationState, operation_from_row
 from awa.batch.previewing.overlap_words import Overlap
-from awa.batch.running.footprint import Footprint
-from awa.batch.running.order import footprint_of, footprint_of_undo
 from awa.batch.selecting.candidates import Candidates, matching
+from awa.batch.selecting.footprint import Footprint
 from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.selecting.stored_footprints import footprint_of, footprint_of_undo
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import TooSlow

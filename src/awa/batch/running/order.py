@@ -6,7 +6,6 @@ tags, so often only the jobs themselves show that two operations have nothing in
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import Final, TypedDict
 from uuid import UUID
 
@@ -16,13 +15,13 @@ from psycopg.types.json import Jsonb
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.effects import Effect
-from awa.batch.operation import BatchOperation, OperationState, operation_from_row
-from awa.batch.running.footprint import Footprint
-from awa.batch.selecting.plan import ParsedOperation
+from awa.batch.operation import BatchOperation, OperationState
+from awa.batch.selecting.footprint import Footprint
+from awa.batch.selecting.stored_footprints import footprint_of, read_operations
 from awa.core.db import run
 from awa.core.db.errors import Failure, classify
 from awa.core.db.run import Connection
-from awa.core.errors import AwaError, ValidationError
+from awa.core.errors import AwaError
 from awa.core.logs import Log
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
@@ -32,7 +31,6 @@ log = Log("awa.operations")
 # With more operations to compare a chunk with, it waits until there are fewer.
 COMPARED_MAX_OPERATIONS: Final = 32
 REMEMBERED_MAX_OPERATIONS: Final = 200
-UNDOS_MAX_DEPTH: Final = 20
 # If it takes longer to show that an earlier operation adds no job, the later one waits.
 SEARCH_MAX_MS: Final = 10_000
 STOP_WARNING: Final = (
@@ -134,7 +132,7 @@ class Order:
 
     async def _load(self, conn: Connection, ids: list[str]) -> None:
         if missing := [UUID(id_) for id_ in ids if id_ not in self._footprints]:
-            for operation in await _operations(conn, missing):
+            for operation in await read_operations(conn, missing):
                 self._footprints[str(operation.id)] = await footprint_of(conn, operation)
 
 
@@ -142,31 +140,6 @@ async def _named_operations(conn: Connection, operation: BatchOperation) -> list
     """Return the operations in the filter whose further changes would alter the selection."""
     ids: list[str] = await run.value(conn, "running/named_operations", {"id": operation.id})
     return ids
-
-
-async def _operations(conn: Connection, ids: list[UUID]) -> list[BatchOperation]:
-    rows = await run.rows(conn, "running/operations", {"ids": ids})
-    return [operation_from_row(row) for row in rows]
-
-
-async def footprint_of(
-    conn: Connection, operation: BatchOperation, depth: int = 0
-) -> Footprint | None:
-    """Return the footprint, or None if the operation is invalid or its values were erased."""
-    try:
-        parsed = ParsedOperation.of(operation)
-    except ValidationError:
-        return None
-    if operation.undo_of is None:
-        return replace(Footprint.of(parsed), is_confirmed=operation.confirmed is not None)
-    return await footprint_of_undo(conn, operation.undo_of, depth)
-
-
-async def footprint_of_undo(conn: Connection, undo_of: UUID, depth: int = 0) -> Footprint:
-    """Return the footprint of the undo of an operation."""
-    undone = await _operations(conn, [undo_of]) if depth < UNDOS_MAX_DEPTH else []
-    footprint = await footprint_of(conn, undone[0], depth + 1) if undone else None
-    return Footprint.unknown() if footprint is None else footprint.undone()
 
 
 async def _selects_any(

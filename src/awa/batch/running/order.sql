@@ -95,13 +95,6 @@ SELECT i.job_id FROM awa.batch_operation_items i
  ORDER BY i.job_id LIMIT %(rows)s
 
 
--- name: operations
--- Returns operations without locking them.
--- index: batch_operations primary key
--- params: ids
-SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])
-
-
 -- name: wait_for
 -- Makes the locked operation wait for another one, until running/end_waits ends that.
 -- params: id, other (its id, op_kind and state, and perhaps a warning)

@@ -30,7 +30,6 @@ has to see all of them at once, and lists them in one statement (`compared`).
 If the filter has a list of values, the final phase `unmatched` reports the values without an item.
 """
 
-import re
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
@@ -66,8 +65,8 @@ PLACES: Final = {
 REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
 # A job can leave older copies of its row in lanes, which a prefilter can't tell from the job. That
 # makes no difference to these fields, which read neither the state nor the attempt.
-_SAME_FOR_COPIES: Final = {"anywhere"} | {
-    name for name, field in FIELDS.items() if not re.search(r"j\.(state|attempt)", field.sql)
+_SAME_FOR_COPIES: Final = {
+    name for name, field in FIELDS.items() if {"state", "attempt"}.isdisjoint(field.columns)
 }
 
 # The keys of the phases in this file. A missing position means the start of the phase.

@@ -74,3 +74,10 @@ SELECT k.id, k.kind, k.queue, k.state, k.priority, unless_large(k.args, 64) AS a
 -- Makes the following statements join by hashing, because the planner has no statistics for new
 -- items.
 SELECT set_config('enable_nestloop', 'off', true)
+
+
+-- name: operations
+-- Returns operations without locking them.
+-- index: batch_operations primary key
+-- params: ids
+SELECT o.* FROM awa.batch_operations o WHERE o.id = ANY (%(ids)s::uuid[])

@@ -124,7 +124,7 @@ def compile_filter(
             "near_matches", "accept works only in job lists and operations", hint=hint
         )
     if job_filter.matches_nothing():
-        nothing = FilterField("false", index="no id was given, so nothing matches")
+        nothing = FilterField("false", columns=[], index="no id was given, so nothing matches")
         return Predicate(sql.SQL(nothing.sql), {}, {"ids": nothing})
     fields = {name: value for name, value in job_filter.given().items() if ids or name != "ids"}
     sql_of = partial(_sql_of_field, reads_all=reads_all, reads_few=recheck or reads_few)
