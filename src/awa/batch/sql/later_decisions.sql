@@ -29,11 +29,13 @@ END $$;
 -- index: the partial index of active operations, batch_operations (finalized_at)
 CREATE OR REPLACE FUNCTION awa.operations_since(p_since timestamptz)
 RETURNS SETOF awa.batch_operations
-LANGUAGE sql STABLE AS $$
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN QUERY
     SELECT * FROM awa.batch_operations WHERE state IN ('running', 'paused', 'cancelling')
     UNION ALL
     SELECT * FROM awa.batch_operations WHERE finalized_at > p_since;
-$$;
+END $$;
 
 -- Returns the items that an operation has for these jobs.
 -- index: batch_operation_items primary key
