@@ -2,7 +2,10 @@
 
 from typing import Any
 
+import pytest
+
 from awa.core.engine.maintaining import maintenance_tasks
+from awa.jobs import timeline
 from awa.jobs.read import detail
 from tests.fixtures.engine import World
 
@@ -77,3 +80,47 @@ async def test_history_shows_that_a_worker_did_not_know_the_kind(world: World) -
     await claim_and(world, "completed")
     ends = ["enqueued", "claimed", "returned", "ready", "claimed", "completed"]
     assert await history(world, job_id) == ends
+
+
+async def errors_in_history(world: World, job_id: int) -> list[tuple[str, str]]:
+    events = (await detail(world.conn, job_id))["events"]
+    return [(event["what"], event["error"]) for event in events if event["error"]]
+
+
+@pytest.mark.parametrize("is_due", [False, True])
+async def test_attempt_keeps_its_error_after_a_cancellation(world: World, is_due: bool) -> None:
+    (job_id,) = await world.enqueue()
+    await claim_and(world, "retried", delay_s=0.0, error={"error": "down", "kind": "E"})
+    if is_due:
+        await world.promote()
+    await world.cancel([job_id], "withdrawn")
+    expected = [("attempt_failed", "down"), ("cancelled", "withdrawn")]
+    assert await errors_in_history(world, job_id) == expected
+    without_entries = timeline.events(await world.job(job_id), [], [])
+    assert [(event["what"], event["error"]) for event in without_entries[1:]] == expected
+
+
+async def test_second_cancellation_has_its_own_reason(world: World) -> None:
+    (job_id,) = await world.enqueue()
+    await world.cancel([job_id], "first")
+    await world.retry([job_id])
+    await claim_and(world, "retried", delay_s=60.0, error={"error": "down", "kind": "E"})
+    await world.cancel([job_id], "second")
+    errors = await errors_in_history(world, job_id)
+    assert errors[-2:] == [("attempt_failed", "down"), ("cancelled", "second")]
+
+
+async def test_ends_with_the_same_attempt_number_keep_their_errors(world: World) -> None:
+    (job_id,) = await world.enqueue()
+    await claim_and(world, "snoozed", delay_s=0.0, error={"error": "outage", "kind": "E"})
+    await world.promote()
+    await claim_and(world, "failed", error={"error": "broken", "kind": "E"})
+    errors = await errors_in_history(world, job_id)
+    assert errors == [("attempt_failed", "outage"), ("failed", "broken")]
+
+
+async def test_duration_of_an_attempt_does_not_read_as_its_delay(world: World, console) -> None:
+    (job_id,) = await world.enqueue()
+    await claim_and(world, "retried", delay_s=3600.0, error={"error": "down", "kind": "E"})
+    page = await console.get(f"/jobs/{job_id}")
+    assert page.says("will be retried (the attempt took")

@@ -43,6 +43,8 @@ _ITEM_TEXTS: Final[Mapping[str, str]] = {
     "errored": "Left unchanged after an error in an operation",
     "pending": "Will be changed by an operation",
 }
+# The kinds of error that give the reason why a job was cancelled.
+_CANCELLATIONS: Final = ("Cancelled", "Expired")
 
 # The symbols of timeline entries.
 MARKS: Final = {
@@ -91,7 +93,7 @@ def events(
 ) -> list[Event]:
     """Return the events of a job, oldest first. A planned one (`future`) comes last."""
     history = [_enqueued(job, lane_entries)]
-    errors = {error.get("attempt"): error for error in job["errors"] if isinstance(error, dict)}
+    errors = [error for error in job["errors"] if isinstance(error, dict)]
     listed_attempts: set[Any] = set()
     around = zip([None, *lane_entries], lane_entries, [*lane_entries[1:], None], strict=False)
     for before, entry, after in around:
@@ -105,7 +107,7 @@ def events(
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
     history += map(_of_change, changes)
-    history += _end(job, history)
+    _add_end(job, history)
     history.sort(key=lambda event: event["at"])
     return history + list(_planned(job))
 
@@ -136,7 +138,7 @@ def _enqueued(job: Row, lane_entries: Sequence[Row]) -> Event:
 
 def _of_lane_entry(
     entry: Row,
-    errors: Mapping[Any, Any],
+    errors: Sequence[Row],
     listed_attempts: set[Any],
     before: Row | None,
     after: Row | None,
@@ -171,12 +173,10 @@ def _of_lane_entry(
         )
 
 
-def _attempt_end(
-    entry: Row, attempt: int, errors: Mapping[Any, Row]
-) -> tuple[str, str, Row | None]:
+def _attempt_end(entry: Row, attempt: int, errors: Sequence[Row]) -> tuple[str, str, Row | None]:
     """Return the type and the text of the event that ends an attempt, and the error to show."""
     outcome = entry["outcome"]
-    error = errors.get(attempt, {})
+    error = _error_of(entry, attempt, errors)
     # Several ends that use no attempt are stored as a snooze. The errors tell them apart.
     if outcome == "snoozed":
         is_uncounted = error.get("counts") is False
@@ -186,7 +186,7 @@ def _attempt_end(
             return "attempt_failed", f"Attempt {attempt} lost its worker", error
         if _moment(error.get("at")) == entry["closed_at"]:
             return "attempt_failed", "Failed under a circuit breaker, which uses no attempt", error
-        if _suspicion(errors.get(attempt - 1)):
+        if _suspicion(_failures(errors).get(attempt - 1)):
             text = "Snoozed, or put off until its turn among the suspects of a crash"
             return "snoozed", text, None
     event_type, template = _ENDS[outcome]
@@ -194,11 +194,33 @@ def _attempt_end(
     return event_type, template.format(attempt=attempt), error if has_error else None
 
 
-def _old_errors(errors: Mapping[Any, Any], listed_attempts: set[Any]) -> Iterator[Event]:
+def _error_of(entry: Row, attempt: int, errors: Sequence[Row]) -> Row:
+    """Return the error with which an attempt ended.
+
+    Its number alone doesn't decide: a later cancellation has the same one, as do the ends that use
+    no attempt.
+    """
+    candidates = [error for error in errors if error.get("attempt") == attempt]
+    for error in candidates:
+        if _moment(error.get("at")) == entry["closed_at"]:
+            return error
+    if entry["outcome"] == "cancelled" and candidates:
+        return candidates[-1]
+    return _failures(candidates).get(attempt, {})
+
+
+def _failures(errors: Sequence[Row]) -> dict[Any, Row]:
+    """Return the last error of each attempt, without the reasons of cancellations."""
+    return {
+        error.get("attempt"): error for error in errors if error.get("kind") not in _CANCELLATIONS
+    }
+
+
+def _old_errors(errors: Sequence[Row], listed_attempts: set[Any]) -> Iterator[Event]:
     """Return failed attempts whose lane entry was deleted, from the job's errors."""
-    for attempt, error in errors.items():
+    for attempt, error in _failures(errors).items():
         at = _moment(error.get("at"))
-        if attempt in listed_attempts or at is None or error.get("kind") == "Cancelled":
+        if attempt in listed_attempts or at is None:
             continue
         event_type = "attempt_failed"
         text = f"Attempt {attempt} failed"
@@ -242,14 +264,22 @@ def _of_callbacks(callbacks: Sequence[Mapping[str, Any]]) -> Iterator[Event]:
         yield _event(callback["resolved_at"], "answered", text, attempt=callback["attempt"])
 
 
-def _end(job: Row, history: Sequence[Event]) -> Iterator[Event]:
-    """Return the end of the job, if its lane entry doesn't show it."""
+def _add_end(job: Row, history: list[Event]) -> None:
+    """Add the end of the job with its reason, as far as its lane entry doesn't show them."""
     state = job["state"]
-    if job["finalized_at"] is None or any(event["what"] == state for event in history):
+    if job["finalized_at"] is None:
         return
     last = job["errors"][-1] if job["errors"] else None
     error = _error_fields(last) if state != "completed" else {}
-    yield _event(job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error)
+    # A job that was retried can have ended in the same state before.
+    runs = [event for event in history if event["what"] in (state, "ready", "claimed")]
+    if not runs or runs[-1]["what"] != state:
+        end = _event(
+            job["finalized_at"], state, state.capitalize(), attempt=job["attempt"], **error
+        )
+        history.append(end)
+    elif runs[-1]["error"] is None:
+        runs[-1].update(cast("Event", error))
 
 
 def _suspicion(error: object) -> str:
