@@ -223,3 +223,30 @@ async def test_form_of_the_console_is_submitted_once(console, client):
     await asyncio.gather(*(console.send(page, "/operations/new") for _ in range(2)))
     assert (await console.submit(page, "/operations/new")).says("already been submitted")
     assert len(await client.list_batch_operations()) == 1
+
+
+async def test_repeat_after_a_limit_names_the_call_that_continues(operator, caplog):
+    preview = await preview_move(operator)
+    first = await submitted(operator, preview, max_jobs=1)
+    await finish(operator)
+    repeat = await operator.bulk.submit(preview, max_jobs=1)
+    (warning,) = repeat["warnings"]
+    assert repeat["id"] == first
+    assert f"continue_batch_operation('{first}', max_jobs=1)" in warning
+    assert warning in caplog.text
+    await operator.continue_batch_operation(first, max_jobs=1)
+    await finish(operator)
+    assert len(await operator.list_jobs(queue="slow")) == 2
+
+
+async def test_repeat_warns_only_if_the_limit_has_left_jobs(operator):
+    preview = await preview_move(operator)
+    limit = preview["total_matched"]
+    move = await submitted(operator, preview, max_jobs=limit)
+    await finish(operator)
+    assert "warnings" not in await operator.bulk.submit(preview, max_jobs=limit)
+    undo = await operator.bulk.undo(move, preview=True)
+    await submitted(operator, undo, max_jobs=1)
+    await finish(operator)
+    (warning,) = (await operator.bulk.submit(undo, max_jobs=1))["warnings"]
+    assert "bulk.undo" in warning

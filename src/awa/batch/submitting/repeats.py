@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, cast
 
 from psycopg.types.json import Jsonb
 
+from awa.batch.kinds import KINDS
 from awa.batch.operation import CHANGEABLE_OPERATION_STATES, OperationState
 from awa.batch.records import parts
 from awa.batch.rows import Operation
@@ -18,7 +19,9 @@ from awa.batch.submitting.submission import Options, submit_params
 from awa.core.db import run
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import Databases, gather
+from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.units.formatting import quantity
 
 KEY_PREFIX: Final = "awa-preview:"
 PREVIEW_MAX_OPERATIONS: Final = 100
@@ -58,6 +61,27 @@ async def key_for(
             hint="preview again, and submit the new preview",
         )
     return PreviewKey(keys[latest + 1])
+
+
+def with_limit_warning(operation: Operation, preview: Mapping[str, Any]) -> Operation:
+    """Return a repeated operation, with a warning if its `max_jobs` has left some jobs out."""
+    limit = operation["max_jobs"]
+    if operation["state"] != OperationState.COMPLETED or limit is None:
+        return operation
+    has_reached_limit = any(
+        part["total_matched"] == part["max_jobs"] for part in parts.parts_of(operation).values()
+    )
+    if not has_reached_limit or preview.get("total_matched") == limit:
+        return operation
+    if operation["undo_of"] or KINDS[operation["op_kind"]].erases_records:
+        call = f"bulk.{operation['op_kind']} again, and submit its new preview"
+    else:
+        call = f"continue_batch_operation('{operation['id']}', max_jobs={limit})"
+    warning = (
+        "This preview has already been submitted, so this call changes no more jobs. Its operation "
+        f"ended at the limit of {quantity(limit)}. To continue with the next jobs, call {call}."
+    )
+    return remarks.added(operation, [*operation.get("warnings", ()), warning])
 
 
 def _digest_of_request(preview: Mapping[str, Any], options: Mapping[str, Any]) -> str:

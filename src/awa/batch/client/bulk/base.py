@@ -61,7 +61,7 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
 
         Repeating the call with the same preview and options returns the first operation, even in
         another process. If that operation was stopped, has failed or was undone, the call creates
-        a new operation.
+        a new operation. If it ended at its `max_jobs`, a warning names the call that continues it.
 
         Args:
             preview: The result of a call with `preview=True`. By default, it is valid for an hour.
@@ -331,7 +331,8 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
             options["idempotency_key"], earlier = await repeats.key_for(databases, preview, options)
             # In a fleet, submitting the key again adds the parts that are missing.
             if earlier is not None and not earlier.get("missing"):
-                return omissions.reported(await submit.repeated(databases, earlier))
+                earlier = await submit.repeated(databases, earlier)
+                return omissions.reported(repeats.with_limit_warning(earlier, preview))
         spec = preview["spec"]
         if undone := preview.get("undo_of"):
             also_ran = spec.get("also_ran", False)
