@@ -10,7 +10,7 @@ import typer
 
 from awa.batch import service, wording
 from awa.batch.cli.flags import Reason
-from awa.batch.cli.render import held_words
+from awa.batch.cli.wait_reasons import held_words
 from awa.batch.operation import Rate, operation_changes
 from awa.core.command import Command
 from awa.core.options import UNCHANGED

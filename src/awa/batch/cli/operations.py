@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from awa.batch import fleet, service, wording
-from awa.batch.cli import approvals, control, next_steps, render
+from awa.batch.cli import approvals, control, next_steps, render, wait_reasons
 from awa.batch.cli import submit as cli
 from awa.batch.cli.control import OperationId
 from awa.batch.cli.flags import Flags, Follow
@@ -39,13 +39,14 @@ async def list_operations(
         hold = await service.present_hold(conn)
     out = session.out
     if hold["held"]:
-        out.say(render.held_words(hold), style="yellow")
+        out.say(wait_reasons.held_words(hold), style="yellow")
     lines: Sequence[Mapping[str, Any]]
     lines = rows if out.as_json else [render.operation_line(row) for row in rows]
     if not out.is_terminal:  # a script may pass the id on to SQL
         lines = [{**line, "id": row["id"]} for line, row in zip(lines, rows, strict=True)]
     columns = render.operation_columns(out.console.width)
-    out.page(lines, columns, empty="No operations found.", more=more)
+    reasons = [] if out.as_json else await wait_reasons.of_list(session, rows, hold)
+    out.page(lines, columns, empty="No operations found.", more=more, warnings=reasons)
 
 
 @in_session
@@ -58,6 +59,9 @@ async def show(session: Session, operation_id: OperationId) -> None:
         session.out.json({**row, "events": events, "since": fates and asdict(fates)})
     else:
         missed = await session.call(unmatched_values.sentences, row)
+        freeze = await session.call(service.present_hold)
+        _, reasons = await wait_reasons.of_operation(session, row, freeze)
+        session.out.warn(reasons)
         session.out.show(render.operation_page(row, events, fates, missed))
         await render.show_remaining(session, row)
 

@@ -11,6 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from awa.batch import holds, service, wording
+from awa.batch.cli import wait_reasons
 from awa.batch.continuing.continuation import Continuation
 from awa.batch.gates import approval, trial
 from awa.batch.kinds import KINDS
@@ -18,8 +19,6 @@ from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
     changes_in_words,
-    throttle_in_words,
-    wait_in_words,
 )
 from awa.batch.records import chains
 from awa.batch.records.later_outcomes import Since
@@ -29,6 +28,7 @@ from awa.batch.rows import Event, Hold, Operation
 from awa.batch.undoing.undo import why_not_undoable
 from awa.batch.watching import unmatched_values
 from awa.batch.watching.outages import outlasting
+from awa.batch.watching.progress import TRIAL
 from awa.core.command import Command
 from awa.core.errors import AwaError, TooSlow, ValidationError
 from awa.core.json import to_text
@@ -167,8 +167,6 @@ def operation_page(
         "approval": approval.in_words(row.get("approval")),
         "trial": trial.of_operation(row),
         "holds jobs": "until it has reached them or has ended" if row.get("hold_jobs") else None,
-        "waits": (other := row.get("waits_for")) and wait_in_words(other),
-        "guard": (throttle := row.get("throttle")) and throttle_in_words(throttle),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
         "not before": row.get("not_before"),
@@ -289,14 +287,6 @@ def missing_lines(row: Operation) -> list[Text]:
     ]
 
 
-def held_words(hold: Hold) -> str:
-    """Describe that all operations are frozen, by whom, since when and why."""
-    reason = f": “{hold['reason']}”" if hold["reason"] else ""
-    where = f" in {', '.join(hold['only_in'])}" if hold.get("only_in") else ""
-    since = hold["held_at"] and short_time(hold["held_at"])
-    return f"{hold['held_by']} froze all operations{where} at {since}{reason}."
-
-
 def counts_table(row: Operation) -> RenderableType:
     """Return a table of the totals, with the reasons below."""
     table = Table(box=None, pad_edge=False, show_header=False)
@@ -354,16 +344,17 @@ def _history(events: Sequence[Event]) -> list[RenderableType]:
 
 POLL_INTERVAL_S: Final = 0.2
 _PROGRESS_FACTS: Final = ("id", "state", "processed", "skipped", "errored")
-# The states of operations that continue, or stay as they are, while all operations are frozen.
-_UNHELD: Final = FINAL_OPERATION_STATES | {OperationState.PAUSED, OperationState.CANCELLING}
+_ONLY_FOR_PEOPLE: Final = ("causes", "reasons")
 # In these states, the number of jobs isn't known yet.
 _BEFORE_THE_FIRST_CHANGE: Final = frozenset({OperationState.PENDING, OperationState.SCANNING})
 
 
 class _Watched(Operation):
-    """An operation, with the hold of all operations if they are frozen."""
+    """An operation, with the hold of all operations if they are frozen, and why it waits."""
 
     held: Hold | None
+    causes: tuple[str, ...]
+    reasons: list[str]
 
 
 class OperationFailed(AwaError):
@@ -382,7 +373,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
     )
     row = await _until_ended(session, operation_id)
     if session.out.as_json:
-        session.out.json(row)
+        session.out.json({key: value for key, value in row.items() if key not in _ONLY_FOR_PEOPLE})
     else:
         fates = await read_fates(session, row) if row["trial"] else None
         missed = await session.call(unmatched_values.sentences, row)
@@ -413,6 +404,7 @@ async def watch(session: Session, operation_id: UUID | str) -> None:
 async def _until_ended(session: Session, operation_id: UUID | str) -> _Watched:
     read = partial(_read, session, operation_id)
     row = await read()
+    explained: tuple[str, ...] = ()
     with progress(session.out, row["op_kind"], None, "jobs", is_transient=True) as bar:
         while True:
             facts = {key: row[key] for key in _PROGRESS_FACTS}
@@ -424,6 +416,9 @@ async def _until_ended(session: Session, operation_id: UUID | str) -> _Watched:
             )
             if has_failed or row["state"] in FINAL_OPERATION_STATES:
                 return row
+            if row["causes"] and row["causes"] != explained:
+                session.out.warn(row["reasons"])  # the line of the bar has no room for them
+            explained = row["causes"]
             await asyncio.sleep(POLL_INTERVAL_S)
             row = await outlasting(read)
 
@@ -432,23 +427,11 @@ def _phase_label(row: _Watched) -> str:
     """Describe the current phase, unless the figures show it."""
     if away := [name for name in row.get("unreachable", ()) if name not in row["missing"]]:
         return f"{row['op_kind']}: can't reach {', '.join(away)}"
+    if row["trial"] and row["causes"] == (TRIAL,):
+        return f"{row['op_kind']}: {trial.in_words(row['trial'])}"
+    if row["causes"]:
+        return f"{row['op_kind']}: {', '.join(row['causes'])}"
     match row["state"]:
-        case state if row["held"] and state not in _UNHELD:
-            return (
-                f"{row['op_kind']}: {state}, all operations are frozen by {row['held']['held_by']}"
-            )
-        case _ if other := row.get("waits_for"):
-            risk = "; its jobs can start meanwhile" if "warning" in other else ""
-            return (
-                f"{row['op_kind']}: waiting for the earlier {other['op_kind']} {other['id']}{risk}"
-            )
-        case _ if throttle := row["throttle"]:
-            signal = throttle["signal"].replace("_", " ")
-            return f"{row['op_kind']}: {throttle['action']} ({signal})"
-        case OperationState.PENDING if approval.is_requested(row["approval"]):
-            return f"{row['op_kind']}: waiting for an approval"
-        case OperationState.RUNNING if row["trial"] and trial.is_undecided(row["trial"]):
-            return f"{row['op_kind']}: {trial.in_words(row['trial'])}"
         case OperationState.PENDING:
             names = [
                 name for name, part in row.get("databases", {}).items() if not part["started_at"]
@@ -457,12 +440,11 @@ def _phase_label(row: _Watched) -> str:
             return f"{row['op_kind']}: waiting for the maintenance leader{where}"
         case OperationState.SCANNING:
             return f"{row['op_kind']}: listing jobs, {row['total_matched'] or 0:,} so far"
-        case OperationState.PAUSED:
-            return f"{row['op_kind']}: paused by {wording.paused_by(row)}"
     return str(row["op_kind"])
 
 
 async def _read(session: Session, operation_id: UUID | str) -> _Watched:
     hold = await session.call(service.present_hold)
     row = await session.call(service.get, operation_id)
-    return {**row, "held": hold if hold["held"] else None}
+    causes, reasons = await wait_reasons.of_operation(session, row, hold)
+    return {**row, "held": hold if hold["held"] else None, "causes": causes, "reasons": reasons}

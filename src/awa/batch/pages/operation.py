@@ -1,7 +1,6 @@
 """The console pages of one operation, and of the list."""
 
 import re
-from datetime import UTC, datetime
 from typing import Any, Final
 from uuid import UUID
 
@@ -18,19 +17,17 @@ from awa.batch.api.operations import (
 )
 from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
-from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
 from awa.batch.pages.next_steps import after_operation, why_not_continue
 from awa.batch.records import chains
-from awa.batch.records.parts import as_known, parts_of
+from awa.batch.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
-from awa.batch.watching import unmatched_values
-from awa.batch.watching.progress import OperationStatus, fleet_status, operation_status
+from awa.batch.watching import statuses, unmatched_values
+from awa.batch.watching.progress import OperationStatus
 from awa.core.checks import check_reason
 from awa.core.errors import TooSlow, ValidationError
-from awa.core.fleet.gather import is_fleet
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
@@ -46,10 +43,8 @@ from awa.toolkit.http.forms import read_form
 from awa.toolkit.http.openapi import ReasonBody
 
 PAGE_ROWS: Final = 25
-ACTIVE_MAX_ROWS: Final = 20
 # Operations in progress come first, those that haven't started last.
 _ACTIVE_ORDER: Final = ("running", "scanning", "cancelling", "paused", "pending")
-_TAKES_A_PLACE: Final = ACTIVE_OPERATION_STATES - {OperationState.PAUSED}
 _ENDED: Final = ("completed", "cancelled", "failed")
 
 router = APIRouter(route_class=PageRoute, include_in_schema=False)
@@ -90,53 +85,10 @@ async def active_operations(
     request: Request, target: Target, hold: Hold
 ) -> list[tuple[Operation, OperationStatus]]:
     """Return the active operations with their status, those in progress first."""
-    active = await _in_states(target, _ACTIVE_ORDER)
-    detailed = [await service.get(target, row["id"]) for row in active[:ACTIVE_MAX_ROWS]]
-    led = await service.leaders(target)
-    return [(row, status_of(request, row, led, active, hold)) for row in detailed]
-
-
-async def _in_states(target: Target, states: tuple[str, ...]) -> list[Operation]:
-    pages = [
-        await service.operations_page(target, state=state, limit=ACTIVE_MAX_ROWS)
-        for state in states
-    ]
-    return [row for rows, _ in pages for row in rows]
-
-
-def status_of(
-    request: Request,
-    operation: Operation,
-    led: dict[str, bool],
-    active: list[Operation],
-    hold: Hold,
-) -> OperationStatus:
-    """Return the status of an active operation. `led` says which databases have a leader."""
-    parts = parts_of(operation)
-    statuses = {
-        name: operation_status(
-            part,
-            now=datetime.now(UTC),
-            led=led.get(name, True),
-            ahead=sum(1 for other in active if _runs_before(other, part)),
-            side_by_side=served(request).settings.batch_concurrency,
-            hold=hold if name in (hold.get("only_in") or parts) else None,
-        )
-        for name, part in parts.items()
-    }
-    return (
-        fleet_status(operation, statuses) if is_fleet(statuses) else next(iter(statuses.values()))
-    )
-
-
-def _runs_before(other: Operation, operation: Operation) -> bool:
-    if other["id"] == operation["id"] or other["state"] not in _TAKES_A_PLACE:
-        return False
-    if other["priority"] != operation["priority"]:
-        return other["priority"] < operation["priority"]
-    if other["state"] != "pending":
-        return True
-    return other["submitted_at"] < operation["submitted_at"]
+    active = await statuses.in_states(target, _ACTIVE_ORDER)
+    detailed = [await service.get(target, row["id"]) for row in active[: statuses.ACTIVE_MAX_ROWS]]
+    their_statuses = await statuses.read(target, detailed, hold, served(request).settings)
+    return list(zip(detailed, their_statuses, strict=True))
 
 
 ITEMS_PAGE_ROWS: Final = 25
@@ -190,16 +142,14 @@ async def operation(
 async def _live(request: Request, target: Target, operation_id: str) -> dict[str, Any]:
     """Return the data that changes."""
     operation = as_known(await service.get(target, operation_id))
-    competing = ("running", "scanning", "pending")
-    active = await _in_states(target, competing if operation["state"] in competing else ())
-    led = await service.leaders(target)
     freeze = await service.present_hold(target)
+    (status,) = await statuses.read(target, [operation], freeze, served(request).settings)
     events = await service.events(target, operation)
     chain = await chains.of(target, operation)
     return {
         "operation": operation,
         "hold": freeze,
-        "op_status": status_of(request, operation, led, active, freeze),
+        "op_status": status,
         "events": events,
         "runtimes": sorted({row["actor"] for row in events if _RUNTIME.fullmatch(row["actor"])}),
         "title": approval.title(operation),

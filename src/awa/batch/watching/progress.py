@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from awa.batch import service, wording
@@ -20,6 +20,7 @@ from awa.batch.operation import (
     wait_in_words,
 )
 from awa.batch.records import read
+from awa.batch.records.short_ids import short
 from awa.batch.rows import Event, Hold, Operation
 from awa.core.errors import NotFound
 from awa.core.query.advising import remarks
@@ -95,6 +96,15 @@ NO_LEADER_TEXT: Final = (
     "No maintenance leader is running, so the operation doesn't proceed. Start a worker, or run: "
     "awa maintenance run"
 )
+FROZEN: Final = "frozen"
+TRIAL: Final = "waiting for the trial"
+
+
+class _Wait(NamedTuple):
+    """Why an operation waits. `cause` is None if it only keeps to the requested rate."""
+
+    cause: str | None
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,6 +118,8 @@ class OperationStatus:
     rate_per_s: float | None
     seconds_left: float | None
     held: str | None
+    causes: tuple[str, ...] = ()
+    """`held` in a few words, which stay the same while its figures change."""
 
 
 def operation_status(
@@ -132,30 +144,32 @@ def operation_status(
     if (hold is not None and hold["held"]) or _is_held_by_guard(operation):
         rate = None  # the past rate says nothing about the future
     seconds_left = pending / rate if rate and pending and state is OperationState.RUNNING else None
-    wait_reason: str | None = None
+    wait: _Wait | None
     if state is OperationState.PAUSED:
-        wait_reason = _by_whom(
-            "Paused by", wording.paused_by(operation), operation["paused_reason"]
-        )
+        text = _by_whom("Paused by", wording.paused_by(operation), operation["paused_reason"])
+        wait = _Wait("paused", text)
     elif approval.is_requested(operation.get("approval")):
-        wait_reason = "Waiting for an approval."
+        wait = _Wait("waiting for an approval", "Waiting for an approval.")
     elif not led:
-        wait_reason = NO_LEADER_TEXT
+        wait = _Wait("no leader", NO_LEADER_TEXT)
     elif hold is not None and hold["held"] and state is not OperationState.CANCELLING:
-        wait_reason = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
+        text = _by_whom("All operations were frozen by", hold["held_by"], hold["reason"])
+        wait = _Wait(FROZEN, text)
     elif waits_for := operation.get("waits_for"):
         rate = None
         seconds_left = None
-        wait_reason = wait_in_words(waits_for)
+        wait = _Wait(f"waiting for {short(waits_for['id'])}", wait_in_words(waits_for))
     elif state is OperationState.PENDING:
-        wait_reason = _not_begun(operation, now, ahead, side_by_side)
+        wait = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
         rate = None
         seconds_left = None
-        wait_reason = "Waiting for the result of the trial."
+        wait = _Wait(TRIAL, "Waiting for the result of the trial.")
     else:
-        wait_reason = _held(operation, state, now, _turn(ahead, side_by_side))
-    return OperationStatus(True, rate, seconds_left, wait_reason)
+        wait = _held(operation, state, now, _turn(ahead, side_by_side))
+    if wait is None:
+        return OperationStatus(True, rate, seconds_left, None)
+    return OperationStatus(True, rate, seconds_left, wait.text, (wait.cause,) if wait.cause else ())
 
 
 def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> OperationStatus:
@@ -168,7 +182,8 @@ def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> 
         True,
         known_sum(part.rate_per_s for part in active),
         max(filter(None, (part.seconds_left for part in active)), default=None),
-        " ".join(reasons) or None,
+        "\n".join(reasons) or None,  # a reason may end with a command
+        tuple(dict.fromkeys(cause for part in active for cause in part.causes)),
     )
 
 
@@ -181,38 +196,41 @@ def _by_whom(action: str, actor: str | None, reason: str | None) -> str:
     return f"{action} {actor}: “{reason}”" if reason else f"{action} {actor}."
 
 
-def _not_begun(operation: Operation, now: datetime, ahead: int, side_by_side: int) -> str | None:
+def _not_begun(operation: Operation, now: datetime, ahead: int, side_by_side: int) -> _Wait | None:
     not_before = operation.get("not_before")
     if not_before is not None and not_before > now:
         begins = not_before.astimezone(UTC)
-        return f"Scheduled to start at {begins:%Y-%m-%d %H:%M:%S} UTC."
+        return _Wait("scheduled", f"Scheduled to start at {begins:%Y-%m-%d %H:%M:%S} UTC.")
     return _turn(ahead, side_by_side)
 
 
-def _turn(ahead: int, side_by_side: int) -> str | None:
+def _turn(ahead: int, side_by_side: int) -> _Wait | None:
     if ahead < side_by_side:
         return None
-    return (
+    return _Wait(
+        "waiting for its turn",
         f"Waiting for its turn. Operations ahead: {ahead}. At most {side_by_side} run at the same "
-        "time."
+        "time.",
     )
 
 
 def _held(
-    operation: Operation, state: OperationState, now: datetime, turn: str | None
-) -> str | None:
+    operation: Operation, state: OperationState, now: datetime, turn: _Wait | None
+) -> _Wait | None:
     if throttle := operation.get("throttle"):
-        return f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
+        text = f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
+        return _Wait(f"{throttle['action']} by the guard", text)
     wait_until = operation.get("wait_until")
     if wait_until is not None and wait_until > now:
-        return _waits(operation)
+        return _Wait("waiting for the database", _waits(operation))
     limit = operation.get("max_rows_per_second")
     paced_until = operation.get("paced_until")
     if limit and paced_until is not None and paced_until > now:
-        return f"Limited to {number_of_jobs(limit)} per second, as requested."
+        return _Wait(None, f"Limited to {number_of_jobs(limit)} per second, as requested.")
     silent_s = (now - operation["updated_at"]).total_seconds()
     if silent_s > SILENT_AFTER_S and state is not OperationState.CANCELLING:
-        return turn or f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
+        text = f"No progress for {silent_s:.0f} s. The leader is busy or has just changed."
+        return turn or _Wait("no progress", text)
     return None
 
 

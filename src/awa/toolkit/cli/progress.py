@@ -52,7 +52,9 @@ def progress(
     if not out.is_terminal:
         yield Bar(out, label, total, unit)
         return
-    columns: list[ProgressColumn] = [TextColumn("  {task.description}"), BarColumn(bar_width=None)]
+    wrapping = TableColumn(overflow="fold")
+    description = TextColumn("  {task.description}", markup=False, table_column=wrapping)
+    columns: list[ProgressColumn] = [description, BarColumn(bar_width=None)]
     options: dict[str, Any] = {"console": out.console, "expand": True, "transient": is_transient}
     with Progress(*columns, _Figures(unit), **options) as drawing:
         drawing.add_task(label, total=total, rate=0.0, left=None)
