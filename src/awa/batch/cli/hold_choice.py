@@ -4,14 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
-from awa.batch import holds
+from awa.batch import fleet
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing.preview import policy_reason
 from awa.batch.rows import Preview
-from awa.core.db import run
-from awa.core.db.run import Connection
 from awa.toolkit.cli.session import Session
-from awa.toolkit.fleet import Target, each
+from awa.toolkit.fleet import Target
 
 NOTICE: Final = (
     "Once you confirm, the jobs are held, so that no more of them start. --no-hold-jobs turns "
@@ -48,10 +46,6 @@ class HoldChoice:
 
 
 async def _allows_proposal(target: Target, preview: Preview) -> bool:
-    async def can_hold(conn: Connection) -> bool:
-        has_right = bool(await run.value(conn, "batch/may_hold"))
-        return has_right and await holds.is_possible(conn, preview["filter"])
-
     if await policy_reason(target, preview):
         return False
-    return all((await each(target, can_hold)).values())
+    return await fleet.may_hold(target) and await fleet.can_hold(target, preview["filter"])

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from fastapi import Request, Response
 
-from awa.batch import fleet, holds, service, wording
+from awa.batch import fleet, service, wording
 from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
@@ -43,7 +43,7 @@ from awa.core.states import JobState
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
-from awa.toolkit.fleet import Target, each
+from awa.toolkit.fleet import Target
 from awa.toolkit.hints import for_console
 from awa.toolkit.http.context import served
 from awa.toolkit.http.fleet import target_of, unreachable
@@ -132,15 +132,9 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
     summary = await preview()
     summary["warnings"] = list(dict.fromkeys(summary["warnings"] + spec_warnings))
     jobs = jobs_to_change(summary)
-    can_hold = await _can_hold(target, spec, summary)
+    suits_kind = spec.can_hold and JobState.AVAILABLE in spec.eligible
+    can_hold = suits_kind and await fleet.can_hold(target, summary["filter"])
     return Check(summary, spec.command(jobs), spec, wording.effects(spec, jobs), can_hold)
-
-
-async def _can_hold(target: Target, spec: Kind, preview: Preview) -> bool:
-    if not spec.can_hold or JobState.AVAILABLE not in spec.eligible:
-        return False
-    by_database = await each(target, lambda conn: holds.is_possible(conn, preview["filter"]))
-    return all(by_database.values())
 
 
 async def submit_checked(

@@ -13,7 +13,6 @@ from itertools import zip_longest
 from typing import Any, Final, cast
 
 from awa.batch.consequences.change import Change
-from awa.batch.controlling import control
 from awa.batch.gates import approval
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import Kind
@@ -552,8 +551,8 @@ async def preview_candidates(
 
 
 async def _about_freeze(conn: Connection) -> list[str]:
-    freeze = await control.present_hold(conn)
-    if not freeze["held"]:
+    freeze = await run.row(conn, "controlling/present_hold")
+    if freeze is None:
         return []
     reason = f" (“{freeze['reason']}”)" if freeze["reason"] else ""
     fact = f"{freeze['held_by']} froze all operations{reason}."

@@ -54,9 +54,9 @@ def progress(
         return
     wrapping = TableColumn(overflow="fold")
     description = TextColumn("  {task.description}", markup=False, table_column=wrapping)
-    columns: list[ProgressColumn] = [description, BarColumn(bar_width=None)]
+    bar = BarColumn(bar_width=None, table_column=TableColumn(ratio=1))  # which shrinks first
     options: dict[str, Any] = {"console": out.console, "expand": True, "transient": is_transient}
-    with Progress(*columns, _Figures(unit), **options) as drawing:
+    with Progress(description, bar, _Figures(unit), **options) as drawing:
         drawing.add_task(label, total=total, rate=0.0, left=None)
         yield Bar(out, label, total, unit, drawing)
 
