@@ -62,9 +62,9 @@ INNER_POINTS = {
     ),
     "claim.in_due": Rewrite(
         "lanes/claim_steps",
-        "FROM unnest(p_due) g CROSS JOIN LATERAL ( SELECT r.lane_seq FROM awa.ready_entries r "
+        "FROM unnest(page) g CROSS JOIN LATERAL ( SELECT r.lane_seq FROM awa.ready_entries r "
         "WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g)",
-        "FROM unnest(p_due) g CROSS JOIN LATERAL ( SELECT r.lane_seq FROM awa.ready_entries r "
+        "FROM unnest(page) g CROSS JOIN LATERAL ( SELECT r.lane_seq FROM awa.ready_entries r "
         f"WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) + {PAUSE.format('claim.in_due')}",
     ),
     "change.in_locks": Rewrite(

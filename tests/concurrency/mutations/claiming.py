@@ -98,7 +98,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a skipped locked row becomes pending",
-        (Rewrite("lanes/claim_steps", "RETURN visible - p_taken;", "RETURN '{}';"),),
+        (Rewrite("lanes/claim_steps", "RETURN visible - p_taken", "RETURN visible - visible"),),
         test_claim_and_move.test_job_is_claimed_next_if_its_move_rolls_back,
     ),
     Mutation(

@@ -88,8 +88,8 @@ class ClaimThrottle(NamedTuple):
 
 class Claimed(NamedTuple):
     """The result of a claim. `more` means that there were no jobs, but that another claim may find
-    some at once. `locked` means that other sessions hold jobs, which may become free without a
-    notification.
+    some at once. `locked` means that a later claim may find jobs without a notification, usually
+    because other sessions hold them now.
     """
 
     jobs: list[ClaimedJob]

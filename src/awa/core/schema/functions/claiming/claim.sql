@@ -8,9 +8,11 @@
 -- The last row may be a note without a job_id. Its `kind` tells the worker when to claim again:
 --   null                     At once. Nothing was claimed, but the search stopped early.
 --   locked                   Soon. Other sessions hold jobs, and won't notify when they let go.
+--                            Or the search stopped early, after it had found some jobs.
 --   busy, max_running, rate  After run_at - claimed_at, or if that is null, when a job ends. A
 --                            queue limit has reduced this claim: see awa.limit_claim.
---   rule                     After run_at - claimed_at, when a rule may release jobs.
+--   rule                     After run_at - claimed_at, when a rule may release jobs, or an
+--                            operation may have changed the jobs that it holds.
 CREATE OR REPLACE FUNCTION awa.claim(p_queue text, p_limit int, p_runtime uuid,
                                      p_deadline_s float8 DEFAULT NULL)
 RETURNS SETOF awa.claimed_job
@@ -159,10 +161,10 @@ BEGIN
         p_note.run_at := p_claimed_at + make_interval(
             secs => CASE WHEN p_has_more THEN 0 ELSE p_again_s END);
         RETURN NEXT p_note;
-    ELSIF p_has_more IS NULL THEN
+    ELSIF p_has_more IS NULL OR (p_has_more AND p_claimed > 0) THEN
         p_note.kind := 'locked';
         RETURN NEXT p_note;
-    ELSIF p_has_more AND p_claimed = 0 THEN
+    ELSIF p_has_more THEN
         RETURN NEXT NULL::awa.claimed_job;
     END IF;
 END $$;

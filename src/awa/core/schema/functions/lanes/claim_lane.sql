@@ -20,7 +20,7 @@
 -- moves: available -> running
 -- index: lane_claims (lane_id, claim_no); ready_entries (lane_id, lane_seq) and
 --        (lane_id, txid, lane_seq); ready_tombstones (lane_id, first_seq)
--- bound: p_limit claimed positions, 5,000 skipped ones, and late ones once
+-- bound: p_limit claimed positions, those that awa.window_among_tombstones skips, late ones once
 -- params:
 --   p_runtime      the worker process that gets the jobs
 --   p_deadline_at  when the attempts time out (null: never)
@@ -155,7 +155,7 @@ BEGIN
              LIMIT 1) THEN
             SELECT o_start, o_end, o_dead
               INTO window_start, window_end, tombstoned
-              FROM awa.window_among_tombstones(p_lane, window_start);
+              FROM awa.window_among_tombstones(p_lane, window_start, new_job_limit);
         END IF;
     END IF;
     SELECT coalesce(range_agg(int8range(job.lane_seq, job.lane_seq + 1)), '{}'),
@@ -237,11 +237,12 @@ BEGIN
     IF o_slot IS NULL OR (SELECT tombstone.last_seq >= window_start
                             FROM awa.ready_tombstones tombstone
                            WHERE tombstone.slot = o_slot AND tombstone.lane_id = p_lane
+                             AND tombstone.first_seq < new_cursor
                            ORDER BY tombstone.first_seq DESC
                            LIMIT 1) THEN
         o_seqs := o_seqs - awa.tombstones_within(p_lane, o_seqs);
-        -- If a full claim has lost all its jobs, more may be waiting behind them.
-        o_more := o_more OR (o_jobs = p_limit AND isempty(o_seqs));
+        -- If a full claim has lost jobs, more may be waiting behind them.
+        o_more := o_more OR (o_jobs = p_limit AND awa.positions_in(o_seqs) < o_jobs);
         o_jobs := awa.positions_in(o_seqs);
     END IF;
 

@@ -66,78 +66,123 @@ END $$;
 
 -- Locks up to p_limit of the pending and late positions in p_due (phase 4). Returns the locked
 -- positions, the positions that stay pending, and the number of locked jobs.
--- index: ready_entries (lane_id, lane_seq)
--- bound: p_limit rows, and locked or tombstoned ones among them
+-- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
+-- bound: p_limit rows, and the locked ones and the tombstones among them
+-- A whole backlog can be late, so its tombstones are read in growing pages.
 CREATE OR REPLACE FUNCTION awa.take_due(
     p_lane int, p_due int8multirange, p_limit int, p_snap pg_snapshot, p_trusted bigint,
     OUT o_taken int8multirange, OUT o_left int8multirange, OUT o_count int)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
+    has_tombstones constant boolean := awa.has_tombstones(p_lane, lower(p_due), upper(p_due));
+    page_tombstones bigint := p_limit::bigint + 16;
+    page int8multirange;
     examined bigint;  -- all due positions below it were examined
-    not_locked int8multirange;
+    not_locked int8multirange := '{}';
 BEGIN
-    SELECT coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}'), count(*),
-           max(q.lane_seq) + 1
-      INTO o_taken, o_count, examined
-      FROM (SELECT k.lane_seq FROM unnest(p_due) g CROSS JOIN LATERAL (
-                SELECT r.lane_seq FROM awa.ready_entries r
-                 WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) AND r.lane_seq < upper(g)
-                   AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-                   -- No tombstone covers the position.
-                   AND coalesce((SELECT t.last_seq
-                                   FROM awa.ready_tombstones t
-                                  WHERE t.slot = r.slot AND t.lane_id = p_lane
-                                    AND t.first_seq <= r.lane_seq
-                                  ORDER BY t.first_seq DESC
-                                  LIMIT 1), -1) < r.lane_seq
-                 ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED) k LIMIT p_limit) q;
-    PERFORM awa.pause_point('claim.after_due_locks');
-    IF o_count < p_limit THEN
+    o_taken := '{}';
+    o_left := p_due;
+    o_count := 0;
+    WHILE o_count < p_limit AND NOT isempty(o_left) LOOP
+        page := o_left;
         examined := upper(p_due);
-    END IF;
-    o_left := p_due * int8multirange(int8range(examined, NULL));
-    not_locked := p_due * int8multirange(int8range(NULL, examined)) - o_taken;
+        -- A committed tombstone is final, so its rows needn't be read. Phase 7 finds newer ones.
+        IF has_tombstones THEN
+            examined := least(examined, (
+                SELECT t.first_seq FROM awa.ready_tombstones t
+                 WHERE t.lane_id = p_lane AND t.first_seq >= lower(page)
+                 ORDER BY t.first_seq OFFSET page_tombstones LIMIT 1));
+            page := page * int8multirange(int8range(NULL, examined))
+                    - awa.dead_in_span(p_lane, lower(page), examined);
+            page_tombstones := page_tombstones * 4;
+        END IF;
+        SELECT o_taken + coalesce(range_agg(int8range(q.lane_seq, q.lane_seq + 1)), '{}'),
+               o_count + count(*),
+               CASE WHEN o_count + count(*) = p_limit THEN max(q.lane_seq) + 1 ELSE examined END
+          INTO o_taken, o_count, examined
+          FROM (SELECT k.lane_seq FROM unnest(page) g CROSS JOIN LATERAL (
+                    SELECT r.lane_seq FROM awa.ready_entries r
+                     WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) AND r.lane_seq < upper(g)
+                       AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
+                     ORDER BY r.lane_seq FOR UPDATE SKIP LOCKED) k
+                 LIMIT p_limit - o_count) q;
+        not_locked := not_locked + page * int8multirange(int8range(NULL, examined)) - o_taken;
+        o_left := p_due * int8multirange(int8range(examined, NULL));
+    END LOOP;
+    PERFORM awa.pause_point('claim.after_due_locks');
     IF isempty(not_locked) THEN
         RETURN;
     END IF;
-    -- A new statement: a position stays pending if another session has locked its job, and is
-    -- dropped if it has no job or a tombstone.
-    SELECT o_left + coalesce(range_agg(int8range(k.lane_seq, k.lane_seq + 1)), '{}') INTO o_left
+    -- A range stays pending if it has a job, which another session must have locked. As in
+    -- awa.join_ranges, its positions without a job do no harm.
+    SELECT o_left + coalesce(range_agg(g), '{}') INTO o_left
       FROM unnest(not_locked) g CROSS JOIN LATERAL (
-          SELECT r.lane_seq FROM awa.ready_entries r
+          SELECT FROM awa.ready_entries r
            WHERE r.lane_id = p_lane AND r.lane_seq >= lower(g) AND r.lane_seq < upper(g)
              AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-             -- No tombstone covers the position.
-             AND coalesce((SELECT t.last_seq
-                             FROM awa.ready_tombstones t
-                            WHERE t.slot = r.slot AND t.lane_id = p_lane
-                              AND t.first_seq <= r.lane_seq
-                            ORDER BY t.first_seq DESC
-                            LIMIT 1), -1) < r.lane_seq OFFSET 0) k;
+           ORDER BY r.lane_seq LIMIT 1) first_job;
 END $$;
 
--- Returns the positions that a claim searches if the lane has tombstones beyond its cursor, and
--- the tombstones among them (phase 5). o_end is null if the window reaches the end of the lane.
--- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
--- bound: 5,000 rows
-CREATE OR REPLACE FUNCTION awa.window_among_tombstones(
-    p_lane int, p_cursor bigint, OUT o_start bigint, OUT o_end bigint, OUT o_dead int8multirange)
+-- Returns whether a tombstone covers any position from p_from to below p_to.
+-- index: ready_tombstones (lane_id, first_seq)
+-- bound: one tombstone. They don't overlap, so the one that begins last also ends last.
+CREATE OR REPLACE FUNCTION awa.has_tombstones(p_lane int, p_from bigint, p_to bigint)
+RETURNS boolean
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
-    o_start := awa.pass_tombstones(p_lane, p_cursor);
-    SELECT r.lane_seq INTO o_end FROM awa.ready_entries r
-     WHERE r.lane_id = p_lane AND r.lane_seq >= o_start ORDER BY r.lane_seq OFFSET 5000 LIMIT 1;
-    o_dead := awa.dead_between(p_lane, o_start, coalesce(o_end, 9223372036854775807));
+    RETURN (SELECT t.last_seq >= p_from FROM awa.ready_tombstones t
+             WHERE t.lane_id = p_lane AND t.first_seq < p_to
+             ORDER BY t.first_seq DESC LIMIT 1) IS TRUE;
+END $$;
+
+-- Returns where a claim searches for p_limit jobs if the lane has tombstones beyond its cursor, and
+-- the tombstones that it will meet (phase 5). o_end is null unless the search has to stop early,
+-- because 5,000 rows contain too few jobs.
+-- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
+-- bound: about twice p_limit rows; if most have tombstones, one call of awa.pass_tombstones and
+--        growing windows of up to 5,000 rows
+DROP FUNCTION IF EXISTS awa.window_among_tombstones(int, bigint);
+CREATE OR REPLACE FUNCTION awa.window_among_tombstones(
+    p_lane int, p_cursor bigint, p_limit int,
+    OUT o_start bigint, OUT o_end bigint, OUT o_dead int8multirange)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rows_max constant int := 5000;
+    window_rows int := least(2 * p_limit::bigint + 16, rows_max);
+    has_passed boolean := false;  -- whether o_start is past the tombstones at the cursor
+BEGIN
+    o_start := p_cursor;
+    LOOP
+        SELECT r.lane_seq INTO o_end FROM awa.ready_entries r
+         WHERE r.lane_id = p_lane AND r.lane_seq >= o_start
+         ORDER BY r.lane_seq OFFSET window_rows LIMIT 1;
+        o_dead := awa.dead_in_span(p_lane, o_start, coalesce(o_end, 9223372036854775807))
+                  * int8multirange(int8range(o_start, o_end));
+        IF o_end IS NOT NULL AND window_rows - awa.positions_in(o_dead) >= p_limit THEN
+            -- The window has enough jobs. If some are locked, the search continues beyond it.
+            o_end := NULL;
+            RETURN;
+        END IF;
+        IF has_passed THEN
+            EXIT WHEN o_end IS NULL OR window_rows = rows_max;
+        ELSE
+            o_start := awa.pass_tombstones(p_lane, p_cursor);
+            has_passed := true;
+            EXIT WHEN o_end IS NULL;
+        END IF;
+        window_rows := least(window_rows * 8, rows_max);
+    END LOOP;
 END $$;
 
 -- Moves a cursor past tombstones that begin at the lane's next row.
 -- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
--- bound: 200 ranges
+-- bound: 200 ranges, and one call of awa.end_of_tombstones
 CREATE OR REPLACE FUNCTION awa.pass_tombstones(p_lane int, p_cursor bigint) RETURNS bigint
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     next_seq bigint;
     last_dead bigint;
+    short_ranges int := 0;  -- in a row
 BEGIN
     FOR step IN 1 .. 200 LOOP
         SELECT r.lane_seq INTO next_seq FROM awa.ready_entries r
@@ -147,13 +192,18 @@ BEGIN
          WHERE t.lane_id = p_lane AND t.first_seq <= next_seq ORDER BY t.first_seq DESC LIMIT 1;
         EXIT WHEN last_dead IS NULL OR last_dead < next_seq;
         p_cursor := last_dead + 1;
+        -- If lanes were filled in turn, each job has a tombstone of its own. Read those in bulk.
+        short_ranges := CASE WHEN last_dead - next_seq < 16 THEN short_ranges + 1 ELSE 0 END;
+        IF short_ranges = 16 THEN
+            RETURN awa.end_of_tombstones(p_lane, p_cursor);
+        END IF;
     END LOOP;
     RETURN p_cursor;
 END $$;
 
 -- Returns the positions of a window that are visible in the snapshot, not tombstoned and not taken.
 -- Other sessions have locked these jobs, so they become pending (phase 6).
--- index: ready_entries (lane_id, lane_seq)
+-- index: ready_entries (lane_id, lane_seq), ready_tombstones (lane_id, first_seq)
 -- bound: the window
 CREATE OR REPLACE FUNCTION awa.passed_over(
     p_lane int, p_from bigint, p_to bigint, p_taken int8multirange, p_taken_count int,
@@ -173,32 +223,25 @@ BEGIN
     SELECT coalesce(range_agg(int8range(r.lane_seq, r.lane_seq + 1)), '{}') INTO visible
       FROM awa.ready_entries r
      WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.lane_seq < p_to
-       AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap))
-       -- No tombstone covers the position.
-       AND coalesce((SELECT t.last_seq
-                       FROM awa.ready_tombstones t
-                      WHERE t.slot = r.slot AND t.lane_id = p_lane
-                        AND t.first_seq <= r.lane_seq
-                      ORDER BY t.first_seq DESC
-                      LIMIT 1), -1) < r.lane_seq;
-    RETURN visible - p_taken;
+       AND (r.lane_seq < p_trusted OR pg_visible_in_snapshot(r.txid, p_snap));
+    RETURN visible - p_taken - awa.dead_in_span(p_lane, p_from, p_to);
 END $$;
 
--- Returns the tombstone ranges that overlap any of these positions (phase 7).
+-- Returns the tombstone ranges that overlap any of these positions, and perhaps others near them
+-- (phase 7).
 -- index: ready_tombstones (lane_id, first_seq)
--- bound: per range, those that begin in it and the one before
+-- bound: per range, those that begin in it and the one before; close ranges count as one
 CREATE OR REPLACE FUNCTION awa.tombstones_within(p_lane int, p_positions int8multirange)
     RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     tombstoned int8multirange;
 BEGIN
-    IF NOT EXISTS (SELECT FROM awa.ready_tombstones t WHERE t.lane_id = p_lane
-                      AND t.first_seq < upper(p_positions)) THEN
+    IF NOT awa.has_tombstones(p_lane, lower(p_positions), upper(p_positions)) THEN
         RETURN '{}';
     END IF;
     SELECT coalesce(range_agg(int8range(t.first_seq, t.last_seq + 1)), '{}') INTO tombstoned
-      FROM unnest(p_positions) g CROSS JOIN LATERAL (
+      FROM unnest(awa.merge_if_dense(p_positions)) g CROSS JOIN LATERAL (
           SELECT i.first_seq, i.last_seq FROM awa.ready_tombstones i
            WHERE i.lane_id = p_lane AND i.first_seq >= lower(g) AND i.first_seq < upper(g)
           UNION ALL

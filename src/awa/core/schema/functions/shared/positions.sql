@@ -37,6 +37,12 @@ CREATE OR REPLACE FUNCTION awa.is_dense(p_first bigint, p_last bigint, p_wanted 
 RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN p_last - p_first < 16 * p_wanted;
 
+-- Returns one range that covers these positions if they are dense, and otherwise the positions.
+CREATE OR REPLACE FUNCTION awa.merge_if_dense(p_seqs int8multirange) RETURNS int8multirange
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN awa.is_dense(lower(p_seqs), upper(p_seqs), awa.positions_in(p_seqs))
+                THEN int8multirange(range_merge(p_seqs)) ELSE p_seqs END;
+
 -- As awa.ranges_of, but positions that lie close together share a range, such as the positions of
 -- one tenant among a few. Keep only its rows with `wanted IS NULL OR lane_seq <@ wanted`. The
 -- ranges of different lanes and slots may overlap.
