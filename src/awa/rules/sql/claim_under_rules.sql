@@ -12,13 +12,17 @@ DECLARE
     deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
     has_held boolean := EXISTS (
         SELECT FROM awa.limits_holding(p_queue) rule WHERE NOT rule.spec ? 'per');
+    fast_holds constant record := awa.holds_at_full_speed(p_queue);
+    flood_wait_s constant float8 := 0.25;
     claimed_count int := 0;
     has_more boolean := false;
     sweeps_left int := 4;
+    must_sweep boolean;
     is_busy boolean := false;  -- another session has one of the lanes
     lane awa.lanes;
     lane_limit int;
     again_s float8;
+    lane_again_s float8;
     lane_claim record;
     released record;
 BEGIN
@@ -31,10 +35,18 @@ BEGIN
             p_aged_lanes := p_aged_lanes - 1;
             CONTINUE WHEN lane_limit <= 0;
             -- A limit is holding jobs, so hold the next ones in one large step, which is cheaper.
-            IF has_held THEN
-                PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
-            END IF;
+            must_sweep := has_held;
             LOOP
+                -- Leave a flood to the operation that holds it: see operation_holds.sql.
+                IF fast_holds.ids IS NOT NULL
+                   AND awa.begins_with_held_flood(lane, fast_holds.ids, fast_holds.jobs_left) THEN
+                    lane_again_s := flood_wait_s;
+                    has_more := has_more OR NULL;  -- as if the operation had locked the jobs
+                    EXIT;
+                END IF;
+                IF must_sweep THEN
+                    PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
+                END IF;
                 lane_claim := awa.claim_lane(
                     p_runtime, lane.lane_id, lane_limit, p_claimed_at, deadline,
                     p_ruled => true, p_has_rate => p_has_rate, p_may_bypass => p_may_bypass);
@@ -52,11 +64,12 @@ BEGIN
                 is_busy := is_busy OR lane_claim.o_diverted IS NULL;
                 EXIT WHEN lane_claim.o_diverted IS NOT TRUE;
                 -- A rule removed jobs from this claim. Sweep the lane for more, and claim again.
-                again_s := 0;
+                lane_again_s := 0;
                 sweeps_left := sweeps_left - 1;
                 EXIT WHEN sweeps_left < 0;
-                PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
+                must_sweep := true;
             END LOOP;
+            again_s := least(again_s, lane_again_s);
         END LOOP;
         EXIT WHEN p_limit = 0 OR round = 10 OR (round > 0 AND claimed_count = p_limit);
         released := awa.release_for_claim(

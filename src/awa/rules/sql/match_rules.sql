@@ -273,13 +273,15 @@ END $$;
 -- it.
 -- index: the indexes of awa.rule_verdicts; rule_values and rule_jobs primary keys
 -- bound: the given jobs, times the enforced rules
--- params: a lane and positions in it; ids of deferred jobs. `wins` marks what applies to a job now:
---         cancel, else hold, else the oldest change, else all rules that admit jobs. Only a hold
---         wins without being sure. `has_turn`: a watched rule has let the job through.
+-- params: a lane and positions in it; ids of deferred jobs; rules to leave out. `wins` marks what
+--         applies to a job now: cancel, else hold, else the oldest change, else all rules that
+--         admit jobs. Only a hold wins without being sure. `has_turn`: a watched rule has let the
+--         job through.
 -- A rule that is done with a job isn't returned, but it still overrules newer rules of its action.
 -- A turn is good for one attempt, and only while the value's state stays the same.
 DROP FUNCTION IF EXISTS awa.match_rules;
-CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[])
+CREATE OR REPLACE FUNCTION awa.match_rules(p_lane int, p_seqs int8multirange, p_deferred bigint[],
+                                           p_ignored uuid[] DEFAULT NULL)
 RETURNS TABLE (rule_id uuid, action text, job_id bigint, lane_seq bigint, slot smallint,
                is_sure boolean, wins boolean, rank int, run_at timestamptz, value text,
                value_key bigint, has_turn boolean)
@@ -292,7 +294,8 @@ BEGIN
     WITH verdicts AS MATERIALIZED (
         SELECT matched.*, traits.rank, traits.admits, traits.changes_jobs, tracked.since
           FROM awa.rule_verdicts(p_lane, p_seqs, p_deferred,
-                                 ARRAY(SELECT rule.id FROM awa.enforced_rules rule)) matched
+                                 ARRAY(SELECT rule.id FROM awa.enforced_rules rule
+                                        WHERE (rule.id = ANY (p_ignored)) IS NOT TRUE)) matched
           JOIN awa.rule_actions traits ON traits.action = matched.action
           LEFT JOIN LATERAL (
                SELECT tracked.since FROM awa.rule_values tracked

@@ -5,8 +5,10 @@
 -- position at which to continue.
 -- index: the indexes of awa.waiting_positions, awa.lock_waiting_set and awa.apply_rules
 -- bound: p_limit rows
--- params: lane, first position, limit
+-- params: lane, first position, limit; rules whose jobs stay, unless another rule matches them too
+DROP FUNCTION IF EXISTS awa.sweep_lane(int, bigint, int);
 CREATE OR REPLACE FUNCTION awa.sweep_lane(p_lane int, p_from bigint, p_limit int,
+                                          p_ignored uuid[] DEFAULT NULL,
                                           OUT walked int, OUT next_seq bigint)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
@@ -20,7 +22,7 @@ BEGIN
     -- Claims skip locked jobs, so those that would stay in the lane anyway aren't locked.
     WITH matches AS MATERIALIZED (
         SELECT matched.*, matched.action = 'limit' AS is_limit
-          FROM awa.match_rules(p_lane, seqs, NULL) matched
+          FROM awa.match_rules(p_lane, seqs, NULL, p_ignored) matched
          WHERE NOT matched.has_turn
     ), limited AS MATERIALIZED (
         SELECT pair.*
@@ -132,6 +134,7 @@ DECLARE
     -- The hold of an operation needs no sweep: the operation itself goes through the backlog.
     in_force constant uuid[] := ARRAY(SELECT rule.id FROM awa.active_rules rule
                                        WHERE rule.guards_up_to IS NULL);
+    fast_holds uuid[];
     sweep awa.rule_sweep;
     lane int;
     step record;
@@ -154,6 +157,7 @@ BEGIN
         sweep.positions := '{}'; sweep.rules := in_force;
         sweep.began_at := now_; sweep.ended_at := NULL;
     END IF;
+    fast_holds := (awa.holds_at_full_speed(NULL)).ids;
     FOR lane IN SELECT * FROM awa.used_lanes(ARRAY(
                     SELECT queue_lane.lane_id FROM awa.lanes queue_lane
                      WHERE EXISTS (SELECT FROM awa.enforced_rules rule
@@ -162,7 +166,7 @@ BEGIN
                                            OR queue_lane.queue = ANY (rule.queues)))))
                  ORDER BY random() LOOP
         step := awa.sweep_lane(lane, coalesce((sweep.positions ->> lane::text)::bigint, 0),
-                               p_limit - walked);
+                               p_limit - walked, p_ignored => fast_holds);
         sweep.positions := sweep.positions || jsonb_build_object(lane, step.next_seq);
         walked := walked + step.walked;
         EXIT WHEN walked >= p_limit;
