@@ -47,6 +47,7 @@ from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
+from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.lifetime import Lifetime
 from awa.apps.worker.support.options import QueueOptions
 from awa.apps.worker.support.pacing import ClaimBarrier, Retry
@@ -174,6 +175,7 @@ class Worker:
             if self.queues:
                 await self._lifespans.open()
                 undo.push_async_callback(self._lifespans.close, self.settings.shutdown_timeout_s)
+                prepare_frameworks()
             await self._connections.open()
             undo.push_async_callback(self.pool.close)
             runtime_id = uuid4()

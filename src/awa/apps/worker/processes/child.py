@@ -31,6 +31,7 @@ from awa.apps.worker.processes.replies import Reply, pack_error, unpack
 from awa.apps.worker.running.lifespans import in_this_thread
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
 from awa.apps.worker.support import workflow_parts
+from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.core import json
 from awa.core.arguments.signature import Signature
 from awa.core.callback import CallbackToken
@@ -159,6 +160,7 @@ def _run(
     job: Job[Any],
 ) -> object:
     CURRENT_JOB.set(job)
+    prepare_frameworks()
     if ENGINE_MODULE in sys.modules:
         watch_engines()
     with ExitStack() as stack:

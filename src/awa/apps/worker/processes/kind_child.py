@@ -30,6 +30,7 @@ from awa.apps.worker.running.executors import OnLoop, call_handler
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.workflows import journals_in
+from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads, from_thread
 from awa.core import json
 from awa.core.db import run
@@ -88,6 +89,7 @@ class _Server:
         self.pools = await self.application.open_pools()
         messages: asyncio.Queue[Any] = asyncio.Queue()
         async with Lifespans(self.application.tasks):
+            prepare_frameworks()
             in_loop = asyncio.get_running_loop().call_soon_threadsafe
             self._link.listen(lambda message: in_loop(messages.put_nowait, message))
             self._link.send("reply", question, Reply(os.getpid()))

@@ -1,0 +1,18 @@
+"""Prepare the frameworks that the application has imported, in a process that runs jobs."""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from importlib import import_module
+
+
+def prepare_frameworks() -> None:
+    """Prepare each framework once. Call it again after code that may have imported one."""
+    if "django.db" in sys.modules:
+        _prepare_django()
+
+
+@cache
+def _prepare_django() -> None:
+    import_module("awa.contrib.django_workers").prepare()
