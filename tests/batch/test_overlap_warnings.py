@@ -6,9 +6,11 @@ import pytest
 
 from awa.batch.controlling import control
 from awa.batch.previewing import overlaps
+from awa.batch.previewing.left_out import FAILED_CAN_RESTART
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
+from awa.batch.watching.progress import operation_status
 from awa.jobs.change import cancel_job
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end
@@ -149,3 +151,27 @@ async def test_preview_names_a_limited_number_of_operations(conn):
     summary = await preview(conn, *CANCEL)
     assert sum(len(naming(other, summary)) for other in others) == overlaps.NAMED_MAX_OPERATIONS
     assert overlaps.MORE in summary["warnings"]
+
+
+async def test_cancellation_says_that_its_failed_jobs_can_still_be_retried(conn):
+    await add_retryable(conn, 1)
+    assert FAILED_CAN_RESTART not in (await preview(conn, *CANCEL))["warnings"]
+    await fail(conn, 1)
+    assert FAILED_CAN_RESTART in (await preview(conn, *CANCEL))["warnings"]
+
+
+async def test_cancellation_says_that_an_earlier_move_takes_its_jobs_away(conn):
+    await add_jobs(conn, 1)
+    move = await submit(conn, *MOVE)
+    (warning,) = naming(move, await preview(conn, "cancel", {"queue": "default"}, {}))
+    assert "no longer match" in warning
+
+
+async def test_waiting_retry_is_not_advised_to_pass_a_cancellation(conn, runner):
+    await add_retryable(conn, 1)
+    cancel = await stalled(conn, runner, *CANCEL, state="running")
+    retry = await confirmed(conn, *RETRY)
+    await run_to_end(runner)
+    status = operation_status(await now(conn, retry), now=datetime.now(UTC), led=True)
+    assert str(cancel["id"]) in status.held
+    assert "go first" not in status.held

@@ -272,15 +272,6 @@ def throttle_in_words(throttle: Mapping[str, str]) -> str:
     )
 
 
-def wait_in_words(waits_for: Mapping[str, str]) -> str:
-    """Describe the earlier operation that an operation waits for, and how to pass it."""
-    return (
-        f"Waiting for the earlier {waits_for['op_kind']} operation {waits_for['id']}, because "
-        "their order can change the result. To go first, raise this operation's priority or pause "
-        f"the other one. {waits_for.get('warning', '')}"
-    ).rstrip()
-
-
 def changes_in_words(changes: Mapping[str, Any] | None) -> str:
     """Describe the `changes` of an event: "rate 500 → no limit, priority 2 → 1"."""
     return ", ".join(

@@ -65,7 +65,13 @@ _DESTINATIONS: Final = {
     "retry_from_dlq": ("queue", "moved to the queue {to} and {change}"),
     "rerun": ("queue", "{change}, with each copy moved to the queue {to}"),
 }
-_FIELDS: Final = {"attempted_at": "last started", "finalized_at": "ended", "run_at": "due"}
+_FIELDS: Final = {
+    "attempted_at": "last started",
+    "finalized_at": "ended",
+    "run_at": "due",
+    "instead_of": "new max attempts",
+    "instead_of_run_at": "new due time",
+}
 
 
 def headline(operation: Operation) -> str:

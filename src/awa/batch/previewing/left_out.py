@@ -22,6 +22,10 @@ from awa.core.states import JobState
 
 # More rows can't be read in time, so trying would only delay the preview.
 HISTORY_MAX_ROWS: Final = 500_000
+FAILED_CAN_RESTART: Final = (
+    "The matching failed jobs aren't cancelled, so a retry of failed jobs would start them. If "
+    "they must never run, delete them: discard failed jobs, and purge dead letters."
+)
 
 # Runs a query with a time limit, and returns None if it takes too long.
 IfQuick = Callable[[Callable[[], Awaitable[list[Row]]]], Awaitable[list[Row] | None]]

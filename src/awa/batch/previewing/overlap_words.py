@@ -41,9 +41,12 @@ class Overlap:
         return f"The {self._name} has yet to change some of these jobs. {outcome}"
 
     def about_left_out_jobs(self) -> str:
-        """Return the warning about ended jobs that match a cancellation's search."""
+        """Return the warning about ended jobs that match a cancellation's search.
+
+        Its advice also covers the shared jobs.
+        """
         return (
-            "This cancellation leaves out matching jobs that have failed or were cancelled, but "
+            "This cancellation goes first, but leaves out failed and cancelled jobs, and "
             f"the {self._name} will restart some of them. To prevent that, first stop it: "
             f"{self._command('stop')}"
         )
@@ -75,6 +78,8 @@ class Overlap:
         text = "At the default priority, this operation waits for it"
         if self.own.prevents_runs:
             text += ", and the jobs can start meanwhile unless you hold them"
+        if self.footprint.can_remove(self.own):
+            text += ". It then skips the jobs that no longer match its search, which may be all"
         if self._is_overwritten:
             return (
                 f"{text}. If this one goes first, its change can be overwritten. To avoid both, "
@@ -87,10 +92,13 @@ class Overlap:
             return "This operation goes first, and the jobs stay stopped."
         if self.is_scheduled and not self.is_previewed and self.footprint.restarts_cancelled:
             return self._overwritten()
-        text = "This operation goes first, and the other one skips the jobs that it has stopped."
+        text = "This operation goes first, and the retry then skips the cancelled jobs."
         if self._is_paused or self._is_requested or self.is_scheduled:
             return text
-        return f"{text} So that it starts none before then, pause it: {self._command('pause')}"
+        return (
+            f"{text} To keep the retry from starting any in the meantime, pause it: "
+            f"{self._command('pause')}"
+        )
 
     def _changing_first(self) -> str:
         if self._is_overwritten:

@@ -62,7 +62,7 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[s
         try:
             if left_out and footprint.revives_jobs and await left_out.are_awaited_by(other):
                 texts.append(overlap.about_left_out_jobs())
-            if await selected.are_awaited_by(other):
+            elif await selected.are_awaited_by(other):
                 texts.append(overlap.about_shared_jobs())
         except TooSlow:
             texts.append(overlap.about_timeout())

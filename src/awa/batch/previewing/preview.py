@@ -181,6 +181,8 @@ async def preview_jobs(
     ):
         shown_filter = masked_filter or summary["filter"]
         warnings.append(other_states.warning(op_kind, shown_filter, summary["ineligible"]))
+    if isinstance(operation.spec, Cancel) and JobState.FAILED in (summary["ineligible"] or ()):
+        warnings.append(left_out.FAILED_CAN_RESTART)
     if search is not None:
         warnings += lists.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]

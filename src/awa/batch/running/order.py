@@ -37,7 +37,6 @@ STOP_WARNING: Final = (
     "Its jobs can start while it waits. To prevent that, submit it with hold_jobs, or give it a "
     "higher priority."
 )
-PASS_WARNING: Final = "If it goes first, jobs can start that the other operation is about to stop."
 
 
 class Earlier(TypedDict):
@@ -71,13 +70,13 @@ class Order:
         own, others = await self._with_footprints(conn, operation, earlier)
         for other, footprint in others:
             if other["id"] in named:
-                return await _wait_for(conn, operation, own, other, footprint)
+                return await _wait_for(conn, operation, own, other)
             # Two dedupes need no order, because each locks and checks the jobs that it keeps.
             is_risky = merges and other["op_kind"] != operation.op_kind and footprint.can_stop(own)
             if is_risky or (not is_fixed and footprint.can_feed(own)):
                 around = own.filter_around((ahead for _, ahead in others), among=footprint)
                 if await _may_change_any(conn, other, around):
-                    return await _wait_for(conn, operation, own, other, footprint)
+                    return await _wait_for(conn, operation, own, other)
         return False
 
     async def waits_to_change(
@@ -105,7 +104,7 @@ class Order:
             compared += 1
             is_too_many = compared > COMPARED_MAX_OPERATIONS
             if is_too_many or await _selects_any(conn, other, around, chunk, params):
-                return await _wait_for(conn, operation, own, other, footprint)
+                return await _wait_for(conn, operation, own, other)
         return False
 
     async def _with_footprints(
@@ -181,18 +180,12 @@ async def _may_change_any(conn: Connection, other: Earlier, around: JobFilter) -
 
 
 async def _wait_for(
-    conn: Connection,
-    operation: BatchOperation,
-    own: Footprint,
-    other: Earlier,
-    footprint: Footprint,
+    conn: Connection, operation: BatchOperation, own: Footprint, other: Earlier
 ) -> bool:
     awaited = {"id": other["id"], "op_kind": other["op_kind"], "state": other["state"]}
     if own.prevents_runs and not operation.hold_jobs and operation.undo_of is None:
         awaited["warning"] = STOP_WARNING
         message = "operation %s waits for the earlier %s operation %s. %s"
         log.warning(message, operation.id, other["op_kind"], other["id"], STOP_WARNING)
-    elif footprint.prevents_runs and not own.stops_jobs:
-        awaited["warning"] = PASS_WARNING
     await run.count(conn, "running/wait_for", {"id": operation.id, "other": Jsonb(awaited)})
     return True

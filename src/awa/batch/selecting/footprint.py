@@ -146,7 +146,7 @@ class Footprint:
         if self._supersedes(earlier):
             return False
         meets = (
-            self.sets_same_column(earlier) or self._admitting(earlier) or self._can_remove(earlier)
+            self.sets_same_column(earlier) or self._admitting(earlier) or self.can_remove(earlier)
         )
         return bool(meets) and not self._is_apart(earlier)
 
@@ -214,7 +214,7 @@ class Footprint:
         only_edits = "state" not in earlier.writes or (
             _within(earlier.writes["state"], WAITING_STATES) and states <= WAITING_STATES
         )
-        return only_edits and not earlier._can_remove(self)
+        return only_edits and not earlier.can_remove(self)
 
     def _overrules(self, earlier: "Footprint") -> bool:
         """Return whether this is a cancellation that passes an earlier retry or undo.
@@ -223,7 +223,7 @@ class Footprint:
         search, and then keeps its position.
         """
         cancels = self.writes.get("state") == _values(JobState.CANCELLED) and self.reads is not None
-        keeps_its_jobs = self.is_confirmed or not earlier._can_remove(self)
+        keeps_its_jobs = self.is_confirmed or not earlier.can_remove(self)
         return cancels and earlier.yields_to_cancel and keeps_its_jobs
 
     def _admitting(self, other: "Footprint") -> frozenset[str]:
@@ -237,7 +237,7 @@ class Footprint:
             if other._reads(column) or other._may_refuse(column, self.wants.get(column))
         )
 
-    def _can_remove(self, other: "Footprint") -> bool:
+    def can_remove(self, other: "Footprint") -> bool:
         """Return whether the change can take a job out of the other's selection."""
         return self._can_change_jobs_of(other) and any(
             other._reads(column) or other._may_refuse(column, new)

@@ -12,12 +12,12 @@ from uuid import UUID
 
 from awa.batch import service, wording
 from awa.batch.gates import approval, trial
-from awa.batch.kinds import number_of_jobs
+from awa.batch.kinds import KINDS, Kind, number_of_jobs
+from awa.batch.kinds.effects import Effect
 from awa.batch.operation import (
     FINAL_OPERATION_STATES,
     OperationState,
     throttle_in_words,
-    wait_in_words,
 )
 from awa.batch.records import read
 from awa.batch.records.short_ids import short
@@ -158,7 +158,7 @@ def operation_status(
     elif waits_for := operation.get("waits_for"):
         rate = None
         seconds_left = None
-        wait = _Wait(f"waiting for {short(waits_for['id'])}", wait_in_words(waits_for))
+        wait = _Wait(f"waiting for {short(waits_for['id'])}", _behind(operation, waits_for))
     elif state is OperationState.PENDING:
         wait = _not_begun(operation, now, ahead, side_by_side)
     elif state is OperationState.RUNNING and trial.is_undecided(operation.get("trial")):
@@ -170,6 +170,21 @@ def operation_status(
     if wait is None:
         return OperationStatus(True, rate, seconds_left, None)
     return OperationStatus(True, rate, seconds_left, wait.text, (wait.cause,) if wait.cause else ())
+
+
+def _behind(operation: Operation, waits_for: Mapping[str, str]) -> str:
+    """Describe the earlier operation that one waits for, and how to pass it if that is safe."""
+    text = f"Waiting for the earlier {waits_for['op_kind']} operation {waits_for['id']}"
+    if _stops_jobs(waits_for["op_kind"]) and not _stops_jobs(operation["op_kind"]):
+        return f"{text}, which first has to stop its jobs."
+    return (
+        f"{text}, because their order can change the result. To go first, raise this operation's "
+        f"priority or pause the other one. {waits_for.get('warning', '')}"
+    ).rstrip()
+
+
+def _stops_jobs(op_kind: str) -> bool:
+    return Effect.STOPS in KINDS.get(op_kind, Kind).effect
 
 
 def fleet_status(operation: Operation, parts: Mapping[str, OperationStatus]) -> OperationStatus:
