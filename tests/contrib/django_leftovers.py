@@ -6,6 +6,7 @@ from django.db import Error, connection, transaction
 
 # Stands for a traceback or a reference cycle, so that a test decides when the cleanup runs.
 suspended = []
+kept_cursors = []
 
 
 def execute(statement):
@@ -38,6 +39,15 @@ def with_last_statement():
             cursor.execute("DROP TABLE scratch")
 
 
+def with_lock():
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_advisory_lock(1)")
+        try:
+            yield
+        finally:
+            cursor.execute("SELECT pg_advisory_unlock(1)")
+
+
 def streamed():
     with transaction.atomic(), connection.cursor() as cursor:
         yield from cursor.stream("SELECT generate_series(1, 3)")
@@ -68,6 +78,8 @@ def leave(what: str) -> None:
         case "statement after close":
             suspend(with_last_statement())
             connection.close()
+        case "lock":
+            suspend(with_lock())
         case "stream":
             suspend(streamed())
 
@@ -75,6 +87,14 @@ def leave(what: str) -> None:
 def leave_and_fail(what: str) -> None:
     leave(what)
     raise ValueError(what)
+
+
+def use_kept_cursor() -> int:
+    """Return the session of a cursor that the first call has opened."""
+    if not kept_cursors:
+        kept_cursors.append(connection.cursor())
+    kept_cursors[0].execute("SELECT pg_backend_pid()")
+    return kept_cursors[0].fetchone()[0]
 
 
 def write() -> None:

@@ -1,6 +1,8 @@
 """A job's open cursors and blocks in Django never affect the transaction of another job."""
 
 import asyncio
+import os
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -9,17 +11,22 @@ from dataclasses import replace
 
 import pytest
 from asgiref.sync import sync_to_async
-from django.db import connection, connections, transaction
+from django.db import Error, connection, connections, transaction
 
 import awa
+from awa.contrib import connection_users
 from awa.core.support.cleanups import CLEANUPS
 from awa.core.tasks.scopes import application_code
+from awa.core.tasks.task import Tasks
+from awa.testing import eager
 from tests.contrib.django_leftovers import (
     execute,
+    kept_cursors,
     leave,
     leave_and_fail,
     rows,
     suspended,
+    use_kept_cursor,
     write,
 )
 from tests.fixtures.waiting import eventually
@@ -46,10 +53,24 @@ async def notes(opened, conn, monkeypatch):
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
     await conn.execute("DROP TABLE IF EXISTS notes; CREATE TABLE notes (note text)")
 
+    kept_cursors.clear()
+
     async def read():
         return [note for (note,) in await (await conn.execute("TABLE notes")).fetchall()]
 
     return read
+
+
+@pytest.fixture
+def plain(client, notes, monkeypatch):
+    """A client without Awa's Django app, on Django's default settings."""
+    client.tasks = Tasks()
+    monkeypatch.setattr(connection_users._Session, "is_managed", False, raising=False)
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", 0)
+    return client
+
+
+without_pool = pytest.mark.parametrize("has_pool", ["direct"], indirect=True)
 
 
 class DjangoTask:
@@ -106,6 +127,96 @@ async def test_job_after_a_failure_keeps_its_writes(client, notes, place, what):
     failing = register(client, place, leave_and_fail)
     await run_in_turn(client, failing, [what], register(client, place, write))
     assert await notes() == ["written"]
+
+
+@pytest.mark.parametrize(
+    ("place", "what"),
+    [("sync", what) for what in LEFTOVERS]
+    + [("async", "cursor"), ("async", "block"), ("to_thread", "statement"), ("step", "block")],
+)
+async def test_job_of_a_plain_client_keeps_its_writes(plain, notes, place, what):
+    failing = register(plain, place, leave_and_fail)
+    await run_in_turn(plain, failing, [what], register(plain, place, write))
+    assert await notes() == ["written"]
+
+
+async def test_plain_client_keeps_the_connection_and_cursor_of_a_failed_job(plain):
+    def export():
+        use_kept_cursor()
+        leave_and_fail("block")
+
+    second = register(plain, "sync", use_kept_cursor)
+    await run_in_turn(plain, register(plain, "sync", export), [], second)
+    assert not kept_cursors[0].closed
+
+
+@without_pool
+@pytest.mark.parametrize("place", ["sync", "async", "to_thread", "step"])
+async def test_cursor_of_a_successful_job_works_in_the_next_job(client, notes, place):
+    def insert():
+        with transaction.atomic():
+            kept_cursors[0].execute("INSERT INTO notes VALUES ('kept')")
+
+    first = register(client, place, use_kept_cursor)
+    await run_in_turn(client, first, [], register(client, place, insert))
+    assert await notes() == ["kept"]
+
+
+@without_pool
+async def test_kept_cursor_does_not_write_into_an_abandoned_block(notes):
+    await as_other_job(use_kept_cursor)
+    await as_other_job(lambda: leave("block"))
+    await as_other_job(lambda: kept_cursors[0].execute("INSERT INTO notes VALUES ('kept')"))
+    assert await notes() == ["kept"]
+
+
+@without_pool
+@pytest.mark.parametrize("what", ["statement", "stream"])
+async def test_job_after_a_success_keeps_its_writes(client, notes, what):
+    first = register(client, "sync", leave)
+    await run_in_turn(client, first, [what], register(client, "sync", write))
+    assert await notes() == ["written"]
+
+
+def close_generator():
+    suspended.pop().close()
+
+
+@without_pool
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [(leave, close_generator), (leave, write), (leave_and_fail, use_kept_cursor)],
+)
+async def test_lock_of_an_abandoned_generator_is_released(client, notes, conn, first, second):
+    tasks = [register(client, "sync", function) for function in (first, second)]
+    await run_in_turn(client, tasks[0], ["lock"], tasks[1])
+
+    async def is_free():
+        return (await (await conn.execute("SELECT pg_try_advisory_xact_lock(1)")).fetchone())[0]
+
+    await eventually(is_free)
+    with suppress(Error):
+        while suspended:
+            close_generator()
+
+
+@pytest.mark.parametrize("place", ["sync", "async"])
+async def test_eager_job_ends_only_its_own_blocks(client, notes, place):
+    def notify():
+        execute("INSERT INTO notes VALUES ('inner')")
+        leave("block")
+
+    inner = register(client, place, notify)
+
+    @client.task
+    def bill() -> None:
+        with transaction.atomic():
+            inner.enqueue_sync([])
+            execute("INSERT INTO notes VALUES ('outer')")
+
+    with eager(client):
+        await asyncio.to_thread(bill.enqueue_sync)
+    assert await notes() == ["inner", "outer"]
 
 
 @pytest.mark.parametrize("snoozes", [False, True])
@@ -218,6 +329,48 @@ async def test_job_in_the_process_pool_keeps_its_writes(client, notes, tmp_path,
         await client.wait_job((await failing.enqueue(what)).id)
         await client.result(await healthy.enqueue(), 60)
     assert await notes() == ["written"] * 2
+
+
+PLAIN_APP = """
+import awa, django
+from django.conf import settings
+from tests.contrib import django_leftovers
+
+settings.configure(DATABASES={databases!r})
+django.setup()
+django_leftovers.execute("SELECT")  # connects before Awa has wrapped Django
+client = awa.AsyncClient({url!r})
+
+@client.task(kind="call", max_attempts=1, **{options!r})
+def call(name: str, args: list[str]) -> int | None:
+    return getattr(django_leftovers, name)(*args)
+"""
+
+
+@pytest.mark.slow
+@without_pool
+@pytest.mark.parametrize("options", [{}, {"executor": "process"}], ids=["thread", "process"])
+async def test_plain_worker_finds_django(plain, notes, database_url, tmp_path, options):
+    databases = {"default": connection.settings_dict}
+    source = PLAIN_APP.format(databases=databases, url=database_url, options=options)
+    (tmp_path / "plain_app.py").write_text(source)
+
+    def enqueue(name, *args):
+        return plain.insert({"name": name, "args": list(args)}, kind="call", max_attempts=1)
+
+    first = await enqueue("use_kept_cursor")
+    for what in ("cursor", "block", "statement"):
+        await enqueue("leave_and_fail", what)
+        last = await enqueue("use_kept_cursor")
+        await enqueue("write")
+    command = ["-m", "awa", "worker", "run", "plain_app:client", "--burst", "--queue", "default=1"]
+    path = os.pathsep.join([str(tmp_path), *sys.path])
+    worker = await asyncio.create_subprocess_exec(
+        sys.executable, *command, env=os.environ | {"PYTHONPATH": path}
+    )
+    assert await worker.wait() == 0
+    assert await notes() == ["written"] * 3
+    assert await plain.result(first) == await plain.result(last)
 
 
 async def test_cleanup_that_queries_gives_its_connection_back(opened):

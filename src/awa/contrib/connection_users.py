@@ -1,6 +1,6 @@
 """Clean up Django's connections in whichever thread the application's code uses them.
 
-The workers of both Django and Celery use this module.
+Every worker that has Django uses this module, but a plain client's connections never expire.
 
 A job, hook or batched call can reach threads that Awa doesn't control, and share them with others.
 So each connection knows its *users*. It expires only while it has none, because closing it would
@@ -14,8 +14,10 @@ version lacks `_cursor`, only the threads of handlers are cleaned up.
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Callable
+from contextlib import nullcontext
 from contextvars import ContextVar
 from functools import cache, wraps
 from typing import Any, ClassVar, Final
@@ -27,11 +29,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, get_connection
 
 from awa.contrib.open_work import OpenWork, ignoring_late_exits
+from awa.core import lazy
 from awa.core.job import CURRENT_JOB
 from awa.core.logs import Log
 from awa.core.support.cleanups import CLEANUPS
 from awa.core.support.waiting import running_loop
 from awa.core.tasks.scopes import framework_scopes
+
+psycopg = lazy.module("psycopg")
 
 log = Log("awa.worker")
 
@@ -43,6 +48,7 @@ class _User:
 
     def __init__(self) -> None:
         self.has_ended = False
+        self.has_raised = False
         self.parent = _caller()
         self.sessions: WeakSet[_Session] = WeakSet()
         # Garbage collection closes the connection of a thread that has ended, but doesn't return
@@ -62,8 +68,10 @@ class _User:
         if running_loop() is None:
             _this_thread.user = self
 
-    def __exit__(self, *_: object) -> None:
-        _current_user.reset(self._token)
+    def __exit__(self, error_type: object, *_: object) -> None:
+        self.has_raised = error_type is not None
+        if _current_user.get() is self:  # an abandoned attempt is closed in another context
+            _current_user.reset(self._token)
         if _this_thread.user is self:
             _this_thread.user = self._outer
         with self.lock:
@@ -90,26 +98,36 @@ _current_user: Final[ContextVar[_User | None]] = ContextVar("awa_django_user", d
 
 def _caller() -> _User | None:
     """Return who runs this code. A call of `asyncio.to_thread` has the context of its job."""
-    return _this_thread.user or _current_user.get()
+    of_thread = _this_thread.user
+    of_context = _current_user.get()
+    if of_thread is None or of_context is None:
+        return of_thread or of_context
+    # asgiref runs the ORM calls of an eager async job in the thread of the job that waits for it.
+    return of_context if of_context.is_within(of_thread) else of_thread
 
 
 class _Session:
     """One of Django's connections, from when it connects until it closes."""
 
+    is_managed: ClassVar[bool] = False  # otherwise the application decides when it closes
     expires: ClassVar[bool] = True
 
-    def __init__(self, connection: Any) -> None:
+    def __init__(self, connection: Any, *, has_unknown_user: bool = False) -> None:
+        self.is_preparing = False
         self.thread = threading.current_thread()
         self.is_in_default_thread = _is_default_thread()
         self._connection = connection
         self._users: set[_User] = set()
         # Set if a lifespan or a thread without a job's context has used the connection. Awa can't
         # detect when such a user ends.
-        self._has_unknown_user = False
+        self._has_unknown_user = has_unknown_user
         self._checked_for = _User.latest
         self._last_caller = _caller()
         self.work: OpenWork[_User | None] = OpenWork(connection)
         self._add_caller()
+        driver = connection.connection
+        if self.work.uses_psycopg and isinstance(driver, psycopg.Connection):  # not a pool's proxy
+            driver.server_cursor_factory = _ServerCursors(driver.server_cursor_factory, self)
 
     def hand_over(self) -> None:
         """End what others have left open, if the caller isn't the connection's latest user."""
@@ -134,7 +152,11 @@ class _Session:
 
         has_users = self._has_unknown_user or not all(map(has_left, self._users))
         self.work.roll_back_blocks(is_over)
-        self.work.close_cursors(is_over, is_shared=has_users or self._connection.in_atomic_block)
+        self.work.close_cursors(
+            is_over,
+            is_shared=has_users or self._connection.in_atomic_block,
+            keeps_client_cursors=self._keeps_client_cursors,
+        )
 
     def prepare(self) -> None:
         """Close the connection if the query that follows needs a new one."""
@@ -149,7 +171,7 @@ class _Session:
                 self._close_if_old()
                 needs_check = False
             else:
-                needs_check = True
+                needs_check |= self.is_managed or connection.health_check_enabled
         self._add_caller()
         if needs_check and connection.autocommit and not connection.in_atomic_block:
             self._close_if_lost()
@@ -182,10 +204,15 @@ class _Session:
                     return
         self._has_unknown_user = True
 
+    def _keeps_client_cursors(self, user: _User | None) -> bool:
+        has_pool = self._connection.settings_dict["OPTIONS"].get("pool")
+        has_raised = user is not None and user.has_raised
+        return not self.is_managed or not (has_pool or has_raised)
+
     def _may_expire(self) -> bool:
         self._users = {user for user in self._users if not user.has_ended}
         is_in_use = self._users or self._has_unknown_user or self._connection.in_atomic_block
-        return self.expires and not is_in_use
+        return self.is_managed and self.expires and not is_in_use
 
     def _close_if_old(self) -> None:
         if not self._connection.force_debug_cursor:  # assertNumQueries
@@ -195,16 +222,26 @@ class _Session:
     def _close_if_lost(self) -> None:
         connection = self._connection
         self._checked_for = _User.latest
-        if connection.is_usable():
+        try:
+            is_usable = connection.is_usable()
+        except NotImplementedError:  # it is optional for a backend
+            return
+        if is_usable:
             connection.errors_occurred = False
             connection.health_check_done = True
         else:
             connection.close()
 
 
-@cache
 def track_connection_users() -> None:
-    """Clean up the connections that this process opens from now on."""
+    """Protect transactions, and also close this process's connections when they expire."""
+    _Session.is_managed = True
+    protect_transactions()
+
+
+@cache
+def protect_transactions() -> None:
+    """From now on, end what a job leaves open before another job gets its connection."""
     connect = BaseDatabaseWrapper.connect
     if not hasattr(BaseDatabaseWrapper, "_cursor"):
         return
@@ -213,9 +250,7 @@ def track_connection_users() -> None:
     def connect_and_track(connection: Any) -> None:
         connection.awa_session = None  # connecting also calls `set_autocommit`
         connect(connection)
-        connection.awa_session = session = _Session(connection)
-        if factory := getattr(connection.connection, "server_cursor_factory", None):
-            connection.connection.server_cursor_factory = _ServerCursors(factory, session)
+        connection.awa_session = _Session(connection)
 
     BaseDatabaseWrapper.connect = connect_and_track
     BaseDatabaseWrapper._cursor = _with_preparation(_recording_cursors(BaseDatabaseWrapper._cursor))
@@ -233,10 +268,14 @@ def _with_preparation(method: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(method)
     def prepare_and_call(connection: Any, /, *args: Any, **kwargs: Any) -> Any:
         session = _latest_session(connection)
-        if session is not None and not session.work.is_rolling_back:
-            session.hand_over()
-            if _session_of(connection) is session:
-                session.prepare()
+        if session is not None and not (session.work.is_rolling_back or session.is_preparing):
+            session.is_preparing = True  # a backend's `is_usable` may open a cursor
+            try:
+                session.hand_over()
+                if _session_of(connection) is session:
+                    session.prepare()
+            finally:
+                session.is_preparing = False
         return method(connection, *args, **kwargs)
 
     return prepare_and_call
@@ -246,11 +285,34 @@ def _recording_cursors(create: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(create)
     def create_and_record(connection: Any, /, *args: Any, **kwargs: Any) -> Any:
         wrapper = create(connection, *args, **kwargs)
-        if (session := _session_of(connection)) is not None:
-            session.work.add_cursor(wrapper.cursor, _caller())
+        if (session := _session_of(connection)) is not None and session.work.uses_psycopg:
+            wrapper.awa_user = user = _caller()
+            session.work.add_cursor(wrapper.cursor, user)
+            if user is not None and _guard_kept_cursor not in connection.execute_wrappers:
+                # `connection.execute_wrapper()` removes the last one when its block ends.
+                connection.execute_wrappers.insert(0, _guard_kept_cursor)
         return wrapper
 
     return create_and_record
+
+
+def _guard_kept_cursor(
+    execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]
+) -> Any:
+    """Execute a statement. If its cursor has outlived its user, keep their transactions apart."""
+    cursor = context["cursor"]
+    if (session := _session_of(context["connection"])) is None:
+        return execute(sql, params, many, context)
+    with session.work.lock:
+        user = getattr(cursor, "awa_user", None)
+        if user is not None and user.has_ended and user is not _caller():
+            if isinstance(sys.exception(), GeneratorExit):
+                session.work.check_late_statement()
+            else:
+                cursor.awa_user = _caller()
+                if session.thread is threading.current_thread():
+                    session.hand_over()
+        return execute(sql, params, many, context)
 
 
 class _ServerCursors:
@@ -274,7 +336,8 @@ def _recording_blocks(enter: Callable[[Any], None]) -> Callable[[Any], None]:
         connection = get_connection(block.using)
         if (session := _latest_session(connection)) is not None:
             session.hand_over()  # before Django decides between a transaction and a savepoint
-        enter(block)
+        with nullcontext() if session is None else session.work.lock:
+            enter(block)
         if (session := _session_of(connection)) is not None:
             session.work.add_block(_caller())
 
@@ -295,9 +358,10 @@ def _closing_cursors(close: Callable[[Any], None]) -> Callable[[Any], None]:
     return close_with_cursors
 
 
-def end_own_work() -> None:
+def end_own_work(*, has_raised: bool) -> None:
     """End what the caller has left open in this thread, to which it won't return."""
-    caller = _caller()
+    if (caller := _caller()) is not None:
+        caller.has_raised = has_raised
     for connection in connections.all(initialized_only=True):
         if (session := _latest_session(connection)) is not None:
             session.end_work(lambda user: user is caller or user.has_ended)
@@ -320,7 +384,11 @@ def _latest_session(connection: Any) -> _Session | None:
     """
     if _User.latest is None or connection.allow_thread_sharing:
         return None
-    return getattr(connection, "awa_session", None)
+    state: dict[str, _Session | None] = vars(connection)
+    if "awa_session" not in state and connection.connection is not None:
+        # It was opened before the wrappers existed, for example during an import.
+        connection.awa_session = _Session(connection, has_unknown_user=True)
+    return state.get("awa_session")
 
 
 def _is_default_thread() -> bool:

@@ -4,10 +4,14 @@ A suspended generator, such as `queryset.iterator()`, cleans up when Python free
 any time and in any thread. A late `CLOSE` would abort the transaction of the job that has the
 connection by then, and the late end of a block would roll it back. Once this module has ended
 them, the generator's own cleanup no longer reaches a connection.
+
+An ordinary cursor can stay open for later jobs, because closing it sends nothing. Only a statement
+in a generator's cleanup could harm them, and `check_late_statement` refuses that.
 """
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 from functools import wraps
 from typing import Any, Final, Generic, TypeVar
@@ -18,6 +22,7 @@ from django.db.transaction import TransactionManagementError, get_connection
 from awa.core import lazy
 from awa.core.logs import Log
 
+psycopg = lazy.module("psycopg")
 pq = lazy.module("psycopg.pq")
 
 Owner = TypeVar("Owner")
@@ -32,18 +37,24 @@ class OpenWork(Generic[Owner]):
 
     def __init__(self, connection: Any) -> None:
         self.is_rolling_back = False
+        # Held during a statement, which a kept cursor can send from any thread.
+        self.lock = threading.RLock()
+        # Other drivers may give any attribute another meaning, so their cursors aren't recorded.
+        self.uses_psycopg = connection.vendor == "postgresql" and isinstance(
+            getattr(connection.connection, "info", None), psycopg.ConnectionInfo
+        )
         self._connection = connection
-        self._driver: Any = connection.connection if connection.vendor == "postgresql" else None
+        self._driver: Any = connection.connection if self.uses_psycopg else None
+        self._has_refused_cleanup = False
         self._block_owners: dict[int, Owner] = {}  # by depth
         self._client_cursors: WeakKeyDictionary[Any, Owner] = WeakKeyDictionary()
         # Not weak, because the garbage collector clears weak references before it runs cleanups.
         self._server_cursors: dict[Any, Owner] = {}
 
     def add_cursor(self, cursor: Any, owner: Owner) -> None:
-        """Record a cursor of the driver."""
-        if self._driver is not None:
-            is_named = getattr(cursor, "name", None)
-            (self._server_cursors if is_named else self._client_cursors)[cursor] = owner
+        """Record a cursor of psycopg."""
+        is_named = getattr(cursor, "name", None)
+        (self._server_cursors if is_named else self._client_cursors)[cursor] = owner
 
     def add_block(self, owner: Owner) -> None:
         """Record the `atomic` block that has just begun."""
@@ -78,10 +89,31 @@ class OpenWork(Generic[Owner]):
             finally:
                 self.is_rolling_back = False
 
-    def close_cursors(self, has_left: Callable[[Owner], bool], *, is_shared: bool) -> None:
+    def check_late_statement(self) -> None:
+        """Refuse the cleanup of an earlier job's generator, if it could abort a transaction."""
+        if not self._connection.autocommit or self._status() == "INTRANS":
+            self._has_refused_cleanup = True
+            raise TransactionManagementError(
+                "This generator has outlived its job, and its cursor's connection is now in "
+                "another transaction. Close the generator in its job, with contextlib.closing."
+            )
+
+    def close_cursors(
+        self,
+        has_left: Callable[[Owner], bool],
+        *,
+        is_shared: bool,
+        keeps_client_cursors: Callable[[Owner], bool] = lambda _: False,
+    ) -> None:
         """Close the cursors whose owners have left, or the connection if that isn't enough."""
-        if (status := self._status()) == "UNKNOWN":
+        with self.lock:
+            status = self._status()
+        if status == "UNKNOWN":
             return
+        if status != "ACTIVE":  # otherwise one of them is in a suspended `copy` or `stream`
+            for cursor, owner in list(self._client_cursors.items()):
+                if has_left(owner) and keeps_client_cursors(owner):
+                    del self._client_cursors[cursor]
         on_client = _take_open(self._client_cursors, has_left)
         on_server = _take_open(self._server_cursors, has_left)
         if is_shared:
@@ -89,7 +121,8 @@ class OpenWork(Generic[Owner]):
             is_spoiled = bool(on_client) and status == "ACTIVE"
         else:
             # A generator may have meant to release a lock or undo a setting through its cursor.
-            is_spoiled = bool(on_client) or (status != "IDLE" and self._connection.autocommit)
+            misses_cleanup = bool(on_client) or self._has_refused_cleanup
+            is_spoiled = misses_cleanup or (status != "IDLE" and self._connection.autocommit)
         if is_spoiled:
             self._disconnect()
             return

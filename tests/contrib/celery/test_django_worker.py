@@ -65,11 +65,11 @@ def test_task_after_a_failure_keeps_its_writes(idle, pool, connections):
     with psycopg.connect(idle.url, autocommit=True) as conn:
         conn.execute("DROP TABLE IF EXISTS notes; CREATE TABLE notes (note text)")
         with idle.worker(["mail"], "django_shop", **environment):
-            for what in ("cursor", "block"):
+            for what in ("cursor", "block", "statement"):
                 with pytest.raises(ValueError, match=what):
                     app.send_task("leftovers", ["leave_and_fail", what], queue="mail").get(WAIT_S)
                 app.send_task("leftovers", ["write"], queue="mail").get(WAIT_S)
-        assert conn.execute("TABLE notes").fetchall() == [("written",)] * 2
+        assert conn.execute("TABLE notes").fetchall() == [("written",)] * 3
 
 
 @pytest.mark.long

@@ -37,10 +37,13 @@ def closing_middleware(job: Job[Any], call_next: Callable[[Job[Any]], object]) -
     """Close old connections around a synchronous handler or step, including its middleware."""
     _close_old()
     with application_code():
+        has_raised = True
         try:
-            return call_next(job)
+            result = call_next(job)
+            has_raised = False
+            return result
         finally:
-            _clean_up()
+            _clean_up(has_raised)
 
 
 def with_orm_thread(task: Task[Any]) -> Task[Any]:
@@ -53,10 +56,13 @@ def with_orm_thread(task: Task[Any]) -> Task[Any]:
         thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
         with orm_thread(thread), application_code():
             await close()
+            has_raised = True
             try:
-                return await handler(job)
+                result = await handler(job)
+                has_raised = False
+                return result
             finally:
-                await clean_up()
+                await clean_up(has_raised)
                 _free_threads.append(thread)
 
     return replace(task, handler=wraps(handler)(run_async))
@@ -74,8 +80,8 @@ def closing_in_process(job: Job[Any]) -> Iterator[None]:
         _close_old()
 
 
-def _clean_up() -> None:
-    end_own_work()
+def _clean_up(has_raised: bool) -> None:
+    end_own_work(has_raised=has_raised)
     _close_old()
 
 

@@ -334,7 +334,10 @@ class Tasks:
 
     def call_sync(self, handler: Handler[Any], job: Job[Any]) -> object:
         """Call a synchronous handler or step in this thread, through the synchronous middleware."""
-        return call_through([layer.function for layer in self.sync_middleware], handler, job)
+        from awa.core.tasks.scopes import application_code  # only workers need it
+
+        with application_code():
+            return call_through([layer.function for layer in self.sync_middleware], handler, job)
 
     def add_lifespan(self, function: Lifespan) -> None:
         """Register a lifespan. Raises ValidationError."""

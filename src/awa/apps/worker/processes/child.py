@@ -45,6 +45,7 @@ from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.support import waiting
 from awa.core.tasks.origin import Address
 from awa.core.tasks.prepare import Call, Draftable
+from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import ProcessContext, Task, Tasks, call_through
 from awa.core.telemetry.job_logs import watch_logs
 
@@ -163,7 +164,7 @@ def _run(
     prepare_frameworks()
     if ENGINE_MODULE in sys.modules:
         watch_engines()
-    with ExitStack() as stack:
+    with application_code(), ExitStack() as stack:
         for context in contexts:
             stack.enter_context(context(job))
         value = handler(job)

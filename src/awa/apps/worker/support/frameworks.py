@@ -15,4 +15,7 @@ def prepare_frameworks() -> None:
 
 @cache
 def _prepare_django() -> None:
+    if sys.modules["django"].VERSION < (4, 2):  # it lacks psycopg 3, and attributes that Awa reads
+        return
+    import_module("awa.contrib.connection_users").protect_transactions()
     import_module("awa.contrib.django_workers").prepare()
