@@ -22,7 +22,10 @@ DECLARE
           WHERE event.operation_id = p_operation.id ORDER BY event.id LIMIT 1),
         p_operation.submitted_at);
 BEGIN
-    RETURN least(greatest(submitted_at, p_operation.not_before), p_operation.started_at);
+    IF p_operation.not_before IS NULL THEN
+        RETURN submitted_at;
+    END IF;
+    RETURN greatest(submitted_at, least(p_operation.not_before, p_operation.started_at));
 END $$;
 
 -- Returns the operations that may have changed jobs since a time.
