@@ -6,6 +6,7 @@ from random import Random
 from typing import Any
 
 import awa
+from awa.apps.worker.running.workflows import journals_in
 from awa.core.engine.inserting.task_keys import publish_keys
 from awa.testing.draining import _runtime
 from tests.batch.kit import new_runner
@@ -55,6 +56,7 @@ async def open_stage(url, conn):
         app = Application(client)
         await publish_keys(conn, client.tasks)
         async with _runtime(client, list(QUEUES)) as (ledger, threads):
+            ledger.journals = journals_in(client.pool, client.tasks)
             world, runner = await World.on(conn), await new_runner(conn, client.pool)
             (empty,) = await world.fetch(EMPTY_TABLES)
             deletes = [f"DELETE FROM {table}" for table in empty]
