@@ -204,6 +204,20 @@ async def test_operation_can_be_undone_after_its_jobs_were_held(world, pool):
     assert sorted(await take_ids(world)) == jobs
 
 
+async def test_undo_of_a_retry_skips_a_held_job_that_was_retried_again(world, pool):
+    again, _ = jobs = await world.enqueue(2)
+    await world.cancel(jobs)
+    runner = await batch.new_runner(world.conn, pool)
+    retry = await batch.operate(world.conn, runner, "retry", {}, {"kind": "k"})
+    rule = await create(world, "hold", kind="k")
+    await serve(world)
+    await world.cancel([again])
+    await batch.operate(world.conn, runner, "retry", {}, {"ids": [again]})
+    await end(world, rule)
+    undo = await batch.undone(world.conn, runner, retry)
+    assert undo["totals"] == {"processed": {"changed": 1}, "skipped": {"changed_since": 1}}
+
+
 async def test_ended_rules_are_deleted_after_the_retention_of_operations(world):
 
     await world.enqueue(3)

@@ -94,14 +94,18 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 
 -- Returns whether an undo would overwrite a value that was set after its operation. A job's place
--- doesn't show this for changes in place, nor once a deferred job has entered its lane.
+-- doesn't show this for changes in place, once a deferred job has entered its lane, or once a rule
+-- has held it.
 -- params: `before` and the time of the operation's item; then the job's current values
 CREATE OR REPLACE FUNCTION awa.is_set_since(p_before jsonb, p_at timestamptz, p_run_at timestamptz,
                                             p_max_attempts smallint, p_replaced_at timestamptz)
 RETURNS boolean
 LANGUAGE sql STABLE
     RETURN (p_replaced_at > p_at OR p_max_attempts <> (p_before ->> 'instead_of')::int
-            OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz) IS TRUE;
+            OR p_run_at <> (p_before ->> 'instead_of_run_at')::timestamptz
+            -- The operation made the job due at once, and it has got a newer time since.
+            OR p_before ? 'run_at' AND NOT p_before ? 'instead_of_run_at' AND p_run_at > p_at)
+           IS TRUE;
 
 -- Returns whether an enqueue into the old queue replaced a job after an operation had only moved
 -- it. The replaced job stayed in the new queue, so an undo may still move it back.
