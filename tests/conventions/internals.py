@@ -17,7 +17,7 @@ DOCUMENTED_MODULES = (
     *("django.apps", "django.conf", "django.contrib", "django.core", "django.db", "django.utils"),
     *("django.core.exceptions", "django.core.management.base", "django.core.management.commands"),
     *("django.db.models.signals", "django.shortcuts", "django.template.response", "django.urls"),
-    *("django.utils.timezone", "jinja2.runtime"),
+    *("asgiref.local", "django.core.cache", "django.utils.timezone", "jinja2.runtime"),
     *("django.utils.module_loading", "opentelemetry.trace", "pydantic.fields", "typer.core"),
     *("fastapi.exceptions", "fastapi.openapi.utils", "fastapi.responses", "fastapi.routing"),
     *("fastapi.sse", "prometheus_client.core", "prometheus_client.registry", "psycopg.abc"),

@@ -1,7 +1,12 @@
-"""Prepare Django in a process that runs jobs, whichever kind of client they belong to."""
+"""Prepare Django in a process that runs jobs, whichever client it uses."""
 
 from __future__ import annotations
 
+from awa.contrib.asgiref_locals import pass_locals_to_threads
+from awa.contrib.django_caches import separate_cache_backends
+
 
 def prepare() -> None:
-    """Keep jobs from sharing Django's state. Its settings may not be configured yet."""
+    """Give jobs the state that Django gives to requests. Django's settings may be unconfigured."""
+    separate_cache_backends()
+    pass_locals_to_threads()

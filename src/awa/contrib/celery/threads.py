@@ -11,7 +11,7 @@ from functools import partial
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
-from awa.core.tasks.scopes import application_code
+from awa.core.tasks.scopes import application_code, prepare_thread
 
 T = TypeVar("T")
 
@@ -75,5 +75,6 @@ class ThreadPool:
 
 def _in_scopes(function: Callable[[], T]) -> T:
     """Call a task, and let frameworks clean up in its thread before the next task gets it."""
+    prepare_thread()
     with application_code():
         return function()

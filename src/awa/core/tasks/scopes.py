@@ -9,9 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
+from contextvars import ContextVar
 from typing import Any, Final
 
 framework_scopes: Final[list[Callable[[], AbstractContextManager[None]]]] = []
+thread_preparations: Final[list[Callable[[], None]]] = []
 
 
 def application_code() -> AbstractContextManager[object, Any]:
@@ -23,3 +25,25 @@ def application_code() -> AbstractContextManager[object, Any]:
         for scope in framework_scopes:
             stack.enter_context(scope())
         return stack.pop_all()
+
+
+def prepare_thread() -> None:
+    """Tell the frameworks that the current job continues in this thread."""
+    for prepare in thread_preparations:
+        prepare()
+
+
+class VariableScope:
+    """Sets a context variable for a `with` block."""
+
+    def __init__(self, variable: ContextVar[Any], value: object) -> None:
+        self._variable = variable
+        self._value = value
+
+    def __enter__(self) -> None:
+        self._token = self._variable.set(self._value)
+
+    def __exit__(self, *_: object) -> None:
+        # The garbage collector closes an abandoned attempt in another context.
+        if self._variable.get(None) is self._value:
+            self._variable.reset(self._token)

@@ -16,6 +16,7 @@ from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.outcome import DELAY_MAX_S, Cancel, RetryAfter, Snooze, TerminalError, decision_in
 from awa.core.tasks.prepare import WORKFLOW_KEY, NewJob
+from awa.core.tasks.scopes import prepare_thread
 from awa.core.telemetry import tracing
 from awa.core.units.formatting import quantity
 from awa.workflows.calls.children import NOT_DETERMINISTIC
@@ -318,6 +319,7 @@ class _Attempt:
 
         def call() -> Any:
             admit()  # it may have waited for a free thread
+            prepare_thread()
             return self._attempt.tasks.call_sync(lambda _: function(), self._job)
 
         return await in_thread(call)

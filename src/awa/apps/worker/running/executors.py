@@ -21,10 +21,12 @@ from awa.apps.worker.attempts.stacks import (
     stack_of_thread,
 )
 from awa.apps.worker.attempts.starts import uptime_s
+from awa.apps.worker.running.flask_contexts import FLASK_MODULE, call_watched, needs_watching
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
+from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads
 from awa.core.job import Job
-from awa.core.tasks.scopes import application_code, framework_scopes
+from awa.core.tasks.scopes import application_code, framework_scopes, prepare_thread
 from awa.core.tasks.task import Handler, Middleware, Task
 
 
@@ -44,11 +46,22 @@ def call_handler(
         attempt.note_sync_code()
     if ENGINE_MODULE in sys.modules:
         watch_engines()
+    prepare_frameworks()
+    if FLASK_MODULE in sys.modules and needs_watching():
+        call = partial(_call_in_scopes, attempt, task, executor, job)
+        return call_watched(job, call, partial(_may_push_elsewhere, attempt, task))
     if framework_scopes or (attempt.tasks.middleware and isinstance(executor, InThread)):
         return _call_in_scopes(attempt, task, executor, job)
     if attempt.tasks.middleware or attempt.why is not None:
         return _call_next(attempt, task, executor, attempt.tasks.middleware, job)
     return executor.run(attempt, task, job)
+
+
+def _may_push_elsewhere(attempt: Attempt, task: Task[Any]) -> bool:
+    """Return whether a job may get its own Flask context in another process or attempt."""
+    if task.is_workflow or task.origin is not None:
+        return bool(attempt.tasks.sync_middleware)
+    return isinstance(attempt.executor, InPool)  # Celery's prefork pool, which behaves as in Celery
 
 
 async def _call_in_scopes(
@@ -147,6 +160,8 @@ class InThread(Executor):
             attempt.refuse_start()
         self._thread_id = get_ident()
         tasks = attempt.tasks
+        if tasks.middleware:  # nothing else runs on the event loop before the handler
+            prepare_thread()
         return tasks.call_sync(handler, job) if tasks.sync_middleware else handler(job)
 
 

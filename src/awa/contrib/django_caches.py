@@ -1,0 +1,94 @@
+"""Keep jobs from sharing Django's cache backends, some of which have a single socket.
+
+Django stores its backends in a context variable, which all jobs inherit from the worker's start.
+It has no setting for that, so this module wraps its private storage, and warns if there is none.
+
+- In a thread, a job uses the thread's backends.
+- On an event loop, a job has its own backends, because `cache.aget` takes them to another thread.
+- All other code, such as a view in the same process, uses Django's storage.
+"""
+
+from __future__ import annotations
+
+import threading
+from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
+from types import SimpleNamespace
+from typing import Any
+from weakref import ref
+
+from django.core.cache import caches
+
+from awa.core.logs import Log
+from awa.core.support.waiting import running_loop
+from awa.core.tasks.batching import RUNS_ALONE
+from awa.core.tasks.scopes import VariableScope, framework_scopes
+
+log = Log("awa.worker")
+
+
+def separate_cache_backends() -> None:
+    """Choose the backends of all jobs, hooks and batched calls that start from now on."""
+    if hasattr(caches, "_connections"):
+        framework_scopes.append(_own_backends)
+    else:
+        log.warning(
+            "Awa doesn't know how this version of Django stores its cache backends, so concurrent "
+            "jobs may share one; don't use the cache before the worker has started"
+        )
+
+
+def _own_backends() -> AbstractContextManager[None]:
+    if RUNS_ALONE.get():  # a job in awa.testing must see the test's mocks of the cache
+        return nullcontext()
+    if not isinstance(caches._connections, _Storage):  # also after `override_settings`
+        caches._connections = _Storage(caches._connections)
+    return VariableScope(caches._connections._awa_scope, threading.local())
+
+
+class _ThreadBackends(threading.local):
+    """The backends of a thread that has no event loop."""
+
+    def __init__(self) -> None:
+        self._backends = SimpleNamespace()
+        self._scope: ref[object] | None = None
+
+    def used_by(self, scope: object) -> SimpleNamespace:
+        """Return the backends. Call their `close` between jobs, as Django does between requests.
+
+        Redis keeps its connections. Memcached reconnects, and so never uses a lost socket.
+        """
+        if self._scope is None or self._scope() is not scope:
+            self._scope = ref(scope)
+            for backend in list(vars(self._backends).values()):
+                backend.close()
+        return self._backends
+
+
+class _Storage:
+    """Has an attribute for the alias of each backend that the calling code has opened."""
+
+    _awa_original: object
+    _awa_thread: _ThreadBackends
+    _awa_scope: ContextVar[threading.local]  # a job can have event loops in several threads
+
+    def __init__(self, original: object) -> None:
+        vars(self).update(
+            _awa_original=original,
+            _awa_thread=_ThreadBackends(),
+            _awa_scope=ContextVar("awa_django_caches"),
+        )
+
+    def __getattr__(self, alias: str) -> Any:
+        return getattr(self._awa_backends(), alias)
+
+    def __setattr__(self, alias: str, backend: object) -> None:
+        setattr(self._awa_backends(), alias, backend)
+
+    def __delattr__(self, alias: str) -> None:
+        delattr(self._awa_backends(), alias)
+
+    def _awa_backends(self) -> object:
+        if (scope := self._awa_scope.get(None)) is None:
+            return self._awa_original
+        return self._awa_thread.used_by(scope) if running_loop() is None else scope

@@ -1,0 +1,163 @@
+"""Jobs have their own cache backends, language and time zone, as Django's requests do."""
+
+import asyncio
+import threading
+from contextvars import ContextVar
+from unittest.mock import patch
+from uuid import uuid4
+
+import pytest
+from asgiref import sync
+from asgiref.local import Local
+from asgiref.sync import sync_to_async
+from django.core.cache import cache, caches
+from django.core.cache.backends.base import BaseCache
+from django.test import override_settings
+from django.utils import timezone, translation
+
+import awa
+from awa.contrib import asgiref_locals, django_caches
+from awa.contrib.django.tasks import DjangoTasks
+from awa.testing import eager
+
+
+class NamedCache(BaseCache):
+    """Returns its own name for every key."""
+
+    def __init__(self, location, params):
+        super().__init__(params)
+        self.name = uuid4().hex
+        self.closes = 0
+
+    def get(self, key, default=None, version=None):
+        return self.name
+
+    def close(self):
+        self.closes += 1
+
+
+@pytest.fixture(params=["plain", "django"])
+def worker(request, django_db, client):
+    """Each kind of client, in a project whose cache is a `NamedCache`."""
+    if request.param == "django":
+        client.tasks = DjangoTasks()
+    with override_settings(CACHES={"default": {"BACKEND": f"{__name__}.NamedCache"}}):
+        yield client
+
+
+async def results(client, jobs, slots=2):
+    await client.start([("default", slots)], roles=["worker"])
+    return [await client.result(job, 60) for job in jobs]
+
+
+def read():
+    return cache.get("key")
+
+
+def locale() -> list[str]:
+    return [translation.get_language(), timezone.get_current_timezone_name()]
+
+
+async def test_concurrent_jobs_and_other_code_share_no_backend(worker):
+    at_start = read()
+    all_threads = threading.Barrier(6)
+
+    def read_together():
+        all_threads.wait(30)
+        return read()
+
+    @worker.task(max_attempts=1)
+    def in_thread() -> list[str]:
+        return [read_together()]
+
+    @worker.task(max_attempts=1)
+    async def on_loop() -> list[str]:
+        own = await cache.aget("key")
+        assert read() == own
+        in_any_thread = sync_to_async(read_together, thread_sensitive=False)
+        return [own, *await asyncio.gather(in_any_thread(), asyncio.to_thread(read_together))]
+
+    jobs = [await task.enqueue() for task in (in_thread, on_loop) * 2]
+    names = [name for result in await results(worker, jobs, 4) for name in result]
+    assert len({at_start, *names}) == 9
+    assert read() == await sync_to_async(read)() == at_start
+
+
+async def test_synchronous_jobs_reuse_a_backend_that_is_closed_between_them(worker):
+    @worker.task
+    def use() -> tuple[str, int]:
+        return read(), caches["default"].closes
+
+    first, second = await results(worker, [await use.enqueue(), await use.enqueue()], 1)
+    assert (first[1], second) == (0, [first[0], 1])
+
+
+async def test_eager_job_sees_a_mock_of_the_cache(worker):
+    @worker.task
+    async def use() -> str:
+        return read()
+
+    with eager(worker), patch.object(cache, "get", return_value="mocked"):
+        assert (await use.enqueue()).result == "mocked"
+
+
+async def test_synchronous_tasks_and_steps_see_the_locale_of_async_middleware(worker):
+    @worker.middleware
+    async def activate(job, call_next):
+        if not job.tags:
+            return await call_next(job)
+        with translation.override("de"), timezone.override("Asia/Tokyo"):
+            return await call_next(job)
+
+    @worker.workflow
+    async def flow() -> list[str]:
+        return await awa.step(locale)
+
+    task = worker.task(locale)
+    default = locale()
+    jobs = [await each.options(tags=["abroad"]).enqueue() for each in (task, flow)]
+    jobs += [await task.enqueue(), await flow.enqueue()]
+    assert await results(worker, jobs, 1) == [["de", "Asia/Tokyo"]] * 2 + [default] * 2
+
+
+async def test_threads_inherit_context_variables_but_no_more_locals(worker):
+    region, local = ContextVar("region"), Local()
+    region.set("eu")
+    local.socket = object()
+
+    @worker.middleware
+    async def pass_on(job, call_next):
+        return await call_next(job)
+
+    def inherited() -> list:
+        return [region.get(), hasattr(local, "socket")]
+
+    job = await worker.task(inherited).enqueue()
+    assert await results(worker, [job]) == [await asyncio.to_thread(inherited)]
+
+
+async def test_job_cannot_change_the_locals_of_others_in_place(worker):
+    storage = ContextVar("asgiref.local")  # as in asgiref 3.8
+    storage.set({"value": "en"})
+
+    @worker.task
+    def change() -> str:
+        return storage.get().pop("value", None)
+
+    assert await results(worker, [await change.enqueue(), await change.enqueue()], 1) == ["en"] * 2
+
+
+def test_unknown_asgiref_causes_a_warning(monkeypatch, caplog):
+    monkeypatch.delattr(sync, "_restore_context")
+    monkeypatch.setattr(asgiref_locals, "thread_preparations", [])
+    asgiref_locals.pass_locals_to_threads()
+    assert "synchronous middleware" in caplog.text
+    assert not asgiref_locals.thread_preparations
+
+
+def test_unknown_cache_storage_causes_a_warning(monkeypatch, caplog):
+    monkeypatch.setattr(django_caches, "caches", object())
+    monkeypatch.setattr(django_caches, "framework_scopes", [])
+    django_caches.separate_cache_backends()
+    assert "cache backends" in caplog.text
+    assert not django_caches.framework_scopes
