@@ -12,8 +12,7 @@ from awa.toolkit.cli.session import Session
 from awa.toolkit.fleet import Target
 
 NOTICE: Final = (
-    "Once you confirm, the jobs are held, so that no more of them start. --no-hold-jobs turns "
-    "that off."
+    "The submission holds the jobs, so that no more of them start. --no-hold-jobs turns that off."
 )
 # Scripts keep their default. With the other options, a hold would last for a long time, or stop
 # jobs that the operation leaves alone.

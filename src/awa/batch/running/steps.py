@@ -35,12 +35,14 @@ from awa.batch.submitting.submission import apply_policy
 from awa.core.db import run
 from awa.core.db.commits import commit_with
 from awa.core.db.run import Connection
+from awa.core.engine.confirm import confirm_rule
 from awa.core.engine.maintaining.leases import Guard
 from awa.core.errors import ValidationError
 from awa.core.query.operations import check_kept
 from awa.core.support.batch_size import AdaptiveBatchSize
 
 COUNT_MAX_MS: Final = 60_000
+HAND_BACK_MAX_S: Final = 1.0
 ERROR_BUDGET_ITEMS: Final = 50
 
 
@@ -139,6 +141,8 @@ async def begin(conn: Connection, operation: BatchOperation, context: StepContex
     )
     if needed_no_approval and await _needs_approval_now(conn, operation, parsed):
         return
+    if operation.hold_jobs:  # workers hand back their prefetched jobs, which the scan must find
+        await confirm_rule(conn, operation.id, HAND_BACK_MAX_S)
     await context.set_state(conn, operation, OperationState.SCANNING)
     params = {
         "id": operation.id,

@@ -50,7 +50,8 @@ SELECT id FROM submitted
 -- index: the indexes of {jobs}
 -- bound: reads {jobs}, and writes a row for each block of ids
 -- params: operation; last_id, last_at and counted_at (null: no bound); needs_failure (whether only
---         jobs that have failed can match); the parameters of the filter and of the kind
+--         jobs that have failed can match); adds_running (whether running jobs are left out of the
+--         counts); the parameters of the filter and of the kind
 WITH parts AS MATERIALIZED (
     SELECT (j.id > %(last_id)s::bigint AND r.has_run IS NOT TRUE
             OR {since} > %(last_at)s::timestamptz
@@ -58,7 +59,8 @@ WITH parts AS MATERIALIZED (
                IS TRUE AS is_later,
            j.id >> 12 AS block, j.queue, j.kind, j.state, r.has_run, count(*) AS jobs,
            count(*) FILTER (WHERE {unchanged}) AS noop,
-           range_agg(int8range(j.id, j.id + 1)) AS ids
+           range_agg(int8range(j.id, j.id + 1)) AS ids,
+           NOT (%(adds_running)s AND j.state = 'running') AS is_counted
       FROM {jobs} j, LATERAL (SELECT {has_run}) r(has_run)
      WHERE {filter}
      GROUP BY 1, 2, 3, 4, 5, 6
@@ -69,7 +71,7 @@ WITH parts AS MATERIALIZED (
     UPDATE awa.batch_operations o
        SET (confirmed, arrived_later) = (
            SELECT coalesce(sum(p.jobs) FILTER (WHERE NOT p.is_later), 0),
-                  coalesce(sum(p.jobs) FILTER (WHERE p.is_later), 0) FROM parts p)
+                  coalesce(sum(p.jobs) FILTER (WHERE p.is_later AND p.is_counted), 0) FROM parts p)
      WHERE o.id = %(operation)s
 )
 SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 THEN 'kind'
@@ -79,7 +81,7 @@ SELECT CASE WHEN grouping(p.queue) = 0 THEN 'queue' WHEN grouping(p.kind) = 0 TH
        coalesce(sum(p.jobs) FILTER (WHERE p.has_run), 0)::bigint AS jobs_run,
        coalesce(sum(p.noop) FILTER (WHERE p.has_run), 0)::bigint AS noop_run
   FROM parts p
- WHERE NOT p.is_later
+ WHERE NOT p.is_later AND p.is_counted
  GROUP BY GROUPING SETS ((), (p.queue), (p.kind), (p.state))
  ORDER BY dimension, jobs DESC, value
 

@@ -19,6 +19,7 @@ from uuid import UUID
 from psycopg import sql
 from psycopg.types.json import Jsonb
 
+from awa.batch import kinds
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
@@ -47,6 +48,7 @@ from awa.core.options import check_run_at
 from awa.core.pydantic_errors import unknown_field
 from awa.core.query.filter import JobFilter
 from awa.core.settings import PlanLimits
+from awa.core.states import JobState
 
 
 class Options(SubmitOptions, total=False):
@@ -214,7 +216,10 @@ class Submission:
         previewed_at = planned.bound.counted_at or planned.made_at
         preview = {"id": operation_id, "jobs": planned.count.jobs, "at": previewed_at}
         await run.count(conn, "submitting/note_previewed", preview)
-        counts = await _confirm_jobs(conn, operation_id, subject, jobs, planned.bound)
+        adds_running = await self._awaits_prefetched(conn)
+        counts = await _confirm_jobs(
+            conn, operation_id, subject, jobs, planned.bound, adds_running=adds_running
+        )
         skipped = await skips.store(
             conn,
             operation_id,
@@ -225,6 +230,21 @@ class Submission:
             max_ms=self._max_ms,
         )
         return counts, replace(count_of(counts)[0], skipped=skipped)
+
+    async def _awaits_prefetched(self, conn: Connection) -> bool:
+        """Return whether the running jobs are confirmed too, in case they return to their queue.
+
+        A hold makes workers hand back their prefetched jobs, which count as running. Unless the
+        operation changes them, they start when the hold ends. An approval policy, a continuation
+        and a comparison need exactly the jobs that were counted.
+        """
+        jobs = self.candidates
+        if not self.params["hold_jobs"] or jobs.among is not None or jobs.before_comparison:
+            return False
+        subject = self.subject
+        parsed = ParsedOperation(kinds.parse(subject.op_kind, subject.spec), subject.filter)
+        misses_running = parsed.follows_attempts and JobState.RUNNING not in parsed.spec.states
+        return misses_running and await approval.policy(conn) is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,9 +261,21 @@ async def _confirm_jobs(
     subject: PlanSubject,
     jobs: Candidates,
     bound: Bound | None = None,
+    *,
+    adds_running: bool = False,
 ) -> list[Row]:
-    """Store the matching jobs within the bound, and return their counts."""
-    params = {"operation": operation_id, "needs_failure": _needs_failure(subject)}
+    """Store the matching jobs within the bound, and return their counts.
+
+    With `adds_running`, the matching running jobs are stored too, but aren't in the counts.
+    """
+    if adds_running:
+        with_running = run.statement("kinds/unended_or_running").format(jobs=jobs.jobs)
+        jobs = replace(jobs, jobs=sql.SQL("({})").format(with_running))
+    params = {
+        "operation": operation_id,
+        "needs_failure": _needs_failure(subject),
+        "adds_running": adds_running,
+    }
     store = partial(Candidates.read, **params, **asdict(bound or Bound()))
     if subject.op_kind != UNDO:
         fragments = {"has_run": run.statement("submitting/has_run")}

@@ -1,5 +1,6 @@
 """Wait until no job can start against a new rule, or against the hold of an operation."""
 
+import math
 from typing import Final
 from uuid import UUID
 
@@ -11,9 +12,9 @@ from awa.core.units.formatting import quantity
 CONFIRM_MAX_S: Final = 3.0
 
 
-async def confirm_rule(conn: Connection, rule_id: UUID) -> list[Row]:
+async def confirm_rule(conn: Connection, rule_id: UUID, max_s: float = math.inf) -> list[Row]:
     """Return the workers that didn't confirm in time. The rule must have been committed."""
-    params = {"id": rule_id, "timeout_s": CONFIRM_MAX_S}
+    params = {"id": rule_id, "timeout_s": min(max_s, CONFIRM_MAX_S)}
     return await run.rows(conn, "awa.confirm_rule", params)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Collection
 from time import monotonic
 from typing import Final
 
+from awa.apps.worker.attempts.attempt import RETURNED
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.processes.pool import Processes
@@ -20,6 +21,8 @@ from awa.core.support.waiting import wait
 # How often a worker that has attempts and gets no notifications looks for new rules.
 POLL_S: Final = 0.5
 CLAIM_CHECK_S: Final = 0.001
+REPORT_CHECK_S: Final = 0.005
+REPORT_MAX_S: Final = 0.5
 
 
 class NewRules:
@@ -69,10 +72,21 @@ class NewRules:
         while any(loop.claiming_since_s <= seen_s for loop in self._loops):  # noqa: ASYNC110
             await asyncio.sleep(CLAIM_CHECK_S)
         params = {**runtime_params, "rules": rules}
-        async with connection(pool) as conn:
-            if self._processes.waiting or any(loop.has_unstarted for loop in self._loops):
+        if self._processes.waiting or any(loop.has_unstarted for loop in self._loops):
+            async with connection(pool) as conn:
                 matching = set(await run.value(conn, "worker/attempts_under", params))
-                for loop in self._loops:
-                    loop.hand_back_these(matching)
-                self._processes.hand_back_these(self._worker.ledger, matching)
+            await self._hand_back(matching)
+        async with connection(pool) as conn:
             await run.count(conn, "worker/confirm_rules", params)
+
+    async def _hand_back(self, positions: set[int]) -> None:
+        """Hand back the unstarted jobs, and wait until the scan of an operation can find them."""
+        ledger = self._worker.ledger
+        for loop in self._loops:
+            loop.hand_back_these(positions)
+        self._processes.hand_back_these(ledger, positions)
+        until_s = monotonic() + REPORT_MAX_S
+        while monotonic() < until_s:
+            await asyncio.sleep(REPORT_CHECK_S)
+            if not any(attempt.ended and attempt.ending is RETURNED for attempt in ledger):
+                break

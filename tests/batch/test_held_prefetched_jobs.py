@@ -1,0 +1,65 @@
+"""An operation with a hold also changes the jobs that workers hand back because of that hold."""
+
+import asyncio
+
+import pytest
+
+from awa.batch.gates import approval
+from awa.batch.running import steps
+from awa.core.engine import confirm
+from tests.batch.kit import WORK, add_jobs, check_sums, run_to_end, value
+from tests.batch.ordering import confirmed
+from tests.fixtures.waiting import eventually
+
+pytestmark = pytest.mark.storage
+
+SPECS = {"cancel": {}, "move_queue": {"queue": "slow"}, "edit_args": {"set": {"v": 1}}}
+IS_CONFIRMING = """
+    SELECT EXISTS (SELECT FROM pg_stat_activity
+                    WHERE datname = current_database() AND wait_event = 'PgSleep')
+"""
+
+
+@pytest.fixture
+async def claimed(conn, world, monkeypatch):
+    """Two of five jobs, claimed by a worker for which a submission doesn't wait."""
+    monkeypatch.setattr(confirm, "CONFIRM_MAX_S", 0.0)
+    await add_jobs(conn, 5)
+    return await world.claim(limit=2)
+
+
+@pytest.mark.parametrize("kind", SPECS)
+@pytest.mark.parametrize(("holds", "changed"), [(True, 4), (False, 3)])
+async def test_returned_job_is_changed_only_with_a_hold(
+    conn, world, runner, claimed, *, kind, holds, changed
+):
+    operation = await confirmed(conn, kind, WORK, SPECS[kind], hold_jobs=holds)
+    await world.finish(claimed[:1], "returned")
+    await run_to_end(runner)
+    operation = await check_sums(conn, operation["id"])
+    assert (operation["total_matched"], operation["processed"]) == (changed, changed)
+    assert operation["remaining"]["running"] == 1
+
+
+async def test_scan_waits_for_the_jobs_to_return(conn, world, runner, claimed, monkeypatch):
+    operation = await confirmed(conn, "cancel", WORK, {}, hold_jobs=True)
+    monkeypatch.setattr(confirm, "CONFIRM_MAX_S", 60.0)
+    monkeypatch.setattr(steps, "HAND_BACK_MAX_S", 60.0)
+    running = asyncio.create_task(run_to_end(runner))
+
+    async def waits_or_has_ended():
+        return running.done() or await value(conn, IS_CONFIRMING)
+
+    await eventually(waits_or_has_ended)
+    await world.finish(claimed, "returned")
+    await running
+    assert (await check_sums(conn, operation["id"]))["processed"] == 5
+
+
+async def test_returned_jobs_never_exceed_an_approval_policy(conn, world, runner, claimed):
+    await approval.set_policy(conn, more_than=3)
+    operation = await confirmed(conn, "cancel", WORK, {}, hold_jobs=True)
+    await world.finish(claimed, "returned")
+    await run_to_end(runner)
+    operation = await check_sums(conn, operation["id"])
+    assert (operation["state"], operation["processed"]) == ("completed", 3)
