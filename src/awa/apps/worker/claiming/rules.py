@@ -8,7 +8,7 @@ from collections.abc import Collection
 from time import monotonic
 from typing import Final
 
-from awa.apps.worker.attempts.attempt import RETURNED
+from awa.apps.worker.attempts.attempt import ENDED, RETURNED
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.processes.pool import Processes
@@ -88,5 +88,5 @@ class NewRules:
         until_s = monotonic() + REPORT_MAX_S
         while monotonic() < until_s:
             await asyncio.sleep(REPORT_CHECK_S)
-            if not any(attempt.ended and attempt.ending is RETURNED for attempt in ledger):
+            if not any(attempt.state is ENDED and attempt.ending is RETURNED for attempt in ledger):
                 break
