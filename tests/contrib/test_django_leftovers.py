@@ -140,6 +140,20 @@ async def test_job_of_a_plain_client_keeps_its_writes(plain, notes, place, what)
     assert await notes() == ["written"]
 
 
+async def test_abandoned_block_of_a_plain_client_ends_with_its_job(plain, notes, conn):
+    has_locks = []
+
+    async def check() -> None:
+        locks = await conn.execute("SELECT FROM pg_locks WHERE relation = 'notes'::regclass")
+        has_locks.append(locks.rowcount > 0)
+
+    await register(plain, "sync", leave_and_fail).enqueue(["block"])
+    job = await plain.task(check).enqueue()
+    await plain.start([("default", 1)])
+    await plain.result(job)
+    assert has_locks == [False]
+
+
 async def test_plain_client_keeps_the_connection_and_cursor_of_a_failed_job(plain):
     def export():
         use_kept_cursor()

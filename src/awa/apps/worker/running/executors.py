@@ -162,7 +162,12 @@ class InThread(Executor):
         tasks = attempt.tasks
         if tasks.middleware:  # nothing else runs on the event loop before the handler
             prepare_thread()
-        return tasks.call_sync(handler, job) if tasks.sync_middleware else handler(job)
+        if tasks.sync_middleware:
+            return tasks.call_sync(handler, job)
+        if framework_scopes:  # only this thread can end what the handler leaves open in it
+            with application_code():
+                return handler(job)
+        return handler(job)
 
 
 class InPool(OnLoop):
