@@ -9,8 +9,9 @@ from typing import Any, Final, Generic, NoReturn, TypeVar
 from pydantic_core import from_json, to_json
 
 from awa.core.checks import check_tags
+from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.errors import ValidationError, invalid_field
-from awa.core.options import Options
+from awa.core.options import Options, check_metadata
 from awa.core.tasks.prepare import NewJob
 from awa.core.tasks.task import Task
 from awa.core.telemetry import tracing
@@ -253,7 +254,7 @@ def _start(replay: Replay, calls: Sequence[Child[Any]]) -> None:
             prepared = [call.job for call in series if call.job is not None]
             jobs = as_children(replay, prepared, link=_link(replay))
         except ValidationError as problem:
-            remedy = "children inherit the tags of their workflow, so use fewer"
+            remedy = "children inherit the tags and context of their workflow, so shorten them"
             replay.refuse(f"step {first.key} can't start: {problem.message}", remedy)
         entry = Entry(first.key, "children", child_count=len(series), jobs=jobs)
         entry.branch = replay.branch.position
@@ -316,7 +317,8 @@ def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) 
     for job in jobs:
         if job.options != previous:
             previous = job.options
-            distinct.append(previous | {"metadata": previous.get("metadata", {}) | link})
+            metadata = _with_context(previous.get("metadata", {}), replay.job.context)
+            distinct.append(previous | {"metadata": {**metadata, **link}})
             if tags:
                 distinct[-1]["tags"] = check_tags([*tags, *previous.get("tags", ())])
         children.append(NewJob(job.args_json, distinct[-1]))
@@ -324,6 +326,13 @@ def as_children(replay: Replay, jobs: list[NewJob], *, link: Mapping[str, int]) 
         with tracing.producer("send", distinct, len(jobs) if jobs[TRACED_MAX_CHILDREN:] else 1):
             pass
     return children
+
+
+def _with_context(metadata: Mapping[str, Any], inherited: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Add a workflow's context to a child's metadata. The values of hooks take precedence."""
+    if not inherited:
+        return metadata
+    return check_metadata({**metadata, CONTEXT_KEY: {**inherited, **metadata.get(CONTEXT_KEY, {})}})
 
 
 def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
