@@ -62,7 +62,8 @@ BOUNDED = {
             "celery.app.trace celery.app.utils celery.backends.base celery.beat celery.canvas "
             "celery.loaders.base celery.utils.saferepr celery.utils.time celery.worker "
             "celery.worker.consumer celery.worker.control celery.worker.request kombu.transport "
-            "kombu.utils kombu.utils.encoding kombu.utils.imports"
+            "kombu.utils kombu.utils.encoding kombu.utils.imports celery.app.task "
+            "celery.utils.functional"
         ),
     },
     "openpyxl": {"core/lists/workbooks.py": "_worksheet_path openpyxl.reader.excel"},

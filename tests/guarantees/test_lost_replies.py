@@ -127,7 +127,7 @@ async def test_tasks_of_a_celery_chain_and_of_its_hook_are_published_once(world,
     )
     if is_committed:
         await attempt.write_effects(world.conn, "SUCCESS")
-    hooks._write(attempt, "SUCCESS")
+    hooks._write(attempt, None, "SUCCESS")
     attempt.effects.jobs.append(task("of_hook"))
     await attempt.effects.write_all(world.conn, {row.job_id: attempt.effects})
     assert [job.kind for job in await world.claim()] == ["next", "of_hook"]

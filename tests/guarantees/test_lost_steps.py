@@ -190,7 +190,7 @@ async def test_celery_task_with_a_hook_has_its_result_and_one_successor(
     attempt = Running(confirming, effects, row.job_id, claim, "first")
     if not is_lost:
         await attempt.write_effects(world.conn, "SUCCESS")
-    hooks._write(attempt, "SUCCESS")
+    hooks._write(attempt, None, "SUCCESS")
     if state_of_hook is not None:
         await attempt.write_effects(world.conn, state_of_hook)
         attempt.note_written(state_of_hook)

@@ -3,6 +3,9 @@
 The transport and the backend record these effects instead of writing them. The worker writes them
 in the transaction that ends the attempt, so they happen once or not at all. If the application has
 hooks, the task's process writes the effects in a separate transaction before the hooks run.
+
+To *join* a complete chord is to publish its body or report its failure. A last part with hooks does
+that itself, in the context that its hooks have set up. Otherwise a job does it.
 """
 
 from __future__ import annotations
@@ -65,6 +68,15 @@ class RetryChange(NamedTuple):
     priority: int | None
 
 
+class CompleteChord(NamedTuple):
+    """A chord whose parts have all ended, as the arguments of the backend's `join_chord`."""
+
+    group_id: str
+    failed_id: str | None
+    body: list[Any]
+    parts: Sequence[Any]
+
+
 @dataclass(slots=True)
 class Effects:
     """The effects of one attempt."""
@@ -77,6 +89,8 @@ class Effects:
     bodies: dict[str, list[Any]] = field(default_factory=dict)  # of these chords, encoded
     sizes: dict[str, tuple[int | None, int]] = field(default_factory=dict)  # set and added
     joined: str | None = None  # the chord whose body is among the jobs
+    joins: dict[str, Effects] = field(default_factory=dict)  # written if a part completes the chord
+    failed_joins: dict[str, Effects] = field(default_factory=dict)  # of chords with a failed part
     retry: RetryChange | None = None
     task_id: str | None = None  # of the task that the job of a schedule continues as
     owner_id: int | None = None  # the job that the results belong to, if it is another one
@@ -88,7 +102,7 @@ class Effects:
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
-        if self.earlier or self.written:
+        if self.earlier or self.written or self.failed_joins:
             return False
         has_rows = self.results or self.jobs or self.parts or self.sizes
         return not (has_rows or self.is_repeated or self.joined or self.retry or self.unreported)
@@ -102,8 +116,16 @@ class Effects:
         earlier = replace(self, is_repeated=False, written=None)
         return Effects(self.queue, self.is_repeated, earlier=earlier)
 
-    async def write_all(self, conn: Connection, by_job: Mapping[int, Effects]) -> None:
-        """Write the effects of the attempts that this transaction has ended."""
+    async def write_all(
+        self,
+        conn: Connection,
+        by_job: Mapping[int, Effects],
+        unjoined: list[CompleteChord] | None = None,
+    ) -> None:
+        """Write the effects of the attempts that this transaction has ended.
+
+        Complete chords are added to `unjoined` if it is given, and otherwise get a job.
+        """
         if lost := await _lost_effects(conn, by_job):
             await self.write_all(conn, lost)
         if repeated := [job_id for job_id, effects in by_job.items() if effects.is_repeated]:
@@ -140,8 +162,12 @@ class Effects:
             columns = _columns("job_ids task_ids are_retried", ends)
             await run.count(conn, "celery/end_hooks", columns)
         await size_chords(conn, {k: v for effects in publishing for k, v in effects.sizes.items()})
-        await _end_parts(conn, by_job)
-        await publish(conn, [job for effects in publishing for job in effects.jobs])
+        for effects in by_job.values():
+            for group_id, join in effects.failed_joins.items():
+                await write_failed_join(conn, group_id, join)
+        await _end_parts(conn, by_job, unjoined)
+        if not _lacks_body(unjoined):  # the metrics would count jobs that are rolled back
+            await publish(conn, [job for effects in publishing for job in effects.jobs])
 
 
 class Claim(NamedTuple):
@@ -167,6 +193,7 @@ class Running:
     is_recording: bool = True  # false while the task's function or its hooks run
     is_in_function: bool = False
     has_hooks: bool = False
+    headers: dict[str, Any] | None = None  # the application's, if this thread runs a hooked part
     has_succeeded: bool = False  # only known with hooks, which can't change that
     cause: BaseException | None = None  # what the function has raised, or has passed to `retry`
     frames: list[FrameType] = field(default_factory=list)  # of what the function has raised
@@ -188,8 +215,14 @@ class Running:
         if (self.has_hooks or has_retried_quietly) and self.task_id and self.claim is not None:
             self.effects.unreported = self.task_id, has_retried_quietly
 
-    async def write_effects(self, conn: Connection, state: str) -> bool:
-        """Write the effects before the attempt ends. Returns False if it has lost its job."""
+    async def write_effects(
+        self, conn: Connection, state: str, unjoined: list[CompleteChord] | None = None
+    ) -> bool:
+        """Write the effects before the attempt ends, and return whether they are committed.
+
+        They aren't if the attempt has lost its job, or if a successful chord is added to
+        `unjoined`, because its body must be committed together with its last part.
+        """
         assert self.job_id is not None
         report = {
             "job_id": self.job_id,
@@ -210,8 +243,10 @@ class Running:
             if not is_owned:
                 raise Rollback
             effects = replace(self.effects, is_repeated=False, written=None)
-            await effects.write_all(conn, {self.job_id: effects})
-        return is_owned
+            await effects.write_all(conn, {self.job_id: effects}, unjoined)
+            if _lacks_body(unjoined):
+                raise Rollback
+        return not _lacks_body(unjoined) and is_owned
 
     def note_written(self, state: str) -> None:
         """Stop recording after `write_effects`. The attempt's end checks that nothing is lost."""
@@ -277,6 +312,12 @@ async def end_part(conn: Connection, group_id: str, task_id: str, part: Part) ->
     return await run.tuples(conn, "awa.celery_end_parts", columns)
 
 
+async def write_failed_join(conn: Connection, group_id: str, join: Effects) -> None:
+    """Write the report of a chord's failure in an open transaction, unless it is outdated."""
+    if await run.tuples(conn, "celery/lock_unreported_chord", {"group_id": group_id}):
+        await _write_join(conn, group_id, join)
+
+
 def job_from_text(text: str) -> NewJob:
     """Return the retry that `Running.write_effects` has stored."""
     args_json, options = orjson.loads(text)
@@ -314,8 +355,14 @@ async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> lis
     return [effects for job_id, effects in by_job.items() if job_id not in asking]
 
 
-async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
-    """Record the parts, and add a job for each chord that they complete."""
+def _lacks_body(unjoined: list[CompleteChord] | None) -> bool:
+    return any(chord.failed_id is None for chord in unjoined or ())
+
+
+async def _end_parts(
+    conn: Connection, by_job: Mapping[int, Effects], unjoined: list[CompleteChord] | None
+) -> None:
+    """Record the parts, and arrange the join of each chord that they complete."""
     parts = {
         ids: (*ids, effects.owner_id or job_id, *part)
         for job_id, effects in by_job.items()
@@ -326,6 +373,35 @@ async def _end_parts(conn: Connection, by_job: Mapping[int, Effects]) -> None:
     columns = _columns(_PART_COLUMNS, list(parts.values()))
     complete = await run.tuples(conn, "awa.celery_end_parts", columns)
     last = {group_id: effects for effects in by_job.values() for group_id in effects.bodies}
+    for_jobs = []
+    for group_id, failed_id in complete:
+        effects = last[group_id]
+        if failed_id is None and group_id in effects.joins:
+            await _write_join(conn, group_id, effects.joins[group_id])
+        elif unjoined is None:
+            for_jobs.append((group_id, failed_id))
+        else:
+            rows = await run.tuples(conn, "celery/parts", {"group_id": group_id}, binary=True)
+            unjoined.append(CompleteChord(group_id, failed_id, effects.bodies[group_id], rows))
+            # If the process dies in an errback, the report of that loss completes the chord again.
+            await _note_error_owner(conn, group_id, None)
+    await _enqueue_joins(conn, for_jobs, last)
+
+
+async def _write_join(conn: Connection, group_id: str, join: Effects) -> None:
+    assert join.owner_id is not None
+    if not join.joined:
+        await _note_error_owner(conn, group_id, join.owner_id)
+    await join.write_all(conn, {join.owner_id: join})
+
+
+async def _note_error_owner(conn: Connection, group_id: str, owner_id: int | None) -> None:
+    await run.count(conn, "celery/note_error_owner", {"group_id": group_id, "owner_id": owner_id})
+
+
+async def _enqueue_joins(
+    conn: Connection, complete: Sequence[tuple[str, str | None]], last: Mapping[str, Effects]
+) -> None:
     joins = []
     for group_id, failed_id in complete:
         effects = last[group_id]

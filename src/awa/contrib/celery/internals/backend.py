@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -16,7 +16,7 @@ from celery.canvas import maybe_signature
 from celery.exceptions import ChordError, TaskRevokedError, WorkerLostError
 from celery.exceptions import TimeoutError as CeleryTimeout
 from celery.result import GroupResult, allow_join_result, result_from_tuple
-from celery.utils.functional import _regen
+from celery.utils.functional import _regen, maybe_list
 from celery.utils.time import get_exponential_backoff_interval
 from kombu import serialization
 from kombu.exceptions import EncodeError
@@ -288,6 +288,8 @@ class Backend(BaseBackend):
             inherited["priority"] = (request.delivery_info or {}).get("priority")
         data = base64.b64encode(ensure_bytes(body)).decode()
         if (attempt := self._chords.attempt()) is not None:
+            if attempt.headers:
+                inherited["headers"] = attempt.headers
             attempt.effects.parts[request.group, request.id] = part
             attempt.effects.bodies[request.group] = [data, content, inherited]
             return
@@ -298,13 +300,28 @@ class Backend(BaseBackend):
                 ids = {"group_ids": [group_id]}
                 self._chords.call(partial(run.count, name="celery/end_joins", params=ids))
 
-    def join_chord(self, group_id: str, failed_id: str | None, encoded: list[Any]) -> bool:
-        """Publish the body of a complete chord and return True, or report its failure."""
+    def join_chord(
+        self,
+        group_id: str,
+        failed_id: str | None,
+        encoded: list[Any],
+        parts: Sequence[Any] | None = None,
+    ) -> bool:
+        """Publish the body of a complete chord and return True, or report its failure.
+
+        The last part passes `parts`. A job lacks that part's context, and copies its headers.
+        """
         accept = serialization.prepare_accept_content(self.app.conf.accept_content)
         data, content, inherited = encoded
         signature = serialization.loads(base64.b64decode(data), *content, accept=accept)
         body = maybe_signature(signature, app=self.app)
-        parts = self._chords.rows("celery/parts", group_id=group_id)
+        options = {k: v for k, v in inherited.items() if body.options.get(k) is None}
+        options.pop("headers", None)
+        if parts is None:
+            parts = self._chords.rows("celery/parts", group_id=group_id)
+            if headers := inherited.get("headers"):
+                for call in (body, *(maybe_list(body.options.get("link_error")) or ())):
+                    call["options"]["headers"] = headers | (call["options"].get("headers") or {})
         if not parts or (failed_id is not None and all(p[1] == states.SUCCESS for p in parts)):
             return False  # the body has run, or another job starts it after a retry
         try:
@@ -314,7 +331,6 @@ class Backend(BaseBackend):
             ):
                 with allow_join_result():
                     values = nested.join_native(timeout=self.app.conf.result_chord_join_timeout)
-            options = {k: v for k, v in inherited.items() if body.options.get(k) is None}
             body.apply_async((values,), **options)
         except DatabaseError:
             raise

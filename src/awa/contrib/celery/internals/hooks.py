@@ -17,6 +17,7 @@ from celery.loaders.base import BaseLoader
 
 from awa.contrib.celery import effects
 from awa.contrib.celery.effects import Running
+from awa.contrib.celery.internals import last_part
 from awa.contrib.celery.internals.interrupts import uninterrupted
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -64,8 +65,8 @@ def store_before_hooks(attempt: Running, backend: Any) -> None:
     attempt.has_hooks = True
     if "_call_task_errbacks" not in vars(backend):
         for name, state in _MARKS.items():
-            setattr(backend, name, partial(_mark, getattr(backend, name), state))
-        backend._call_task_errbacks = partial(_call_errbacks, backend._call_task_errbacks)
+            setattr(backend, name, partial(_mark, backend, getattr(backend, name), state))
+        backend._call_task_errbacks = partial(_call_errbacks, backend, backend._call_task_errbacks)
 
 
 def call_hook(method: Callable[..., object], *args: object) -> bool:
@@ -129,7 +130,9 @@ def recall(attempt: Running) -> None:
         attempt.retry = retry and effects.job_from_text(retry)
 
 
-def _mark(mark: Callable[..., Any], state: str, task_id: str, *args: Any, **options: Any) -> Any:
+def _mark(
+    backend: Any, mark: Callable[..., Any], state: str, task_id: str, *args: Any, **options: Any
+) -> Any:
     if (attempt := _ending(task_id)) is None:
         return mark(task_id, *args, **options)
     attempt.is_recording = True
@@ -139,13 +142,15 @@ def _mark(mark: Callable[..., Any], state: str, task_id: str, *args: Any, **opti
         attempt.effects.continues = task_id
     returned = mark(task_id, *args, **options)
     attempt.has_succeeded |= is_done
-    _write(attempt, state)
+    _write(attempt, backend, state)
     return returned
 
 
-def _call_errbacks(call: Callable[..., object], request: Any, *args: Any, **options: Any) -> None:
+def _call_errbacks(
+    backend: Any, call: Callable[..., object], request: Any, *args: Any, **options: Any
+) -> None:
     if (attempt := _ending(request.id)) is not None:
-        _write(attempt, states.FAILURE)
+        _write(attempt, backend, states.FAILURE)
     call(request, *args, **options)
 
 
@@ -157,15 +162,21 @@ def _ending(task_id: str) -> Running | None:
     return attempt if attempt.has_hooks else None
 
 
-def _write(attempt: Running, state: str) -> None:
+def _write(attempt: Running, backend: Any, state: str) -> None:
     if not attempt.is_recording:
         return
     with uninterrupted():
         try:
-            is_written = attempt.database.call(partial(attempt.write_effects, state=state))
+            failed_chords = last_part.write_with_bodies(attempt, backend, state)
         except AwaError as problem:
             log.warning("the outcome of a task is stored only after its hooks: %s", problem)
             attempt.effects = attempt.effects.postponed()
             return
-        if is_written:  # otherwise the job was cancelled, and what its hooks publish is dropped too
-            attempt.note_written(state)
+        if failed_chords is None:  # the job was cancelled, and what its hooks publish is dropped
+            return
+        written = attempt.effects
+        attempt.note_written(state)
+        if failed_chords:  # unless they get reported, the attempt's end adds jobs for them
+            attempt.effects.parts |= written.parts
+            attempt.effects.bodies |= written.bodies
+    last_part.report_failures(attempt, backend, failed_chords)

@@ -30,7 +30,7 @@ from kombu.utils.imports import symbol_by_name
 from awa.contrib.celery import effects
 from awa.contrib.celery.database import database_of, is_ours, outside_transactions
 from awa.contrib.celery.effects import Effects, Running
-from awa.contrib.celery.internals import hooks
+from awa.contrib.celery.internals import hooks, last_part
 from awa.contrib.celery.internals.control import requested_signal
 from awa.contrib.celery.internals.differences import NO_BATCHES, is_batched
 from awa.contrib.celery.internals.hooks import call_hook
@@ -109,6 +109,10 @@ class Tracer:
             hooks.store_before_hooks(attempt, task.backend)
 
     @cached_property
+    def _has_publish_hooks(self) -> bool:
+        return last_part.has_publish_hooks(self.app)
+
+    @cached_property
     def _accept(self) -> Any:
         return serialization.prepare_accept_content(self.app.conf.accept_content)
 
@@ -135,6 +139,9 @@ class Tracer:
             request["kwargs"] = kwargs
             attempt.is_recording = False
             self._note_hooks(attempt, task, canvas["errbacks"])
+            if last_part.is_part(canvas) and (attempt.has_hooks or self._has_publish_hooks):
+                hooks.store_before_hooks(attempt, task.backend)
+                attempt.headers = last_part.custom_headers(call.meta)
             custom_request = self._accepted(call) if task.Request != hooks.USUAL_REQUEST else None
             tracer = self._tracers.get(call.kind) or self._build(task)
             # Celery's other pools have no time limits.
@@ -348,6 +355,7 @@ class Tracer:
         """Build the tracers again, because tasks may have been replaced."""
         self._tracers = {}
         self._has_methods = {}
+        vars(self).pop("_has_publish_hooks", None)
 
     def _new_tracer(self, task: Any) -> Any:
         """Build Celery's tracer around a function that marks where the task's own code ends."""

@@ -329,7 +329,7 @@ BEGIN
 END $$;
 
 -- Removes the states and results of erased jobs. A chord that still needs one of them fails.
--- index: each table's index on job_id, celery_results primary key
+-- index: each table's index on job_id, celery_results and celery_chords primary keys
 -- bound: the given jobs
 CREATE OR REPLACE FUNCTION awa.celery_erase(p_ids bigint[]) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
@@ -337,5 +337,10 @@ BEGIN
     WITH tasks AS (DELETE FROM awa.celery_jobs j WHERE j.job_id = ANY (p_ids) RETURNING j.task_id)
     DELETE FROM awa.celery_results r WHERE r.task_id = ANY (ARRAY(SELECT * FROM tasks));
     DELETE FROM awa.celery_results r WHERE r.job_id = ANY (p_ids);
+    -- A chord's failure quotes a part's error. If the last part reported it, its owner is negative.
+    DELETE FROM awa.celery_results r WHERE r.job_id = ANY (ARRAY(
+           SELECT c.error_job_id FROM awa.celery_parts p
+             JOIN awa.celery_chords c ON c.group_id = p.group_id
+            WHERE p.job_id = ANY (p_ids) AND c.error_job_id < 0));
     UPDATE awa.celery_parts p SET state = 'REVOKED', value = NULL WHERE p.job_id = ANY (p_ids);
 END $$;
