@@ -44,6 +44,21 @@ async def test_value_of_a_hook_takes_precedence(shop, monkeypatch):
     assert await contexts(shop, "charge") == [ACME | {"user": "worker", "host": "a"}]
 
 
+async def test_hook_without_a_value_keeps_the_inherited_one(shop, monkeypatch):
+    job = await for_acme(shop.order, 1)
+    monkeypatch.setattr(context, "hooks", [lambda: {"tenant": None, "host": None}])
+    await shop.result(job)
+    assert await contexts(shop, "charge") == [ACME | {"host": None}]
+
+
+async def test_follow_up_inherits_the_context_in_a_worker_without_hooks(shop):
+    @shop.client.task(on_completed=lambda job: shop.mail.draft())
+    async def ship() -> None: ...
+
+    await shop.result(await for_acme(ship))
+    assert await contexts(shop, "mail") == [ACME]
+
+
 async def test_context_survives_continue_as_new(shop):
     @shop.client.workflow
     async def loop(rounds: int) -> None:

@@ -304,7 +304,7 @@ def complete_options(
     # A workflow links its children itself.
     if (link := link_to_parent()) and context.CURRENT_REPLAY.get() is None:
         job_options["metadata"] = job_options.get("metadata", {}) | link
-    if context.hooks and (values := context.current()):
+    if values := context.current():
         job_options["metadata"] = check_metadata(
             {context.KEY: values, **job_options.get("metadata", {})}
         )

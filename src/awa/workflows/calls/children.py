@@ -332,7 +332,13 @@ def _with_context(metadata: Mapping[str, Any], inherited: Mapping[str, Any]) -> 
     """Add a workflow's context to a child's metadata. The values of hooks take precedence."""
     if not inherited:
         return metadata
-    return check_metadata({**metadata, CONTEXT_KEY: {**inherited, **metadata.get(CONTEXT_KEY, {})}})
+    # Outside a request, a hook usually returns None for its keys.
+    of_hooks = {
+        key: value
+        for key, value in metadata.get(CONTEXT_KEY, {}).items()
+        if value is not None or key not in inherited
+    }
+    return check_metadata({**metadata, CONTEXT_KEY: {**inherited, **of_hooks}})
 
 
 def _digest(replay: Replay, call: Child[Any], first: int, count: int) -> int:
