@@ -26,10 +26,13 @@ NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 
 async def fill(conn: Conn) -> list[Row]:
     """Create jobs of all kinds, and return them as awa.jobs shows them."""
+    metadata = {"n": 1, "_awa_context": {"n": 2}}
     await add_jobs(
         conn, 3, queue="email", kind="send_email", tags=["a", "b"], args={"to": {"x": 1}}
     )
-    await add_jobs(conn, 2, queue="email", kind="send_text", tags=["b", "c"], priority=1)
+    await add_jobs(
+        conn, 2, queue="email", kind="send_text", tags=["b", "c"], priority=1, metadata=metadata
+    )
     await add_jobs(conn, 2, queue="bulk", kind="send_email", priority=4, args=[1, {"k": "v"}])
     await add_jobs(conn, 2, queue="bulk", kind="report", run_at=datetime(2100, 1, 1, tzinfo=UTC))
     await add_jobs(conn, 1, queue="bulk", kind="report", run_at=datetime(2101, 1, 1, tzinfo=UTC))
@@ -73,6 +76,8 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ({"args_contains": [{"k": "v"}]}, lambda j: j["args"] == [1, {"k": "v"}]),
     ({"args_match": "$.to.x > 0"}, lambda j: j["args"] == {"to": {"x": 1}}),
     ({"args_match": '$[*].k like_regex "^v"'}, lambda j: j["args"] == [1, {"k": "v"}]),
+    ({"metadata_in": {"path": "n", "values": [1]}}, lambda j: j["kind"] == "send_text"),
+    ({"context_in": {"path": "n", "values": [2]}}, lambda j: j["kind"] == "send_text"),
     ({"tag_prefix": "c"}, lambda j: "c" in j["tags"]),
     ({"concurrency_key": "report-retryable"}, lambda j: j["state"] == "retryable"),
     ({"concurrency_keys": ["report-scheduled", "report"]}, lambda j: j["state"] == "scheduled"),

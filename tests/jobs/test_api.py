@@ -59,7 +59,7 @@ async def test_every_filter_field_is_available(api: httpx.AsyncClient) -> None:
         "large_args": '"include"',
         "near_matches": '"ignore"',
         "args_match": '"$.a > 1"',
-        "args_in": '{"path": "a", "values": [1]}',
+        **dict.fromkeys(("args_in", "context_in", "metadata_in"), '{"path": "a", "values": [1]}'),
         "ids_in": f'"1-{24 * "0"}"',
         **dict.fromkeys(("tag_prefix", "text", "error_fingerprint", "dlq_reason"), '"a"'),
         **dict.fromkeys(("anywhere", "release", "awaits"), '"a"'),

@@ -48,6 +48,8 @@ def values(pick, times, fingerprint):
         "args_contains": {"n": pick.randint(1, 3)},
         "args_match": pick.choice(["$.n > 1", "exists($.missing)", "$.missing == 1"]),
         "args_in": {"path": "n", "values": pick.sample([0, 1, "2", 3], 2)},
+        "context_in": {"path": "n", "values": pick.sample([0, "1.0", "2"], 2)},
+        "metadata_in": {"path": "is.even", "values": ["true"]},
         "large_args": "include",
         "ties": some(["labelled", "labelled", "later"]),
         "ties_none": some(["labelled", "child", "unique"]),
@@ -61,13 +63,14 @@ def values(pick, times, fingerprint):
 async def test_rules_select_the_jobs_that_the_compiled_filter_selects(world):
     pick = random.Random(7)
     for number in range(60):
+        labels = {"_awa_context": {"n": number % 3}, "is": {"even": number % 2 == 0}}
         await world.enqueue(
             queue=pick.choice(QUEUES),
             kind=pick.choice(KINDS),
             priority=pick.randint(1, 2),
             tags=pick.sample(TAGS, pick.randint(0, 2)) or None,
             args_json=f'{{"n": {number % 4}}}',
-            metadata={"_awa_workflow": True} if number % 5 == 0 else None,
+            metadata=[{"_awa_workflow": True}, labels, None, labels, None][number % 5],
             **(
                 {"concurrency_key": key, "concurrency_limit": 60}
                 if (key := KEYS[number % 5])

@@ -1,4 +1,4 @@
-"""An older leader never ignores `operation:`, `is:copy`, `is:copied` or `errored:`."""
+"""An older leader never ignores a search term that it doesn't know."""
 
 import pytest
 from psycopg.types.json import Jsonb
@@ -84,3 +84,38 @@ async def test_leader_of_0_10_fails_operations_about_the_time_of_errors(database
     assert [(job.state, job.priority) for job in jobs] == [("available", 1)] * 3
     assert await value(conn, "SELECT count(*) FROM awa.active_rules") == 0
     assert "errored_at_gte" in older.run("-m", "awa", "batch-ops", "show", str(holding["id"]))
+
+
+async def test_release_0_11_never_ignores_the_context_or_the_metadata(database_url, conn, client):
+    for tenant in ("acme", "globex"):
+        await add_jobs(conn, 2, metadata={"_awa_context": {"t": tenant}, "t": tenant}, **WHERE)
+    acme = {"path": "t", "values": ["acme"]}
+    older = Version(check_out(RELEASES[14]), database_url)
+    older.run("-m", "awa", "migrate")  # as a rollback does
+
+    async def ended(submitting):
+        return await client.wait_batch_operation((await submitting)["id"], timeout=120)
+
+    async def check_refused(submitting):
+        operation = await ended(submitting)
+        assert (operation["state"], operation["processed"]) == ("failed", 0)
+        assert "finish the upgrade" in operation["last_error"]
+
+    with older.working():
+        first = (await ended(client.set_priority(1, WHERE)))["id"]
+        for term in (
+            {"context_in": acme},
+            {"metadata_in": acme},
+            {"exclude": [{"context_in": acme}]},
+        ):
+            await check_refused(client.bulk.cancel(WHERE | term, hold_jobs=True))
+            await check_refused(client.undo_batch_operation(first, term))
+        await check_refused(client.bulk.dedupe(WHERE, per="context:t"))
+
+        await client.create_rule("fair", {"per": "context:t"}, WHERE)
+        await client.create_rule("cancel", {}, WHERE | {"context_in": acme})
+        await eventually(lambda: client.list_jobs(state="cancelled", **WHERE))
+        waiting = await client.list_jobs(state="available", **WHERE)
+        assert [job.context["t"] for job in waiting] == ["globex"] * 2
+        assert (await ended(client.bulk.dedupe(WHERE, per="kind")))["processed"] == 1
+    assert "Cancel" in older.run("-m", "awa", "rule", "list")

@@ -13,6 +13,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
+from awa.core.query.paths import PATH_FIELDS
 from awa.core.states import WAITING_STATES
 
 OPTION: Final = "--hold-jobs"
@@ -24,7 +25,7 @@ _SUITABLE: Final = {
 }
 _SURELY_EXCLUDABLE: Final = {
     name for name in _SUITABLE if not FIELDS[name].refusal and Trait.ARGS not in FIELDS[name].traits
-}
+} - PATH_FIELDS.keys()
 
 
 async def is_possible(conn: Connection, job_filter: Mapping[str, Any]) -> bool:

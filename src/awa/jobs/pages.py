@@ -44,6 +44,7 @@ from awa.jobs import (
     wait_reasons,
 )
 from awa.jobs.causes.panels import Panels, panels_of
+from awa.jobs.context_values import context_values
 from awa.jobs.continuing import PAGE_ROWS
 from awa.jobs.timeline import MARKS, is_of_unknown_kind
 from awa.toolkit.console import render as console
@@ -475,6 +476,7 @@ async def _job_page(
         workflow=workflow,
         child_reasons=child_reasons,
         parent=workflows.parent_of(job),
+        context_values=context_values(job["metadata"]),
         steps_cursor=steps,
         found_by=_search_of(request),
         typed_payload=payload,

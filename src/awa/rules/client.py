@@ -135,7 +135,7 @@ class RuleMethods(ClientBase):
                 - "hold": Keep them from starting.
                 - "limit": Limit them across all workers. The spec has `max_running`, or
                   `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
-                  "tag:tenant" or "arg:customer.id", each value has its own limit.
+                  "tag:tenant", "context:tenant" or "arg:customer.id", each value has its own limit.
                 - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
                   `per` identifies the tenant.
                 - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may

@@ -168,7 +168,7 @@ async def _operate(client, planted):
         args("old-args"),
         kind="upload",
         queue="idle",
-        metadata={"cookie": secret("metadata")},
+        metadata={"cookie": secret("metadata"), "_awa_context": {"token": secret("context")}},
         unique_opts={"key": secret("unique-key")},
         concurrency_key=secret("removed-key"),
         sequential=True,
@@ -197,6 +197,11 @@ async def _operate(client, planted):
     planted.searches.append(f"list:url={tagged['filter']['args_in']['list']}")
     listed = {"args_in": {"path": "login.password", "values": [secret("old-args"), secret("list")]}}
     await done(client.submit_batch_operation("set_priority", {"priority": 1}, listed))
+    labelled = {
+        "context_in": {"path": "token", "values": [secret("context")]},
+        "exclude": [{"metadata_in": {"path": "cookie", "values": [secret("excluded")]}}],
+    }
+    await done(client.submit_batch_operation("set_priority", {"priority": 3}, labelled))
 
 
 async def _repeat_secrets(client, planted):

@@ -48,6 +48,8 @@ EVERYTHING: dict[str, Any] = {
     "errored_at_gte": "2026-06-01T00:00:00Z",
     "errored_at_lt": "2026-06-02T00:00:00Z",
     "args_in": {"path": "order.id", "values": [17, "A-18"]},
+    "context_in": {"path": "tenant", "values": ["acme"]},
+    "metadata_in": {"path": "import.id", "values": [17]},
     "ids_in": f"1-{24 * 'f'}",
     "large_args": "include",
     "near_matches": "ignore",

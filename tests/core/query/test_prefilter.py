@@ -134,6 +134,7 @@ async def test_no_mention_is_lost(conn, world, store):
 async def fields_on_jobs_of_every_sort(conn, pool, world):
     """Add jobs in all states and places, and return values for each field."""
     metadata = {"_awa_workflow": 1, "_awa_enqueued_by": 1, "_awa_awaits": {"signals": ["go"]}}
+    metadata |= {"a": 1.0, "_awa_context": {"a": "1.00"}}
     ids = await jobs_in_every_state(
         conn, {"a": 1}, tags=["t1"], concurrency_key="key", concurrency_limit=99
     )
@@ -174,6 +175,7 @@ async def fields_on_jobs_of_every_sort(conn, pool, world):
         "args_contains": [{"a": 1}],
         "args_match": ["$.a == 1"],
         "args_in": [{"path": "a", "values": [1]}],
+        **dict.fromkeys(["context_in", "metadata_in"], ({"path": "a", "values": [1]},)),
         "is_workflow": [True, False],
         "awaits": ["go"],
         "operation_id": ["3f2a9c1b" * 4],

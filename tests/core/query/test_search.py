@@ -85,6 +85,10 @@ def refused(text: str) -> list[dict[str, Any]]:
         ("operation:3F2A9C1B -is:copy", {"operation_id": "3f2a9c1b", "ties_none": ["copy"]}),
         ("operation:*", {"tag_prefix": "operation:"}),
         ('-error:"a*"', {"exclude": [{"error_contains": "a*"}]}),
+        ('context:a.b="x y",2', {"context_in": {"path": "a.b", "values": ["x y", "2"]}}),
+        ("-meta:a=1", {"exclude": [{"metadata_in": {"path": "a", "values": ["1"]}}]}),
+        ("context:* tag:a,meta:b", {"tag_prefix": "context:", "tags_any": ["a", "meta:b"]}),
+        ("meta:* @context:a", {"tag_prefix": "meta:", "text": "@context:a"}),
         ("parent:17", {"parent_id": 17}),
         ("anywhere:ada@example.org", {"anywhere": "ada@example.org"}),
         ("errored:<=1h", {"errored_at_gte": NOW - timedelta(hours=1)}),
@@ -321,6 +325,9 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "parent_id": st.integers(1, 2**63 - 1),
     "error_contains": NAMES,
     "args_contains": JSON,
+    **dict.fromkeys(
+        ("context_in", "metadata_in"), st.just({"path": "a b.0", "values": ["b,", "0"]})
+    ),
     "args_in": st.fixed_dictionaries(
         {"path": st.sampled_from(["a", "a b.0"]), "values": st.just(["b,", "0"])}
     )

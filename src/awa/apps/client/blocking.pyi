@@ -562,6 +562,7 @@ class Client:
                 - "tags": Every tag, so a job can count in several groups.
                 - "tag:tenant": The remainder of the tags that start with "tenant:".
                 - "arg:customer.id": The argument at this path.
+                - "context:tenant" or "meta:import.id": That value of the context or the metadata.
             limit: Return only this many of the largest groups.
             exact: Read all jobs. By default, large counts are estimated from a sample.
 
@@ -603,7 +604,7 @@ class Client:
                 - "hold": Keep them from starting.
                 - "limit": Limit them across all workers. The spec has `max_running`, or
                   `rate_limit` and `rate_period_seconds`, or both limits. With `per`, such as
-                  "tag:tenant" or "arg:customer.id", each value has its own limit.
+                  "tag:tenant", "context:tenant" or "arg:customer.id", each value has its own limit.
                 - "fair": Let other jobs pass the jobs of a tenant that floods the queue. The spec's
                   `per` identifies the tenant.
                 - "breaker": Hold them while many of them fail, as a circuit breaker. The spec may

@@ -18,7 +18,10 @@ WITH claimed AS MATERIALIZED (
                    coalesce(e.run_at, e.created_at) AS run_at, e.args,
                    coalesce(e.tags, ARRAY[]::text[]) AS tags,
                    coalesce(e.errors, jsonb_build_array()) AS errors,
-                   NULL::timestamptz AS finalized_at, e.metadata
+                   NULL::timestamptz AS finalized_at,
+                   coalesce((SELECT coalesce(e.metadata || saved.metadata, saved.metadata)
+                               FROM awa.attempts saved WHERE saved.lane_seq = a.lane_seq),
+                            e.metadata) AS metadata
               FROM awa.running_attempts((SELECT rest FROM chunk)) a
               JOIN awa.lanes l USING (lane_id)
              CROSS JOIN LATERAL (SELECT x.* FROM awa.ready_entries x

@@ -9,7 +9,7 @@ from awa.batch.kinds.changes import Changes
 from awa.batch.kinds.effects import Effect, values
 from awa.batch.kinds.sources import DUPLICATES
 from awa.core.django_calls import OPTION_FIELDS
-from awa.core.errors import FieldProblem, Forbidden, ValidationError, invalid_field
+from awa.core.errors import FieldProblem, Forbidden
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden
@@ -18,11 +18,7 @@ ALL_ARGS: Final = "args"
 
 
 def _check_per(per: str) -> str:
-    try:
-        return per if per == ALL_ARGS else check_per(per)
-    except ValidationError:
-        message = f"expected {ALL_ARGS}, {PER_EXAMPLES}, got {per[:100]!r}"
-        raise invalid_field("per", message) from None
+    return per if per == ALL_ARGS else check_per(per, examples=f"{ALL_ARGS}, {PER_EXAMPLES}")
 
 
 @register
@@ -50,7 +46,7 @@ class Dedupe(Kind):
     per: Annotated[str, checked_by(_check_per)] = Field(
         title="Value that duplicates share",
         description="One argument such as arg:order.id, args for all of them, a tag such as "
-        "tag:order, or kind.",
+        "tag:order, context:PATH, meta:PATH, or kind.",
         examples=["arg:product"],
     )
     keep: Literal["oldest", "newest"] | None = Field(

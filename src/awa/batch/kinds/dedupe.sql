@@ -18,7 +18,7 @@ SELECT k.*, jsonb_build_object('duplicate_of', k.kept_id) AS note
                first_value(c.run_at) OVER kept AS kept_run_at,
                first_value(c.tags) OVER kept AS kept_tags,
                first_value(c.metadata) OVER kept AS kept_metadata
-          FROM (SELECT j.*, awa.compared_value(%(per)s::text, j.tags, j.args) AS value
+          FROM (SELECT j.*, awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value
                   FROM {jobs} j WHERE {filter} OFFSET 0) c
          WHERE c.value IS NOT NULL
         WINDOW kept AS (PARTITION BY c.value COLLATE "C", c.kind COLLATE "C"
@@ -42,7 +42,7 @@ SELECT count(*) FILTER (WHERE NOT k.is_compared) AS lacking,
                greatest(c.run_at, now()) < first_value(c.run_at) OVER kept AS is_earlier,
                c.queue <> first_value(c.queue) OVER kept AS is_elsewhere
           FROM (SELECT j.id, j.kind, j.queue, j.run_at,
-                       awa.compared_value(%(per)s::text, j.tags, j.args) AS value,
+                       awa.compared_value(%(per)s::text, j.tags, j.args, j.metadata) AS value,
                        CASE WHEN %(compares_args)s AND awa.args_are_small(j.args)
                             THEN jsonb_hash_extended(awa.compared_args(awa.readable_args(j.args)),
                                                      0) END AS digest

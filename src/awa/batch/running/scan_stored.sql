@@ -91,10 +91,14 @@ SELECT (SELECT count(*) FROM listed) AS listed,
 
 -- name: lane_rows
 -- Returns the rows in lanes of the jobs in `lookup`, with the columns that filters read.
--- index: the indexes of awa.lane_states_of
+-- index: the indexes of awa.lane_states_of; attempts primary key
 SELECT s.job_id AS id, r.kind, s.queue, s.state, s.priority,
        (r.attempt + (s.claim_no IS NOT NULL)::int)::smallint AS attempt, r.created_at,
-       coalesce(r.run_at, r.created_at) AS run_at, r.args, r.metadata,
+       coalesce(r.run_at, r.created_at) AS run_at, r.args,
+       CASE WHEN s.state = 'running' THEN coalesce(  -- with what its handler has saved so far
+                (SELECT coalesce(r.metadata || a.metadata, a.metadata) FROM awa.attempts a
+                  WHERE a.lane_seq = s.lane_seq), r.metadata)
+            ELSE r.metadata END AS metadata,
        coalesce(r.tags, ARRAY[]::text[]) AS tags,
        coalesce(r.errors, jsonb_build_array()) AS errors, s.closed_at AS finalized_at,
        s.lane_id, s.lane_seq, s.slot

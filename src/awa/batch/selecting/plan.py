@@ -28,6 +28,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import Conflict, DatabaseError, FieldProblem, ValidationError, invalid_field
 from awa.core.fleet.gather import Databases, as_only, is_fleet
 from awa.core.query.filter import JobFilter
+from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.settings import PlanLimits
 from awa.core.states import WAITING_STATES, JobState
@@ -274,7 +275,7 @@ def _canonical(name: str, value: Any) -> Any:
         return value.astimezone(UTC).isoformat()
     if name == "exclude":
         return sorted({digest_of_filter(JobFilter.parse(part)) for part in value})
-    if name == "args_in":
+    if name in PATH_FIELDS:
         return [value["path"], value.get("list") or sorted(value.listed)]
     return sorted(set(value)) if name in _SETS else value
 

@@ -21,11 +21,15 @@ BEGIN
 END $$;
 
 -- Returns the value by which a job is compared, or null if it has none.
--- params: `per`: kind, args, tag:NAME or arg:PATH; the job's tags and arguments
-CREATE OR REPLACE FUNCTION awa.compared_value(p_per text, p_tags text[], p_args json) RETURNS text
+-- params: `per`: kind, args, tag:NAME, arg:PATH, context:PATH or meta:PATH; the job's columns
+DROP FUNCTION IF EXISTS awa.compared_value(text, text[], json);
+CREATE OR REPLACE FUNCTION awa.compared_value(p_per text, p_tags text[], p_args json,
+                                              p_metadata jsonb DEFAULT NULL) RETURNS text
 LANGUAGE sql STABLE
     RETURN CASE WHEN p_per = 'kind' THEN ''
                 WHEN starts_with(p_per, 'tag:') THEN awa.tag_values(p_tags, substr(p_per, 5))
+                WHEN awa.metadata_path(p_per) IS NOT NULL
+                     THEN nullif(awa.metadata_value(p_metadata, p_per), '')
                 WHEN NOT awa.args_are_small(p_args) THEN NULL
                 WHEN p_per = 'args'
                      THEN sha256(convert_to(awa.compared_args(awa.readable_args(p_args))::text,
@@ -60,7 +64,8 @@ BEGIN
     -- A new statement, so that it sees the kept jobs as they are now.
     RETURN QUERY
     WITH kept AS MATERIALIZED (
-        SELECT k.id, k.kind, k.state, awa.compared_value(p_per, k.tags, k.args) AS value,
+        SELECT k.id, k.kind, k.state,
+               awa.compared_value(p_per, k.tags, k.args, k.metadata) AS value,
                k.state IN ('available', 'scheduled', 'retryable', 'waiting_external') AS waits,
                awa.is_expired(k.metadata, k.created_at, greatest(now(), k.run_at)) AS is_expired
           FROM awa.job_places k WHERE k.id = ANY (items.distinct_kept)
@@ -71,7 +76,8 @@ BEGIN
                      THEN 'kept_job_ended'
                 WHEN j.state = 'waiting_external' THEN j.state
                 WHEN j.kind <> k.kind
-                     OR (awa.compared_value(p_per, j.tags, j.args) = k.value) IS NOT TRUE
+                     OR (awa.compared_value(p_per, j.tags, j.args, j.metadata) = k.value)
+                        IS NOT TRUE
                      THEN 'no_longer_duplicate' END
       FROM awa.locked_rows(outside, p_lanes, p_seqs, p_slots) j
       -- Full joins are never nested loops.

@@ -9,7 +9,7 @@ LANGUAGE sql IMMUTABLE AS $$
                WHEN f.key = 'args_match' THEN to_jsonb('$.value == "(erased)"'::text)
                WHEN f.key = 'exclude' THEN (SELECT jsonb_agg(awa.erased_values(x))
                                               FROM jsonb_path_query(f.value, '$[*]') x)
-               WHEN f.key = 'args_in'
+               WHEN f.key IN ('args_in', 'context_in', 'metadata_in')
                    THEN jsonb_build_object('path', f.value -> 'path', 'values', ARRAY['(erased)'])
                WHEN f.key IN ('args_contains', 'set') THEN coalesce(
                    (SELECT jsonb_object_agg(k, '(erased)'::text) FROM jsonb_object_keys(
@@ -30,7 +30,8 @@ LANGUAGE sql STABLE AS $$
     SELECT awa.list_key(v)
       FROM jsonb_each(awa.erased_values(p_doc)) f
      CROSS JOIN LATERAL jsonb_path_query(
-           CASE f.key WHEN 'args_in' THEN p_doc #> '{args_in,values}' ELSE p_doc -> f.key END,
+           CASE WHEN f.key IN ('args_in', 'context_in', 'metadata_in')
+                THEN p_doc -> f.key -> 'values' ELSE p_doc -> f.key END,
            'strict $.** ? (@.type() == "string" || @.type() == "number")') v
      WHERE f.value <> p_doc -> f.key AND f.key NOT IN ('args_match', 'exclude')
     UNION ALL

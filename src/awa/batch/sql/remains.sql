@@ -69,6 +69,7 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
                    json_build_array(
                        j.metadata - '{celery,_awa_parent,_awa_workflow,_awa_awaits}'::text[]
                            - '{_awa_enqueued_by,_awa_keep}'::text[],
+                       awa.own_metadata(j.metadata),  -- with the headers of a Celery task
                        j.metadata #> '{celery,stamps}', j.progress - 'percent'), p_values))
     UNION
     SELECT 'job', k.job_id::text

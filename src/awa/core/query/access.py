@@ -6,6 +6,7 @@ for an admin, and outside of such a block.
 
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.query.filter import JobFilter
+from awa.core.query.paths import METADATA_FIELDS, stored_path
 from awa.core.query.redaction.masking import (
     Mask,
     hidden_from_filters,
@@ -44,11 +45,13 @@ def refuse_hidden_fields(job_filter: JobFilter) -> None:
         field = "args_match"
     elif _is_hidden_path(mask, job_filter.args_in):
         field = "args_in"
+    elif hidden := _hidden_metadata_field(mask, job_filter):
+        field = hidden
     else:
         return
     raise Forbidden(
         "only admins can filter by hidden values",
-        hint="filter by another argument, or use a token with the role admin",
+        hint="filter by another value, or use a token with the role admin",
         fields=[FieldProblem(field, "names a field whose value is hidden")],
         details={"reason": "role"},
     )
@@ -57,6 +60,14 @@ def refuse_hidden_fields(job_filter: JobFilter) -> None:
 def shown_value(value: str) -> str:
     """Return a value of a list as the caller may read it. Somebody else may have stored it."""
     return value if may_search_anywhere.get() else hidden_in_output.get().text(value)
+
+
+def _hidden_metadata_field(mask: Mask, job_filter: JobFilter) -> str | None:
+    for name, source in METADATA_FIELDS.items():
+        listed = getattr(job_filter, name)
+        if listed and mask.may_hide(stored_path(source, listed["path"])):
+            return name
+    return None
 
 
 def _is_hidden_path(mask: Mask, args_in: object) -> bool:

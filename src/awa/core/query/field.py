@@ -72,7 +72,7 @@ class FilterField:
     phrase: str = ""
     """The field in words, after "jobs". Without one, `search_text.py` needs a case."""
     term: Word | str = ""
-    """Its own search term, which takes a "text" or a "number". If it shares a term of
+    """Its own search term, which takes a "text", a "number" or "values". If it shares a term of
     `search_words.py`, the way to write it. Without either, `search_text.py` needs a case.
     """
     traits: Trait = Trait.NONE
@@ -87,6 +87,8 @@ class FilterField:
     """If `sql` is slow: a cheap condition that all of its matches meet, for prefilters."""
     rule_type: str | None = None
     """The SQL type in which rules read the value. Without one, rules and `hold_jobs` refuse it."""
+    rule_sql: str | None = None
+    """The condition for the value as a rule stores it, if `sql` needs a converted value."""
     refusal: str | None = None
     """Why a rule can't have the field."""
     topic: str | None = None

@@ -117,6 +117,21 @@ def _time(
     }
 
 
+def _in_metadata(name: str, term: Word, topic: str) -> dict[str, FilterField]:
+    """Return a field that compares a value of the metadata, as `args_in` compares an argument."""
+    field = FilterField(
+        f"$value::jsonb ? awa.metadata_key(j.metadata, %(f_{name}_path)s::text[])",
+        term=term,
+        traits=Trait.PERSONAL | Trait.SCOPE | Trait.SCHEDULES,
+        columns=["metadata"],
+        rule_type="jsonb",
+        rule_sql=f"awa.metadata_verdict('{term.name}', $value, j.metadata)",
+        topic=topic,
+        parameter=lambda value: value.as_keys,
+    )
+    return {name: field}
+
+
 def _patterns(text: str) -> list[str]:
     return [f"%{word}%" for word in re.sub(r"[\\%_]", r"\\\g<0>", text).split()]
 
@@ -300,6 +315,16 @@ FIELDS: Final[dict[str, FilterField]] = {
         f"$value::jsonb ? {ARG_KEY}",
         topic="a list of values",
         parameter=lambda value: value.get("list") or value.as_keys,
+    ),
+    **_in_metadata(
+        "context_in",
+        Word("context", "values", "context:tenant=acme", "whose context has one of these values"),
+        "context",
+    ),
+    **_in_metadata(
+        "metadata_in",
+        Word("meta", "values", "meta:import.id=17,18", "whose metadata has one of these values"),
+        "metadata",
     ),
     "large_args": FilterField(
         "true",

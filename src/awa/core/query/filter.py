@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Mapping, Set
 from datetime import datetime
+from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Literal, Self
 from uuid import UUID
 
@@ -35,6 +36,7 @@ from awa.core.jsonb import restore_floats, shortest_form
 from awa.core.pydantic_errors import checked_by, field_problems, refused
 from awa.core.query import listed
 from awa.core.query.json_path import check_predicate
+from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 from awa.core.units.times import InvalidTime, read_time
@@ -178,6 +180,16 @@ Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
 Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
 State = Annotated[JobState, BeforeValidator(_state)]
 ArgsIn = Annotated[Any, BeforeValidator(listed.check_args_in), WithJsonSchema(listed.SCHEMA)]
+ContextIn = Annotated[
+    Any,
+    BeforeValidator(partial(listed.check_metadata_in, "context")),
+    WithJsonSchema(listed.METADATA_SCHEMA),
+]
+MetadataIn = Annotated[
+    Any,
+    BeforeValidator(partial(listed.check_metadata_in, "meta")),
+    WithJsonSchema(listed.METADATA_SCHEMA),
+]
 TieName = Annotated[
     str, BeforeValidator(_tie), WithJsonSchema({"type": "string", "enum": list(TIES)})
 ]
@@ -236,6 +248,8 @@ class JobFilter(BaseModel):
         args_contains: The arguments contain this JSON, such as `{"customer": "acme"}`.
         args_match: The arguments satisfy this SQL/JSON path predicate, such as `$.amount > 100`.
         args_in: An argument has one of these values: `{"path": "order.id", "values": [7, 8]}`.
+        context_in: A value of `job.context` is one of these: `{"path": "tenant", "values": ["a"]}`.
+        metadata_in: A value of the metadata is one of these: `{"path": "run.id", "values": [7]}`.
         near_matches: Whether to "accept" or "ignore" values that almost match the values of
             `args_in`.
         large_args: With "include", conditions on arguments also check arguments above 1 MiB (256
@@ -282,6 +296,8 @@ class JobFilter(BaseModel):
     args_contains: Annotated[Any, BeforeValidator(_json_container)] = None
     args_match: Annotated[Needle, checked_by(check_predicate)] | None = None
     args_in: ArgsIn = None
+    context_in: ContextIn = None
+    metadata_in: MetadataIn = None
     ids_in: Annotated[str, Field(pattern=listed.NAME_PATTERN)] | None = None
     large_args: Literal["include"] | None = None
     near_matches: Literal["accept", "ignore"] | None = None
@@ -446,9 +462,20 @@ class JobFilter(BaseModel):
         } | ({"exclude": [part.to_json() for part in self.exclusions]} if self.exclude else {})
 
 
+def filter_values(job_filter: JobFilter, name: str) -> list[Any]:
+    """Return the values of a field, also in exclusions."""
+    parts = (job_filter, *job_filter.exclusions)
+    return [value for part in parts if (value := getattr(part, name)) is not None]
+
+
 def operation_ids(job_filter: JobFilter) -> list[str]:
     """Return the values of `operation_id`, also in exclusions."""
-    return [part.operation_id for part in (job_filter, *job_filter.exclusions) if part.operation_id]
+    return filter_values(job_filter, "operation_id")
+
+
+def reads_documents(job_filter: JobFilter) -> bool:
+    """Return whether the filter looks into the arguments or the metadata of each job."""
+    return job_filter.reads_args or any(filter_values(job_filter, name) for name in METADATA_FIELDS)
 
 
 def is_by_id(job_filter: JobFilter) -> bool:

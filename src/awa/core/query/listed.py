@@ -1,4 +1,4 @@
-"""The filter fields that select jobs by a list: `args_in` and `ids_in`.
+"""The filter fields that take a list: `args_in`, `context_in`, `metadata_in`, `ids_in`.
 
 A long list is stored once, in `awa.lists`, and filters refer to it by its name. See
 docs/internals/operations.md#lists.
@@ -15,9 +15,12 @@ from uuid import UUID
 import orjson
 
 from awa.core.pydantic_errors import refused
+from awa.core.query.paths import INTERNAL_REFUSAL, is_internal
 from awa.core.query.redaction.masking import is_placeholder
 
 LIST_MAX_COUNT: Final = 100_000
+# These lists stay in the filter, which every chunk of an operation reads.
+METADATA_MAX_VALUES: Final = 1_000
 # More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.
 SHOWN_IDS_MAX_COUNT: Final = 1_000
 VALUE_MAX_CHARS: Final = 500
@@ -40,6 +43,19 @@ SCHEMA: Final = {
         "list": {"type": "string", "pattern": NAME_PATTERN},
     },
 }
+METADATA_SCHEMA: Final = {
+    "type": "object",
+    "required": ["path", "values"],
+    "additionalProperties": False,
+    "properties": {
+        "path": {"type": "string", "maxLength": PATH_MAX_CHARS},
+        "values": {
+            "type": "array",
+            "items": {"type": ["string", "number"]},
+            "maxItems": METADATA_MAX_VALUES,
+        },
+    },
+}
 
 _WHOLE: Final = re.compile(r"-?(0|[1-9][0-9]*)\.0+")
 _GROUPED: Final = re.compile(r"-?[1-9][0-9]{0,2}\.000")
@@ -49,7 +65,7 @@ _UNSTORABLE: Final = re.compile(r"[\x00\ud800-\udfff]")
 
 
 class ArgsIn(dict[str, Any]):
-    """A checked value of `args_in`: `path`, and either `values` or the name of a stored `list`."""
+    """A checked `path`, and either `values` or the name of a stored `list`."""
 
     @cached_property
     def listed(self) -> list[str]:
@@ -120,21 +136,36 @@ def check_args_in(args_in: object) -> ArgsIn:
         {"path", "list"},
     ):
         raise refused(f"expected an object such as {EXAMPLE}")
-    path = args_in["path"].removeprefix("$.") if isinstance(args_in["path"], str) else ""
-    if len(path) > PATH_MAX_CHARS or not _PATH.fullmatch(path):
-        raise refused("path: expected the name of an argument, such as order_id or customer.id")
+    path = _path(args_in["path"], "the name of an argument, such as order_id or customer.id")
     if "values" in args_in:
-        return ArgsIn(path=path, values=_values(args_in["values"]))
+        return ArgsIn(path=path, values=_values(args_in["values"], LIST_MAX_COUNT))
     if not (isinstance(args_in["list"], str) and re.fullmatch(NAME_PATTERN, args_in["list"])):
         raise refused("list: expected the name of a stored list; pass your own list as values")
     return ArgsIn(path=path, list=args_in["list"])
 
 
-def _values(values: object) -> list[str | float]:
+def check_metadata_in(source: str, given: object) -> ArgsIn:
+    """As `check_args_in`, for the source "context" or "meta", which take no stored list."""
+    if not isinstance(given, Mapping) or set(given) != {"path", "values"}:
+        raise refused('expected an object such as {"path": "tenant", "values": ["acme"]}')
+    path = _path(given["path"], "a name, such as tenant or user.id")
+    if is_internal(source, path):
+        raise refused(INTERNAL_REFUSAL)
+    return ArgsIn(path=path, values=_values(given["values"], METADATA_MAX_VALUES))
+
+
+def _path(given: object, expected: str) -> str:
+    path = given.removeprefix("$.") if isinstance(given, str) else ""
+    if len(path) > PATH_MAX_CHARS or not _PATH.fullmatch(path):
+        raise refused(f"path: expected {expected}")
+    return path
+
+
+def _values(values: object, max_count: int) -> list[str | float]:
     if not isinstance(values, list | tuple | set | frozenset | range):
         raise refused(f"values: expected a list, got {type(values).__name__}")
-    if len(values) > LIST_MAX_COUNT:
-        raise refused(f"at most {LIST_MAX_COUNT:,} values, got {len(values):,}; split the list")
+    if len(values) > max_count:
+        raise refused(f"at most {max_count:,} values, got {len(values):,}; split the list")
     return [_value(value, at) for at, value in enumerate(values)]
 
 

@@ -91,6 +91,11 @@ class _Builder:
                 return _in_turn(self._may_mention(value), exact)
             case "ids_in":
                 return _in_stored_list("j.id::text", value).replace("$value", "%(f_ids_in)s")
+            case "context_in" | "metadata_in":
+                # The spellings of one value, such as 17 and 17.0, only differ after the point.
+                starts = self._bind([key.partition(".")[0] for key in value.listed])
+                start = f"split_part(j.metadata #>> %(f_{name}_path)s::text[], '.', 1)"
+                return _in_turn(f"{start} = ANY ({starts}::text[])", exact)
             case "release":
                 return _of_release(exact)
             case "ties":

@@ -10,6 +10,7 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
+from awa.core.query.paths import INTERNAL_REFUSAL, is_internal, path_of
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
 from awa.core.query.redaction.url_secrets import without_open_password
@@ -20,9 +21,11 @@ SHOWN_MAX_CHARS: Final = 80
 # As in awa.open_value.
 STORED_MAX_CHARS: Final = 200
 RECENT_MAX_JOBS: Final = 1_000
-PER_EXAMPLES: Final = "kind, tag:tenant or arg:customer.id"
+PER_EXAMPLES: Final = "kind, tag:tenant, arg:customer.id, context:tenant or meta:import.id"
 # As `awa.is_spec_value`.
-_PER: Final = re.compile(r"kind|tag:[^*]*[^*:\s]|arg:(?!\$\.)[^].=[*]+(\.[^].=[*]+)*")
+_PER: Final = re.compile(
+    r"kind|tag:[^*]*[^*:\s]|(arg|context|meta):(?!\$\.)[^].=[*]+(\.[^].=[*]+)*"
+)
 
 # What a change of a value's state means for its jobs, and the wording for a rule that observes.
 _EFFECTS: Final = {
@@ -42,7 +45,9 @@ _EFFECTS: Final = {
 _LOSSES: Final = ("expired", "cancelled", "deleted")
 
 
-def check_per(per: object, *, field: str = "per") -> str:
+def check_per(
+    per: object, *, field: str = "per", examples: str = PER_EXAMPLES, hint: str | None = None
+) -> str:
     """Check the value by which jobs are split. Raises ValidationError."""
     if not (
         isinstance(per, str)
@@ -50,25 +55,28 @@ def check_per(per: object, *, field: str = "per") -> str:
         and per.isprintable()
         and _PER.fullmatch(per)
     ):
-        raise invalid_field(field, f"expected {PER_EXAMPLES}, got {str(per)[:100]!r}")
+        raise invalid_field(field, f"expected {examples}, got {str(per)[:100]!r}", hint=hint)
+    source, _, path = per.partition(":")
+    if is_internal(source, path):
+        raise invalid_field(field, INTERNAL_REFUSAL)
     return per
 
 
 def is_hidden(per: object, mask: Mask) -> bool:
-    """Return whether `per` names a hidden argument."""
-    if not isinstance(per, str) or not per.startswith("arg:"):
-        return False
-    return any(map(mask.hides, per.removeprefix("arg:").split(".")))
+    """Return whether `per` names a hidden value."""
+    path = path_of(per)
+    return path is not None and any(map(mask.hides, path.split(".")))
 
 
 def may_be_hidden(per: object, mask: Mask) -> bool:
-    """Return whether `per` names a hidden argument, or one that may be positional."""
-    return isinstance(per, str) and per.startswith("arg:") and mask.may_hide(per[len("arg:") :])
+    """Return whether `per` names a hidden value, or one that may be positional."""
+    path = path_of(per)
+    return path is not None and mask.may_hide(path)
 
 
 def is_job_data(per: str) -> bool:
-    """Return whether the values of `per` are tags or arguments, which can repeat a secret."""
-    return per.startswith(("tag", "arg:"))
+    """Return whether the values of `per` come from the application, and so can repeat a secret."""
+    return per.startswith("tag") or path_of(per) is not None
 
 
 def hide_with_prefix(per: str, value: str, hide: Callable[[str], str]) -> str:

@@ -25,6 +25,7 @@ from awa.core.query.fields import (
     fields_with,
 )
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
+from awa.core.query.paths import METADATA_FIELDS, PATH_FIELDS, stored_path
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 
@@ -91,8 +92,11 @@ _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 _STORED: Final = {
     "%(f_args_contains)s": "o.filter -> 'args_contains'",
     "awa.json_predicate(%(f_args_match)s)": "awa.json_predicate(o.filter ->> 'args_match')",
-    "%(f_args_in)s::jsonb": "jsonb_object(awa.list_keys(o.filter -> 'args_in' -> 'values'),"
-    " awa.list_keys(o.filter -> 'args_in' -> 'values'))",
+    **{
+        f"%(f_{name})s::jsonb": f"jsonb_object(awa.list_keys(o.filter -> '{name}' -> 'values'),"
+        f" awa.list_keys(o.filter -> '{name}' -> 'values'))"
+        for name in PATH_FIELDS
+    },
     "%(f_error_contains)s": "o.filter ->> 'error_contains'",
     "%(f_anywhere)s": "o.filter ->> 'anywhere'",
 }
@@ -183,6 +187,8 @@ def _conditions(
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]
+        elif name in METADATA_FIELDS:
+            params[f"f_{name}_path"] = stored_path(METADATA_FIELDS[name], value["path"]).split(".")
         texts[name] = _with_stored_values(_with_parameter(text, name), source)
         params[f"f_{name}"] = field.parameter(value) if field.parameter else value
     # Separate conditions would match a job with one error before the period, and one after it.

@@ -55,6 +55,7 @@ class CauseMethods(ClientBase):
                 - "tags": Every tag, so a job can count in several groups.
                 - "tag:tenant": The remainder of the tags that start with "tenant:".
                 - "arg:customer.id": The argument at this path.
+                - "context:tenant" or "meta:import.id": That value of the context or the metadata.
             limit: Return only this many of the largest groups.
             exact: Read all jobs. By default, large counts are estimated from a sample.
 

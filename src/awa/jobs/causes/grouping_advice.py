@@ -5,14 +5,17 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
+from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.db.run import Row
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.paths import METADATA_FIELDS, NOUNS, is_internal
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import may_be_hidden
 from awa.jobs import fleet
 from awa.jobs.causes import groups
+from awa.jobs.context_values import leaves
 from awa.toolkit.fleet import Target
 
 OFFERED_MAX_NAMES: Final = 6
@@ -36,21 +39,23 @@ async def about_groups(
     by = counts["by"]
     if counts["values"] > 1 or counts["items"][0]["value"] is not None or by in groups.NAMED:
         return job_filter.warnings() + ([_POSITIONAL] if may_be_hidden(by, mask) else [])
-    if by.startswith("tag:"):
-        missing = f"a tag that starts with {by.removeprefix('tag:')}:"
+    source, _, path = by.partition(":")
+    if source == "tag":
+        missing = f"a tag that starts with {path}:"
     else:
-        missing = f"a text, number or boolean as the argument {by.removeprefix('arg:')}"
+        missing = f"a text, number or boolean as the {NOUNS[source]} {path}"
     warning = f"None of the counted jobs has {missing}."
     with suppress(TooSlow):  # the warning is useful without names
         page = await fleet.list_jobs(target, job_filter, limit=EXAMPLE_JOBS, cursor=None, mask=mask)
-        if names := names_in(page.rows, mask):
+        if names := names_in(page.rows, mask, only_metadata=source in METADATA_FIELDS.values()):
             warning += f" They can be counted by {', '.join(names)}."
     return [*job_filter.warnings(), warning]
 
 
-def names_in(jobs: Sequence[Row], mask: Mask) -> list[str]:
-    """Return the most common tags and arguments of some jobs, as values of `by`."""
-    common = Counter(by for job in jobs for by in _names(job))
+def names_in(jobs: Sequence[Row], mask: Mask, *, only_metadata: bool = False) -> list[str]:
+    """Return the most common names in some jobs, as values of `by`."""
+    names_of = _metadata_names if only_metadata else _names
+    common = Counter(by for job in jobs for by in names_of(job))
     offered = []
     for by, _ in common.most_common(2 * OFFERED_MAX_NAMES):
         try:
@@ -60,7 +65,18 @@ def names_in(jobs: Sequence[Row], mask: Mask) -> list[str]:
     return offered[:OFFERED_MAX_NAMES]
 
 
+def _metadata_names(job: Row) -> Iterator[str]:
+    for keys, _ in leaves(job["metadata"]):
+        if not keys or any("." in key for key in keys):
+            continue
+        if keys[0] == CONTEXT_KEY:
+            yield f"context:{'.'.join(keys[1:])}"
+        elif not is_internal("meta", path := ".".join(keys)):
+            yield f"meta:{path}"
+
+
 def _names(job: Row) -> Iterator[str]:
+    yield from (by for by in _metadata_names(job) if by.startswith("context:"))
     yield from (f"tag:{tag.partition(':')[0]}" for tag in job["tags"] if ":" in tag)
     if isinstance(job["args"], dict) and "_awa_omitted" not in job["args"]:
         for name, value in job["args"].items():

@@ -10,7 +10,7 @@ from typing_extensions import TypedDict
 
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import TooSlow, ValidationError, invalid_field
+from awa.core.errors import TooSlow, invalid_field
 from awa.core.fleet.gather import as_databases, gather
 from awa.core.query import operations
 from awa.core.query.filter import JobFilter
@@ -18,6 +18,7 @@ from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import SAMPLE_JOBS
 from awa.core.query.finding.walk import NARROW_HINT
+from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import MASKED, Mask
 from awa.core.query.redaction.url_secrets import without_open_password
@@ -43,7 +44,10 @@ CHEAP_MAX_JOBS: Final = 3_000_000
 EXACT_TIME_SHARE: Final = 2.5
 NAMED: Final = ("state", "kind", "queue", "tags", "release", "cause")
 """The values that need no name of a tag or an argument."""
-BY_EXAMPLES: Final = "state, kind, queue, release, cause, tag:tenant, arg:customer.id, or tags"
+BY_EXAMPLES: Final = (
+    "state, kind, queue, release, cause, tag:tenant, arg:customer.id, context:tenant, "
+    "meta:import.id, or tags"
+)
 
 
 class Group(TypedDict):
@@ -82,14 +86,8 @@ def check_by(value: object, mask: Mask) -> str:
     """Check the value by which jobs are counted. Raises ValidationError."""
     if isinstance(value, str) and value in NAMED:
         return value
-    try:
-        by = check_per(value)
-    except ValidationError:
-        raise invalid_field(
-            "by",
-            f"expected {BY_EXAMPLES}, got {str(value)[:100]!r}",
-            hint="tag:tenant counts the tags that start with tenant:, and tags counts every tag",
-        ) from None
+    hint = "tag:tenant counts the tags that start with tenant:, and tags counts every tag"
+    by = check_per(value, field="by", examples=BY_EXAMPLES, hint=hint)
     if is_hidden(by, mask):
         raise invalid_field("by", f"{by} is hidden, because it may be a secret")
     return by
@@ -127,9 +125,13 @@ async def count_by(
 
 def _matches(job_filter: JobFilter, by: str) -> Matches:
     sort, _, name = by.partition(":")
-    is_cheap = sort not in ("arg", "release", "cause")
+    if sort in METADATA_FIELDS.values():
+        sort, name = "metadata", by
+    is_cheap = sort not in ("arg", "metadata", "release", "cause")
     column = sql.Identifier("j", "tags" if sort == "tag" else sort)
-    key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(column=column)
+    key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(
+        column=column, text_key=run.statement("causes/text_key")
+    )
     values = sort if sort in ("tag", "tags", "release", "cause") else "column"
     job_id = sql.SQL("j.id" if is_job_data(by) else "NULL::bigint")
     bounds = {

@@ -19,14 +19,26 @@ SELECT substr(t, length(%(name)s::text) + 2) FROM unnest(k.key) t
  WHERE starts_with(t, %(name)s::text || ':') LIMIT 1
 
 
+-- name: text_key
+-- params: short_chars, max_chars
+CASE WHEN length(a.text) > %(short_chars)s THEN jsonb_build_array(
+    encode(sha256(convert_to(a.text, 'UTF8')), 'base64'), left(a.text, %(max_chars)s),
+    length(a.text) > %(max_chars)s) ELSE to_jsonb(a.text) END
+
+
+-- name: key_of_metadata
+-- params: name (context:PATH or meta:PATH), and the parameters of {text_key}
+coalesce(
+    (SELECT {text_key} FROM (SELECT awa.metadata_value(j.metadata, %(name)s) OFFSET 0) a(text)),
+    jsonb_path_query_first(j.metadata #> awa.metadata_path(%(name)s),
+                           'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
+
+
 -- name: key_of_arg
--- params: name, large (whether to parse large arguments), short_chars, max_chars
+-- params: name, large (whether to parse large arguments), and the parameters of {text_key}
 -- Unlike a rule, a count also tells booleans apart.
 CASE WHEN %(large)s OR awa.args_are_small(j.args) THEN coalesce(
-    (SELECT CASE WHEN length(a.text) > %(short_chars)s THEN jsonb_build_array(
-                encode(sha256(convert_to(a.text, 'UTF8')), 'base64'), left(a.text, %(max_chars)s),
-                length(a.text) > %(max_chars)s) ELSE to_jsonb(a.text) END
-       FROM (SELECT awa.arg_key(j.args, %(name)s) OFFSET 0) a(text)),
+    (SELECT {text_key} FROM (SELECT awa.arg_key(j.args, %(name)s) OFFSET 0) a(text)),
     jsonb_path_query_first(awa.readable_args(j.args) #> string_to_array(%(name)s, '.'),
                            'strict $ ? (@.type() == "boolean")')) END AS key, NULL::text AS example
 

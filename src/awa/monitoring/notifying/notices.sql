@@ -232,7 +232,8 @@ WITH rules AS MATERIALIZED (
        FROM rules r CROSS JOIN LATERAL (
             SELECT b.kind, b.args, b.metadata, b.tags FROM awa.lane_backlog b
              WHERE b.queue = coalesce(r.filter ->> 'queue', b.queue) LIMIT %(examined_max)s) j,
-            awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind, j.tags, j.args) value
+            awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind, j.tags, j.args,
+                           j.metadata) value
       WHERE awa.observes(r.spec) AND r.id IN (SELECT v.id FROM quoted_values v))
     UNION ALL
     SELECT q.queue, j.* FROM unnest(%(queues)s::text[]) q(queue) CROSS JOIN LATERAL (

@@ -9,7 +9,8 @@ from awa.batch import Kind
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields, suggestion
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, filter_values
+from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import is_hidden
@@ -80,12 +81,11 @@ class Rule:
             for name in part.given()
             if name in REFUSED_FIELDS
         ]
-        lists = [part.args_in for part in (job_filter, *job_filter.exclusions) if part.args_in]
-        if any(not 0 < len(listed.get("values", ())) <= LIST_MAX_COUNT for listed in lists):
-            problem = (
-                f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
-            )
-            refused.append(FieldProblem("args_in", problem))
+        problem = f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
+        for name in PATH_FIELDS:
+            lists = filter_values(job_filter, name)
+            if any(not 0 < len(listed.get("values", ())) <= LIST_MAX_COUNT for listed in lists):
+                refused.append(FieldProblem(name, problem))
         refused += [
             FieldProblem(name, "a rule can't depend on whether rules hold a job; use an operation")
             for name in ("ties", "ties_none")
@@ -114,13 +114,13 @@ class Rule:
         return "Workers obey the rule, but only a leader applies it to the whole backlog."
 
     def check_value(self, settings: Settings | None) -> None:
-        """Raise ValidationError if `per` names a hidden argument, which the timeline would show."""
+        """Raise ValidationError if `per` names a hidden field, which the timeline would show."""
         mask = Mask.of((settings or Settings.from_env()).masked_keys)
         if isinstance(self.spec, Admitting) and is_hidden(self.spec.per, mask):
             raise invalid_field(
                 "per",
-                "names a hidden argument, which can't be the value of a rule",
-                hint="use another argument or a tag, or change AWA_MASKED_KEYS",
+                "names a hidden field, which can't be the value of a rule",
+                hint="use another field or a tag, or change AWA_MASKED_KEYS",
             )
 
     def check_scope(self, *, allow_all: bool) -> None:

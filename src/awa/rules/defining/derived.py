@@ -75,7 +75,8 @@ def _columns() -> Iterator[str]:
 def _field_conditions(without: Container[str] = ()) -> Iterator[str]:
     for name, field in FIELDS.items():
         if field.rule_type and Trait.OWN_MATCH not in field.traits and name not in without:
-            condition = field.sql.replace("$value", f"f.{name}").replace("%%", "%")
+            template = field.rule_sql or field.sql
+            condition = template.replace("$value", f"f.{name}").replace("%%", "%")
             yield f"AND (f.{name} IS NULL OR {condition})"
 
 

@@ -169,6 +169,10 @@ LANGUAGE sql IMMUTABLE
                 THEN p_value::numeric >= p_low AND p_value::numeric <= p_high
                      AND (NOT p_whole OR scale(p_value::numeric) = 0) ELSE false END;
 
+-- Returns whether meta:PATH leads into the metadata that Awa keeps for itself.
+CREATE OR REPLACE FUNCTION awa.is_internal_path(p_per text) RETURNS boolean
+LANGUAGE sql IMMUTABLE RETURN p_per ~ '^meta:(_awa_|celery[.]_call([.]|$))';
+
 -- Returns whether a field of a spec may have this value.
 CREATE OR REPLACE FUNCTION awa.is_spec_value(p_field text, p_value jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE RETURN CASE
@@ -185,8 +189,8 @@ LANGUAGE sql IMMUTABLE RETURN CASE
     WHEN jsonb_typeof(p_value) <> 'string' THEN false
     WHEN p_field = 'reason' THEN true
     WHEN p_value #>> '{}' !~ '^[^[:cntrl:]]+$' OR length(p_value #>> '{}') > 200 THEN false
-    WHEN p_field = 'per' THEN p_value #>> '{}'
-         ~ E'^(kind|tag:[^*]*[^*:[:space:]]|arg:(?!\\$\\.)[^].=[*]+(\\.[^].=[*]+)*)$'
+    WHEN p_field = 'per' THEN NOT awa.is_internal_path(p_value #>> '{}') AND p_value #>> '{}'
+         ~ E'^(kind|tag:[^*]*[^*:[:space:]]|(arg|context|meta):(?!\\$\\.)[^].=[*]+(\\.[^].=[*]+)*)$'
     ELSE true END;
 
 -- Raises an error unless a claim can apply this spec.

@@ -30,14 +30,17 @@ BEGIN
 END $$;
 
 -- Returns a job's value for a rule's `per`. p_name is what follows `tag:` or `arg:`.
+DROP FUNCTION IF EXISTS awa.rule_value(text, text, text, text[], json);
 CREATE OR REPLACE FUNCTION awa.rule_value(p_per text, p_name text, p_kind text, p_tags text[],
-                                          p_args json) RETURNS SETOF text
+                                          p_args json, p_metadata jsonb DEFAULT NULL)
+RETURNS SETOF text
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT CASE WHEN p_per IS NULL THEN NULL
                 WHEN p_per = 'kind' THEN p_kind
                 WHEN starts_with(p_per, 'tag:') THEN (
                     SELECT substr(tag, length(p_name) + 2) FROM unnest(p_tags) tag
                      WHERE starts_with(tag, p_name || ':') LIMIT 1)
+                WHEN NOT starts_with(p_per, 'arg:') THEN awa.metadata_value(p_metadata, p_per)
                 WHEN awa.args_are_small(p_args) THEN awa.arg_key(p_args, p_name) END;
 END;
 

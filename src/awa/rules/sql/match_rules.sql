@@ -10,16 +10,18 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
     -- generated: field_sets
     WHEN 'all' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'attempt_gte',
         'attempt_lt', 'awaits', 'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys',
-        'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
+        'context_in', 'created_at_gte', 'created_at_lt', 'dlq_at_gte', 'dlq_at_lt', 'dlq_reason',
         'error_contains', 'error_fingerprint', 'errored_at_gte', 'errored_at_lt', 'exclude',
         'failed_at_gte', 'failed_at_lt', 'finalized_at_gte', 'finalized_at_lt', 'ids', 'ids_in',
-        'is_workflow', 'kind', 'kind_prefix', 'kinds', 'large_args', 'near_matches', 'operation_id',
-        'parent_id', 'priority', 'queue', 'queues', 'release', 'run_at_gte', 'run_at_lt',
-        'running_since_gte', 'running_since_lt', 'state', 'states', 'tag', 'tag_prefix', 'tags_all',
-        'tags_any', 'tags_none', 'text', 'ties', 'ties_none', 'workflow_id']
+        'is_workflow', 'kind', 'kind_prefix', 'kinds', 'large_args', 'metadata_in', 'near_matches',
+        'operation_id', 'parent_id', 'priority', 'queue', 'queues', 'release', 'run_at_gte',
+        'run_at_lt', 'running_since_gte', 'running_since_lt', 'state', 'states', 'tag',
+        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text', 'ties', 'ties_none',
+        'workflow_id']
     WHEN 'personal' THEN ARRAY['anywhere', 'args_contains', 'args_in', 'args_match', 'awaits',
-        'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys', 'error_contains', 'tag',
-        'tag_prefix', 'tags_all', 'tags_any', 'tags_none', 'text']
+        'concurrency_key', 'concurrency_key_prefix', 'concurrency_keys', 'context_in',
+        'error_contains', 'metadata_in', 'tag', 'tag_prefix', 'tags_all', 'tags_any', 'tags_none',
+        'text']
     WHEN 'excludes' THEN ARRAY['exclude', 'tags_none']
     WHEN 'public' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'operation_id', 'queue', 'queues',
         'release', 'state', 'states', 'ties', 'ties_none']
@@ -50,10 +52,10 @@ RETURNS TABLE (
         created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
         run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
         errored_at_gte timestamptz, errored_at_lt timestamptz, error_contains text,
-        error_fingerprint text, args_contains jsonb, args_match jsonpath, large_args text,
-        workflow_id bigint, is_workflow boolean, ties text[], ties_none text[], operation_id text,
-        tag_prefix text, concurrency_key text, concurrency_keys text[], concurrency_key_prefix text,
-        text text
+        error_fingerprint text, args_contains jsonb, args_match jsonpath, context_in jsonb,
+        metadata_in jsonb, large_args text, workflow_id bigint, is_workflow boolean, ties text[],
+        ties_none text[], operation_id text, tag_prefix text, concurrency_key text,
+        concurrency_keys text[], concurrency_key_prefix text, text text
     -- end generated
 ) LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT * FROM jsonb_to_record(p_filter) parsed(
@@ -63,10 +65,10 @@ RETURNS TABLE (
             created_at_gte timestamptz, created_at_lt timestamptz, run_at_gte timestamptz,
             run_at_lt timestamptz, failed_at_gte timestamptz, failed_at_lt timestamptz,
             errored_at_gte timestamptz, errored_at_lt timestamptz, error_contains text,
-            error_fingerprint text, args_contains jsonb, args_match jsonpath, large_args text,
-            workflow_id bigint, is_workflow boolean, ties text[], ties_none text[],
-            operation_id text, tag_prefix text, concurrency_key text, concurrency_keys text[],
-            concurrency_key_prefix text, text text
+            error_fingerprint text, args_contains jsonb, args_match jsonpath, context_in jsonb,
+            metadata_in jsonb, large_args text, workflow_id bigint, is_workflow boolean,
+            ties text[], ties_none text[], operation_id text, tag_prefix text, concurrency_key text,
+            concurrency_keys text[], concurrency_key_prefix text, text text
         -- end generated
     );
 END;
@@ -212,7 +214,8 @@ BEGIN
                         -- end generated
                         END)
                   WHEN true THEN true WHEN false THEN was_changed ELSE false END AS is_done
-             FROM jobs j, awa.rule_value(r.per, r.per_name, j.kind, j.tags, j.args) value,
+             FROM jobs j,
+                  awa.rule_value(r.per, r.per_name, j.kind, j.tags, j.args, j.metadata) value,
                   awa.was_changed_by(r.id, j.job_id, j.run_at) was_changed,
                   awa.awaits_operation(r.id, r.guards_up_to, f.states, j.job_id, j.lane_seq,
                                        j.attempt) awaits
@@ -234,6 +237,10 @@ BEGIN
                        AND (f.created_at_lt IS NULL OR j.created_at < f.created_at_lt)
                        AND (f.run_at_gte IS NULL OR j.run_at >= f.run_at_gte)
                        AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
+                       AND (f.context_in IS NULL OR awa.metadata_verdict('context', f.context_in,
+                           j.metadata))
+                       AND (f.metadata_in IS NULL OR awa.metadata_verdict('meta', f.metadata_in,
+                           j.metadata))
                        AND (f.is_workflow IS NULL
                            OR ((j.metadata ? '_awa_workflow') IS TRUE) = f.is_workflow)
                        AND (f.ties IS NULL OR awa.ties_among(f.ties::text[], j.id, j.kind, j.queue,

@@ -39,9 +39,9 @@ BEGIN
         RAISE EXCEPTION 'the filter is empty; without a filter, the rule applies to every job'
             USING ERRCODE = '22023', COLUMN = 'filter',
             HINT = 'Pass a filter, or confirm with allow_all => true that you mean every job.';
-    ELSIF starts_with(spec ->> 'per', 'arg:') AND awa.is_secret_name(substr(spec ->> 'per', 5)) THEN
-        RAISE EXCEPTION 'a hidden argument can''t be the value of a rule'
-            USING ERRCODE = '22023', COLUMN = 'per', HINT = 'Use another argument, or a tag.';
+    ELSIF spec ->> 'per' ~ '^(arg|context|meta):' AND awa.is_secret_name(spec ->> 'per') THEN
+        RAISE EXCEPTION 'a hidden field can''t be the value of a rule'
+            USING ERRCODE = '22023', COLUMN = 'per', HINT = 'Use another field, or a tag.';
     END IF;
     INSERT INTO awa.rules AS rule (action, spec, filter, reason, expires_at)
     VALUES (action, spec, filter, reason,
@@ -64,7 +64,10 @@ BEGIN
     RETURN (CASE
         WHEN p_field = 'args_contains' THEN jsonb_typeof(operand) IN ('object', 'array')
                                             AND octet_length(words) <= 65536
-        WHEN p_field = 'args_in' THEN operand - '{path,values}'::text[] = '{}'
+        WHEN p_field = 'metadata_in' AND awa.is_internal_path('meta:' || (operand ->> 'path'))
+            THEN false
+        WHEN p_field IN ('args_in', 'context_in', 'metadata_in')
+            THEN operand - '{path,values}'::text[] = '{}'
             AND jsonb_typeof(operand -> 'path') = 'string' AND length(operand ->> 'path') <= 200
             AND operand ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
             AND CASE jsonb_typeof(operand -> 'values') WHEN 'array' THEN (

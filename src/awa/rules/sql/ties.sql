@@ -111,7 +111,7 @@ BEGIN
                     AND NOT rule.filter @> '{"ties_none": ["held"]}' OFFSET 0) r
      CROSS JOIN LATERAL awa.rule_filter(r.filter) f
      CROSS JOIN LATERAL awa.rule_value(r.spec ->> 'per', substr(r.spec ->> 'per', 5), j.kind,
-                                       j.tags, j.args) split(value)
+                                       j.tags, j.args, j.metadata) split(value)
      WHERE CASE WHEN ((j.queue = ANY (r.queues)) IS NOT FALSE
                 -- generated: conditions
                 AND (f.kind IS NULL OR j.kind = f.kind)
@@ -128,6 +128,10 @@ BEGIN
                 AND (f.created_at_lt IS NULL OR j.created_at < f.created_at_lt)
                 AND (f.run_at_gte IS NULL OR j.run_at >= f.run_at_gte)
                 AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
+                AND (f.context_in IS NULL OR awa.metadata_verdict('context', f.context_in,
+                    j.metadata))
+                AND (f.metadata_in IS NULL OR awa.metadata_verdict('meta', f.metadata_in,
+                    j.metadata))
                 AND (f.is_workflow IS NULL
                     OR ((j.metadata ? '_awa_workflow') IS TRUE) = f.is_workflow)
                 AND (f.ties IS NULL OR awa.ties_among(f.ties::text[], j.id, j.kind, j.queue,
@@ -194,6 +198,10 @@ BEGIN
                AND (f.created_at_lt IS NULL OR j.created_at < f.created_at_lt)
                AND (f.run_at_gte IS NULL OR j.run_at >= f.run_at_gte)
                AND (f.run_at_lt IS NULL OR j.run_at < f.run_at_lt)
+               AND (f.context_in IS NULL OR awa.metadata_verdict('context', f.context_in,
+                   j.metadata))
+               AND (f.metadata_in IS NULL OR awa.metadata_verdict('meta', f.metadata_in,
+                   j.metadata))
                AND (f.operation_id IS NULL
                    OR CASE WHEN (SELECT awa.operation_chain(f.operation_id))::uuid[] IS NOT NULL
                    THEN EXISTS (SELECT FROM awa.batch_operation_items item

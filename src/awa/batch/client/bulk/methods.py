@@ -185,7 +185,7 @@ class Bulk(BulkBase[OperationResult, PreviewResult]):
         Args:
             filter: A search such as `"queue:mail age:>1h"`, an `awa.JobFilter` or a mapping.
             per: Value that duplicates share. One argument such as arg:order.id, args for all of
-                them, a tag such as tag:order, or kind.
+                them, a tag such as tag:order, context:PATH, meta:PATH, or kind.
             keep: Job to keep. The default is the oldest.
             preview: Change nothing, and return a preview that you can pass to `submit`.
             allow_all: Confirm that an empty search is meant to select every job.

@@ -13,7 +13,7 @@ from awa.core.db import run
 from awa.core.db.reading import Query, bounded, run_queries, run_query
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
-from awa.core.query.filter import JobFilter, is_by_id
+from awa.core.query.filter import JobFilter, is_by_id, reads_documents
 from awa.core.query.finding import sample, suspects
 from awa.core.query.finding.sample import Counts, Sample
 from awa.core.query.finding.walk import NARROW_HINT
@@ -152,7 +152,7 @@ class FilterCounter:
     def __init__(self, job_filter: JobFilter, at_most: int | None = None) -> None:
         self._filter = job_filter
         at_most = at_most or AT_MOST_JOBS
-        is_expensive = job_filter.reads_args and at_most != ALL_JOBS
+        is_expensive = reads_documents(job_filter) and at_most != ALL_JOBS
         self._at_most = min(at_most, AT_MOST_PARSED_JOBS) if is_expensive else at_most
         self._split = Split.of(job_filter)
 

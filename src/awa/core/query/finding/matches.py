@@ -14,7 +14,7 @@ from psycopg import sql
 from awa.core.db import reading, run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import TooSlow
-from awa.core.query.filter import JobFilter
+from awa.core.query.filter import JobFilter, reads_documents
 from awa.core.query.finding.count import ALL_JOBS, ALL_JOBS_MAX_MS, AT_MOST_JOBS
 from awa.core.query.finding.sample import SAMPLE_JOBS, compose
 from awa.core.query.finding.suspects import Narrowed, narrow, with_ids
@@ -79,7 +79,7 @@ class Matches:
         states = list(
             map(str, [job_filter.state] if job_filter.state else job_filter.states or JobState)
         )
-        is_costly = job_filter.reads_args or any(
+        is_costly = reads_documents(job_filter) or any(
             part.error_fingerprint or part.release for part in (job_filter, *job_filter.exclusions)
         )
         jobs = min(self.sample_jobs, COSTLY_SAMPLE_JOBS) if is_costly else self.sample_jobs

@@ -21,16 +21,16 @@ SELECT s.id, s.args, s.metadata, s.progress
 -- params: rules, pers, values, keys (null: the key of the value), max_rows, max_chars (of a value)
 WITH recent AS MATERIALIZED (
     SELECT p.per, left(v.value, %(max_chars)s) AS value, max(j.job_id) AS job_id
-      FROM ((SELECT e.job_id, e.kind, e.tags, e.args FROM awa.ready_entries e
+      FROM ((SELECT e.job_id, e.kind, e.tags, e.args, e.metadata FROM awa.ready_entries e
               ORDER BY e.job_id DESC LIMIT %(max_rows)s)
             UNION ALL
-            (SELECT d.job_id, d.kind, d.tags, d.args FROM awa.deferred_jobs d
+            (SELECT d.job_id, d.kind, d.tags, d.args, d.metadata FROM awa.deferred_jobs d
               ORDER BY d.job_id DESC LIMIT %(max_rows)s)
             UNION ALL
-            (SELECT f.job_id, f.kind, f.tags, f.args FROM awa.finished_jobs f
+            (SELECT f.job_id, f.kind, f.tags, f.args, f.metadata FROM awa.finished_jobs f
               ORDER BY f.job_id DESC LIMIT %(max_rows)s)) j,
            (SELECT DISTINCT unnest(%(pers)s::text[])) p(per),
-           awa.rule_value(p.per, substr(p.per, 5), j.kind, j.tags, j.args) v(value)
+           awa.rule_value(p.per, substr(p.per, 5), j.kind, j.tags, j.args, j.metadata) v(value)
      GROUP BY 1, 2
 )
 SELECT coalesce(

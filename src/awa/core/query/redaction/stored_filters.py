@@ -5,6 +5,7 @@ from typing import Any
 from awa.core.db.run import Row
 from awa.core.errors import ValidationError
 from awa.core.query.json_path import keys_named
+from awa.core.query.paths import PATH_FIELDS, stored_path
 from awa.core.query.redaction.masking import (
     MASKED,
     Mask,
@@ -44,9 +45,10 @@ def masked_filter(stored: Any, mask: Mask) -> Any:
         masked["anywhere"] = MASKED
     if names_hidden_key(mask, masked.get("args_match")):
         masked["args_match"] = f'"{MASKED}"'
-    listed = masked.get("args_in")
-    if isinstance(listed, dict) and mask.may_hide(str(listed.get("path"))):
-        masked["args_in"] = {"path": listed.get("path"), "values": [MASKED]}
+    for name, source in PATH_FIELDS.items():
+        listed = masked.get(name)
+        if isinstance(listed, dict) and mask.may_hide(stored_path(source, listed.get("path"))):
+            masked[name] = {"path": listed.get("path"), "values": [MASKED]}
     cleaned: dict[str, Any] = mask.urls(masked)
     return cleaned
 

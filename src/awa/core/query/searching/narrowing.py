@@ -7,6 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from awa.core.errors import ValidationError
+from awa.core.query.paths import FIELD_OF_SOURCE, METADATA_FIELDS
 from awa.core.query.searching.search import Search, parse
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
@@ -36,6 +37,12 @@ def _candidates(search: Search, by: str, value: Value) -> Iterator[str]:
     sort, _, name = by.partition(":")
     if sort in ("tag", "tags"):
         yield f"{search.text} {word('tag', f'{name}:{value}' if name else value)}"
+    elif sort in METADATA_FIELDS.values():
+        field = FIELD_OF_SOURCE[sort]
+        listed = getattr(search.filter, field)
+        if listed is None or listed["path"] == name:  # the term can't be repeated
+            text = value if isinstance(value, str) else json.dumps(value)
+            yield search.having(sort, write({field: {"path": name, "values": [text]}}))
     elif sort != "arg":
         yield search.having(by, word(by, value))
     else:

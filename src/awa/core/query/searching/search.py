@@ -337,7 +337,12 @@ def _ids(term: SearchTerm) -> list[int]:
 
 def _values(term: SearchTerm) -> dict[str, Any]:
     path, equals, first = _value_of(term).partition("=")
+    word = term.word
     if not equals or any(value.starred for value in term.values):
+        if word.name != "in":
+            raise _InvalidValue(
+                f"{word.name}: expected a name and whole values, such as {word.example}"
+            )
         name = term.text.partition(":")[0]
         raise _InvalidValue(
             f"{name}: expected an argument and whole values, such as {name}:order_id=17,18"
@@ -346,8 +351,9 @@ def _values(term: SearchTerm) -> dict[str, Any]:
     values = [first, *(value.text for value in term.values[1:])]
     typed = (text for text, value in zip(values, term.values, strict=True) if not value.quoted)
     if doubt := next(filter(None, map(doubt_about, typed)), None):
-        raise _InvalidValue(f"in: {doubt}")
-    return {"args_in": {"path": path, "values": [value for value in values if value]}}
+        raise _InvalidValue(f"{word.name}: {doubt}")
+    field_name = FIELD_OF.get(word.name, "args_in")
+    return {field_name: {"path": path, "values": [value for value in values if value]}}
 
 
 def _refuse_thousands(term: SearchTerm) -> None:
@@ -448,7 +454,7 @@ def _repetition_message(term: SearchTerm, before: SearchTerm) -> str:
     if word.takes in {"names", "state"} and word.name not in {"tag", "-tag"}:
         either = ",".join([before.text, term.text.partition(":")[2]])
         return f"{message}; to match either value, write {either}"
-    if word.takes == "values":
+    if word.name == "in":
         return f'{message}; to compare several arguments, write args:{{"a":1,"b":"x"}}'
     return f"{message}; keep one of them"
 

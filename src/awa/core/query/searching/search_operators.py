@@ -62,11 +62,13 @@ def refusal_of_value(term: str, value: str) -> str | None:
     return _EXCLUDE if advice_for_error(value) == _EXCLUDE else None
 
 
-def refusal_of_argument(path: str) -> str | None:
-    """Return what to write instead, if `in:` has another comparison than `=`."""
-    return (
-        'for other comparisons, write match:"$.n != 17"' if path.endswith(("!", "<", ">")) else None
-    )
+def refusal_of_path(term: str, path: str) -> str | None:
+    """Return what to write instead, if a path is followed by another comparison than `=`."""
+    if not path.endswith(("!", "<", ">")):
+        return None
+    if term == "in":
+        return 'for other comparisons, write match:"$.n != 17"'
+    return f"the only comparison is =, and -{term}:n=17 excludes a value"
 
 
 def advice_for_word(word: str) -> str | None:

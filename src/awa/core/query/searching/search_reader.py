@@ -9,6 +9,7 @@ from typing import Any, Final
 from awa.core.errors import nearest, shortened
 from awa.core.json import STRICT, LossyJsonError
 from awa.core.query.field import Word
+from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.searching import search_operators as operators
 from awa.core.query.searching.search_words import (
     ALIASES,
@@ -234,8 +235,7 @@ def _check_free_text(text: str, start: int, end: int) -> None:
         raise Unreadable(negated.end(), f"to exclude jobs, write {meant[:100]}", meant)
     if pair := _OTHER_COMPARISON.fullmatch(written):
         name = pair["before_colon"] or pair["before_equals"]
-        is_field = name in BY_NAME and not written.startswith("arg")
-        meant = f"{name}:{pair['value']}" if is_field else f"in:{name}={pair['value']}"
+        meant = _meant_term(name, pair["value"], is_argument=written.startswith("arg"))
         raise Unreadable(end, f"{shown!r} is not a term; write {meant[:100]}", meant)
     if written.isdecimal() or re.match(r'-\w|["$]', written):
         raise _without_name(written, end)
@@ -248,6 +248,16 @@ def _check_free_text(text: str, start: int, end: int) -> None:
         raise _without_name(written, end)
 
 
+def _meant_term(name: str, value: str, *, is_argument: bool) -> str:
+    """Return the term for a comparison such as `queue=mail` or `context.tenant=acme`."""
+    source, _, path = name.partition(".")
+    if not is_argument and path and source in METADATA_FIELDS.values():
+        return f"{source}:{path}={value}"
+    if not is_argument and name in BY_NAME and BY_NAME[name].takes != "values":
+        return f"{name}:{value}"
+    return f"in:{name}={value}"
+
+
 def _check_values(word: Word, values: tuple[Value, ...], end: int) -> None:
     """Refuse unquoted values whose operator would select other jobs, such as `tag:!vip`."""
     for at, value in enumerate(values):
@@ -256,7 +266,9 @@ def _check_values(word: Word, values: tuple[Value, ...], end: int) -> None:
         if word.takes != "values":
             advice = operators.refusal_of_value(word.name, value.text)
         else:  # values without a job are reported
-            advice = None if at else operators.refusal_of_argument(value.text.partition("=")[0])
+            advice = (
+                None if at else operators.refusal_of_path(word.name, value.text.partition("=")[0])
+            )
         if at and is_term(value.text):
             advice = "separate terms by spaces, and values by commas: tag:a,b kind:c"
         if word.name == "release" and "," in value.text:

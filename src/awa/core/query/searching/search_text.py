@@ -10,6 +10,7 @@ from awa.core.query.field import Word
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import doubt_about, key_of, length_of
+from awa.core.query.paths import NOUNS, PATH_FIELDS
 from awa.core.query.searching.search_words import NO_IDS, instant, quoted, word
 from awa.core.query.ties import TIES
 from awa.core.states import state_in_words
@@ -56,7 +57,7 @@ def _phrase(name: str, value: Any, *, singular: bool, whole_seconds: bool) -> st
     that_is = "that is" if singular else "that are"
     template = (singular and FIELDS[name].singular) or FIELDS[name].phrase
     match name:
-        case "ids" | "ids_in" | "args_in":
+        case "ids" | "ids_in" | "args_in" | "context_in" | "metadata_in":
             return _of_list(name, value)
         case "exclude":
             without = "other than" if singular else "except"
@@ -125,13 +126,14 @@ def _ids(value: list[int]) -> str:
 
 
 def _of_list(name: str, value: Any) -> str:
-    if name != "args_in":
+    if name not in PATH_FIELDS:
         return _ids(value) if name == "ids" else f"with {_one_of(length_of(value), 'id')}"
+    subject = f"whose {NOUNS[PATH_FIELDS[name]]} {value['path']}"
     count = length_of(value["list"]) if "list" in value else len(value["values"])
     if "list" in value or not 0 < count <= SHOWN_MAX_VALUES:
-        return f"whose argument {value['path']} is {_one_of(count, 'value')}"
+        return f"{subject} is {_one_of(count, 'value')}"
     values = _names([key_of(item) for item in value["values"]])
-    return f"whose argument {value['path']} is {shortened(values, SHOWN_MAX_CHARS)}"
+    return f"{subject} is {shortened(values, SHOWN_MAX_CHARS)}"
 
 
 def _one_of(count: int, noun: str) -> str:
@@ -180,7 +182,7 @@ def _words(job_filter: JobFilter) -> Iterator[str]:
                 yield from (f"-{write(part)}" for part in value)
             case "tags_none":
                 yield f"-tag:{','.join(quoted(tag) for tag in value)}"
-            case "ids" | "ids_in" | "args_in":
+            case "ids" | "ids_in" | "args_in" | "context_in" | "metadata_in":
                 yield _list_word(name, value)
             case "is_workflow":
                 yield "is:workflow" if value else "-is:workflow"
@@ -200,7 +202,7 @@ def _list_word(name: str, value: Any) -> str:
     if "list" in value:
         return word("list", f"{value['path']}={value['list']}")
     first, *rest = value.listed or [""]
-    return "arg:" + ",".join([_item(value["path"], first), *map(_item, rest)])
+    return f"{PATH_FIELDS[name]}:" + ",".join([_item(value["path"], first), *map(_item, rest)])
 
 
 def _item(*parts: str) -> str:

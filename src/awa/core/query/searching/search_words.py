@@ -53,6 +53,8 @@ _FIRST: Final = (
         "whose argument, or else whose id, is in this uploaded list",
     ),
     _OF_FIELDS["large"],
+    _OF_FIELDS["context"],
+    _OF_FIELDS["meta"],
     _OF_FIELDS["cause"],
     _OF_FIELDS["dlq"],
     Word("dead", "moment", "dead:>7d", "that have been dead letters for longer than this"),
@@ -71,7 +73,7 @@ _FIRST: Final = (
 WORDS: Final = tuple(dict.fromkeys([*_FIRST, *_OF_FIELDS.values()]))
 BY_NAME: Final = {word.name: word for word in WORDS}
 
-RESERVED: Final = BY_NAME.keys() - {"key", "awaits", "operation", "errored"}
+RESERVED: Final = BY_NAME.keys() - {"key", "awaits", "operation", "errored", "context", "meta"}
 """The names that can't begin an unquoted tag. Released searches may have tags like `key:a`."""
 
 ALIASES: Final = {"arg": "in"}
@@ -102,6 +104,8 @@ NEARBY: Final = {
     "errors": "error",
     "errored_at": "errored",
     "arguments": "args",
+    "metadata": "meta",
+    "ctx": "context",
     "fingerprint": "cause",
     **{field: name for name, field in FIELD_OF.items()},
 }

@@ -6,6 +6,12 @@ SELECT '[null]' || jsonb_agg(l.queue ORDER BY id) AS queues,
   FROM generate_series(1, (SELECT max(k.lane_id) FROM awa.lanes k)) id
   LEFT JOIN awa.lanes l ON l.lane_id = id;
 
+-- Returns stored metadata as jobs show it. Removing a key copies the object, even if it is absent.
+CREATE OR REPLACE FUNCTION awa.without_progress(p_metadata jsonb) RETURNS jsonb
+LANGUAGE sql IMMUTABLE PARALLEL SAFE
+    RETURN CASE WHEN p_metadata ? '_awa_progress' THEN p_metadata - '_awa_progress'
+                ELSE coalesce(p_metadata, '{}') END;
+
 -- Every stored row of a job, including the older copies in the ring, for prefilters. A job's
 -- current row has the values of awa.jobs, unless it `is_unsure`. In a lane, finalized_at and
 -- runtime_id may be unknown. See docs/internals/search.md.
@@ -18,20 +24,20 @@ SELECT 'lanes' AS place, r.job_id AS id, r.kind,
        (SELECT l.priorities FROM awa.lanes_by_id l)[r.lane_id] AS priority,
        CASE WHEN r.is_passed THEN 'completed' ELSE 'available' END AS state,
        (r.attempt + r.is_passed::int)::smallint AS attempt, r.args, coalesce(r.tags, '{}') AS tags,
-       coalesce(r.metadata - '_awa_progress', '{}') AS metadata, coalesce(r.errors, '[]') AS errors,
+       awa.without_progress(r.metadata) AS metadata, coalesce(r.errors, '[]') AS errors,
        coalesce(r.run_at, r.created_at) AS run_at, r.created_at, r.closed_at AS finalized_at,
        r.runtime_id, r.unique_key, r.concurrency_key, r.route_shard, r.lane_id, r.lane_seq,
        r.is_unsure
   FROM awa.stored_lane_jobs r
 UNION ALL
 SELECT 'deferred', d.job_id, d.kind, d.queue, d.priority, d.state, d.attempt, d.args,
-       coalesce(d.tags, '{}'), coalesce(d.metadata - '_awa_progress', '{}'),
+       coalesce(d.tags, '{}'), awa.without_progress(d.metadata),
        coalesce(d.errors, '[]'), d.run_at, d.created_at, NULL, NULL, d.unique_key,
        d.concurrency_key, d.route_shard, NULL, NULL, false
   FROM awa.deferred_jobs d
 UNION ALL
 SELECT 'finished', f.job_id, f.kind, f.queue, f.priority, f.state, f.attempt, f.args,
-       coalesce(f.tags, '{}'), coalesce(f.metadata - '_awa_progress', '{}'),
+       coalesce(f.tags, '{}'), awa.without_progress(f.metadata),
        coalesce(f.errors, '[]'), coalesce(f.run_at, f.created_at), f.created_at, f.finalized_at,
        NULL, f.unique_key, f.concurrency_key, f.route_shard, NULL, NULL, false
   FROM awa.finished_jobs f;

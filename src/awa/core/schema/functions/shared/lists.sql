@@ -1,4 +1,4 @@
--- Selection by a list: the filter fields args_in and ids_in.
+-- Selection by a list: the filter fields args_in, context_in, metadata_in and ids_in.
 -- See docs/internals/operations.md#lists.
 
 -- Returns the text that is compared: 17 for 17, "17", 17.0 and "17.0". Null for other types than
@@ -43,6 +43,53 @@ CREATE OR REPLACE FUNCTION awa.list_keys(p_values jsonb) RETURNS text[]
 LANGUAGE sql IMMUTABLE
     RETURN ARRAY(SELECT DISTINCT awa.list_key(v.value) COLLATE "C"
                    FROM jsonb_array_elements(p_values) v ORDER BY 1);
+
+-- Returns the keys that lead to context:PATH or meta:PATH in a job's metadata. Null for any other
+-- `per`. As stored_path in core/query/paths.py.
+CREATE OR REPLACE FUNCTION awa.metadata_path(p_per text) RETURNS text[]
+LANGUAGE sql IMMUTABLE
+    RETURN string_to_array(
+        CASE WHEN starts_with(p_per, 'context:') THEN '_awa_context.' || substr(p_per, 9)
+             WHEN starts_with(p_per, 'meta:') THEN substr(p_per, 6) END, '.');
+
+-- As awa.arg_key, for a `per` that names a value of the context or the metadata.
+CREATE OR REPLACE FUNCTION awa.metadata_value(p_metadata jsonb, p_per text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    part constant jsonb := p_metadata #> awa.metadata_path(p_per);
+BEGIN
+    RETURN awa.list_key(part);
+END $$;
+
+-- As awa.listed_key, for a value of the metadata.
+CREATE OR REPLACE FUNCTION awa.metadata_key(p_metadata jsonb, p_path text[]) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    part constant jsonb := p_metadata #> p_path;
+BEGIN
+    RETURN CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
+END $$;
+
+-- Returns whether a job matches a rule's context_in or metadata_in. It never raises an error, not
+-- even for the hold of an invalid operation that was submitted with SQL.
+-- params: context or meta; the value of the field; the job's metadata
+CREATE OR REPLACE FUNCTION awa.metadata_verdict(p_source text, p_listed jsonb, p_metadata jsonb)
+RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    per constant text := p_source || ':' || (p_listed ->> 'path');
+    wanted constant text := awa.metadata_key(p_metadata, awa.metadata_path(per));
+    listed constant jsonb := p_listed -> 'values';
+BEGIN
+    IF wanted IS NULL OR jsonb_typeof(listed) IS DISTINCT FROM 'array' THEN
+        RETURN false;
+    ELSIF listed ? wanted THEN
+        RETURN true;
+    END IF;
+    -- Converting the list is slow. Only numbers have other spellings, which all contain their key.
+    RETURN CASE WHEN strpos(listed::text, wanted) > 0
+                THEN wanted = ANY (awa.list_keys(listed)) END IS TRUE;
+END $$;
 
 -- Returns the name of a list. It depends on the path, so that the values of a hidden argument can't
 -- be read through a filter for another one.
