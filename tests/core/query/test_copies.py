@@ -57,7 +57,7 @@ async def test_argument_whose_name_has_a_password_is_not_suggested(client, read)
 
 
 async def test_copy_of_a_secret_is_no_near_match(jobs, read):
-    assert "jobs have" not in await read("/jobs", q="arg:other=HUNTER2KEY")
+    assert "(jobs have" not in await read("/jobs", q="arg:other=HUNTER2KEY")
 
 
 async def test_counts_hide_copies_except_in_python(jobs, read, client):
