@@ -274,7 +274,7 @@ TABLE: Final[dict[str, Row]] = {
                 "The tags, metadata or headers of {jobs} differ from those of the job that is "
                 "kept, so this may merge the work of different tenants. To keep them apart, run it "
                 "for one tenant at a time: add a term such as context:tenant=acme, "
-                "meta:celery.tenant=acme or tag:tenant:acme to the search.",
+                "meta:celery._schema_name=acme or tag:tenant:acme to the search.",
                 "NOT (j.tags @> k.tags AND j.tags <@ k.tags) OR j.metadata <> k.metadata"
                 " AND awa.own_metadata(j.metadata) <> awa.own_metadata(k.metadata)",
                 has_search=False,
