@@ -135,3 +135,26 @@ async def test_worker_warns_if_the_pool_is_smaller_than_its_slots(
             [("default", 3), ("email", 2)], max_workers=max_workers, roles=["worker"]
         )
     assert ("Django's pool has" in caplog.text) is warns
+
+
+def test_function_task_has_typed_results_and_keeps_the_connection_of_its_draft(client, caplog):
+    @client.task
+    def pair() -> tuple[int, int]:
+        return 1, 2
+
+    with transaction.atomic():
+        drafts = [pair.options(connection=connection).draft()]
+        pair.enqueue_many_sync(drafts)
+        async_to_sync(pair.enqueue_many)(drafts)
+        transaction.set_rollback(True)
+    assert client.list_jobs_sync() == []
+    assert "the connection of a draft" not in caplog.text
+    stored = pair.enqueue_sync()
+    with eager(client):
+        job = pair.enqueue_sync()
+        assert (client.get_job_sync(job), pair.result_sync(job)) == (job, (1, 2))
+        with pytest.raises(awa.Conflict, match="eager"):
+            client.cancel_sync(str(job.id))
+    drain_sync(client)
+    assert pair.result_sync(stored.id) == pair.result_sync(str(stored.id)) == (1, 2)
+    async_to_sync(client.close)()

@@ -23,6 +23,34 @@ def report(job: awa.Job, day: date) -> None: ...
 async def store(value: object, days: int) -> None: ...
 
 
+@client.task
+async def due(job: awa.Job, order: int) -> date | awa.Snooze:
+    return date.max
+
+
+@blocking.task
+def paid(order: int) -> date | None:
+    return None
+
+
+@client.workflow
+async def deliver(order: int) -> date:
+    return date.max
+
+
+async def results(job: awa.Job) -> None:
+    assert_type(await due.result(job), date)
+    assert_type(due.options(priority=1).result_sync(7), date)
+    assert_type(await paid.result(job), date | None)
+    assert_type(paid.result_sync(job), date | None)
+    assert_type(report.result_sync(job), None)
+    assert_type(await deliver.result(job), date)
+    print((await due.result(job)).yaer)  # type: ignore
+    print(deliver.result_sync(job).yaer)  # type: ignore
+    await client.cancel(job)
+    blocking.retry(job)
+
+
 async def calls() -> None:
     assert_type(await send("ada"), str)
     assert_type((await send.options(priority=1).enqueue("ada", urgent=True)).id, int)

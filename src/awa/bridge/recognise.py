@@ -24,12 +24,17 @@ def bridged(connection: Any, *, blocking: bool) -> Connection:
     return cast("Connection", Facade(adapter_for(connection, blocking=blocking)))
 
 
+def find_adapter(connection: Any) -> DriverAdapter | None:
+    """Return the adapter for a connection, or None if no bridge supports it."""
+    return drivers.find(connection) or alchemy.find(connection) or django.find(connection)
+
+
 def adapter_for(connection: Any, *, blocking: bool) -> DriverAdapter:
     """Return the adapter for a connection.
 
     Raises ValidationError that lists the supported types.
     """
-    adapter = drivers.find(connection) or alchemy.find(connection) or django.find(connection)
+    adapter = find_adapter(connection)
     if adapter is not None and adapter.blocking == blocking:
         return adapter
     name = f"{type(connection).__module__}.{type(connection).__qualname__}"

@@ -287,6 +287,11 @@ class Job(Generic[A]):
         )
 
 
+def id_of(job: Job[Any] | int) -> int:
+    """Return a job's ID. Any other value is returned unchecked."""
+    return job.id if isinstance(job, Job) else job
+
+
 def idempotency_key_of(job_id: int, created_at: datetime) -> str:
     """Return the ID and the microseconds since 1970. Users store this, so it must never change."""
     return f"{job_id}-{(created_at.astimezone(UTC) - _EPOCH) // timedelta(microseconds=1)}"

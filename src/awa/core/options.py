@@ -138,8 +138,8 @@ class UniqueOpts(TypedDict, total=False):
         by_args: Which arguments to compare between jobs of the same kind: True for all (the
             default), False for none, or a list of names.
         by_queue: Whether only jobs in the same queue count as duplicates. Defaults to False.
-        by_period: Allow one job per period of this many seconds. Periods are fixed windows, counted
-            from 1970.
+        by_period: Allow one job per period, in whole seconds or as a timedelta. Periods are fixed
+            windows, counted from 1970.
         by_states: The states in which a job blocks duplicates. By default, it does so until it
             ends. With `by_period`, a completed job also blocks them.
         states: An alias of `by_states`.
@@ -162,7 +162,7 @@ class UniqueOpts(TypedDict, total=False):
     ]
     by_queue: Annotated[bool, Option(_check_by_queue, "Compare only jobs in the same queue.")]
     by_period: Annotated[
-        int, Option(_check_period, "Allow one job per period of this many seconds.")
+        int | timedelta, Option(_check_period, "Allow one job per period of this many seconds.")
     ]
     by_states: Annotated[
         Sequence[str], Option(_check_states, "The states in which a job holds its unique key.")
@@ -348,6 +348,10 @@ def _check_by_queue(value: object) -> bool:
 
 
 def _check_period(value: object) -> int:
+    if isinstance(value, timedelta):
+        if value.microseconds:
+            raise invalid_field("by_period", f"must be whole seconds, got {value.total_seconds()}")
+        value = int(value.total_seconds())
     return check_whole_number(value, "by_period", 1, UNIQUE_PERIOD_MAX_S)
 
 

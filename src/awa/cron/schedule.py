@@ -16,6 +16,7 @@ from awa.core.checks import check_queue
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, invalid_fields
 from awa.core.job import ENQUEUED_BY_KEY
 from awa.core.options import EXPIRES_KEY, JobOptions, check_options
+from awa.core.tasks.draft_connections import FOR_SCHEDULES, warn_of_unused
 from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
@@ -99,6 +100,7 @@ def make_schedule(
     # Use an empty context, because a schedule's jobs don't belong to the current request.
     job = context.call_with({}, prepare, args, check_options(cast("JobOptions", options)), tasks)
     _refuse_per_job(job.options)  # a draft brings its own options
+    warn_of_unused([args], FOR_SCHEDULES)
     return Schedule(
         name=check_schedule_name(name),
         cron_expr=expression,

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from awa.core import lazy
-from awa.core.job import Job
+from awa.core.job import Job, id_of
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
 
@@ -136,7 +136,7 @@ class DeadLetterMethods(ClientBase):
     @in_job_database()
     async def retry_from_dlq(
         self,
-        job_id: int,
+        job_id: Job[Any] | int,
         *,
         queue: str | None = None,
         priority: int | None = None,
@@ -145,7 +145,7 @@ class DeadLetterMethods(ClientBase):
         """Run a dead letter again, with a full set of attempts.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             queue: The queue to run it in. None keeps the job's queue.
             priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
             run_at: The earliest time to run, with a time zone. The default is now.
@@ -161,7 +161,7 @@ class DeadLetterMethods(ClientBase):
         """
         async with self.connection() as conn:
             return await service.retry_one(
-                conn, job_id, queue=queue, priority=priority, run_at=run_at
+                conn, id_of(job_id), queue=queue, priority=priority, run_at=run_at
             )
 
     async def retry_all_from_dlq(

@@ -12,9 +12,10 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar, Unpack
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import Conflict
-from awa.core.job import Job
+from awa.core.job import Job, id_of
 from awa.core.options import JobOptions, UniqueOpts, check_options
 from awa.core.states import JobState
+from awa.core.tasks.draft_connections import using_draft_connection
 from awa.core.tasks.task import Tasks
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
@@ -183,6 +184,7 @@ class Transaction:
 class JobMethods(ClientBase):
     """The client's methods for jobs."""
 
+    @using_draft_connection
     async def insert(self, args: A, **options: Unpack[JobOptions]) -> Job[A]:
         """Enqueue a job.
 
@@ -231,6 +233,7 @@ class JobMethods(ClientBase):
         async with self.connection() as conn:
             return await insert_job(conn, args, job_options, self.tasks, alone=conn.autocommit)
 
+    @using_draft_connection
     async def insert_many(
         self, jobs: Sequence[Any], **options: Unpack[JobOptions]
     ) -> list[Job[Any]]:
@@ -291,11 +294,11 @@ class JobMethods(ClientBase):
                 transaction._connection = None
 
     @in_job_database()
-    async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+    async def get_job(self, job_id: Job[Any] | int, *, large_args: bool = False) -> Job[Any]:
         """Return a job in its current state.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             large_args: Also load arguments above 16 MiB. By default, they are replaced by
                 `{"_awa_omitted": …}`.
 
@@ -313,7 +316,7 @@ class JobMethods(ClientBase):
         """
         size_factor = None if large_args else reading.PYTHON_FACTOR
         async with self.connection() as conn, reading.omitting_large(conn, size_factor):
-            return await engine.get_job(conn, job_id)
+            return await engine.get_job(conn, id_of(job_id))
 
     async def list_jobs(
         self,
@@ -385,7 +388,7 @@ class JobMethods(ClientBase):
         return await export_to(self._databases, file, filter, format)
 
     @in_job_database()
-    async def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
+    async def cancel(self, job_id: Job[Any] | int, *, reason: str | None = None) -> Job[Any]:
         """Cancel a waiting or running job.
 
         A running job is marked as cancelled immediately. Its handler can detect that with
@@ -393,7 +396,7 @@ class JobMethods(ClientBase):
         its sequential key, which lets the next job start.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
 
         Returns:
@@ -412,7 +415,7 @@ class JobMethods(ClientBase):
             'cancelled'
         """
         async with self.connection() as conn:
-            return await change.cancel_job(conn, job_id, reason=reason)
+            return await change.cancel_job(conn, id_of(job_id), reason=reason)
 
     async def cancel_by_unique_key(
         self,
@@ -461,13 +464,13 @@ class JobMethods(ClientBase):
             return await change.cancel_by_unique_key(conn, unique_key, reason=reason)
 
     @in_job_database()
-    async def retry(self, job_id: int) -> Job[Any]:
+    async def retry(self, job_id: Job[Any] | int) -> Job[Any]:
         """Make a failed, cancelled, retryable or scheduled job available to run now.
 
         The job keeps its ID and its errors. If it has no attempts left, it gets one more.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
 
         Returns:
             The updated job.
@@ -485,16 +488,16 @@ class JobMethods(ClientBase):
             'available'
         """
         async with self.connection() as conn:
-            return await change.retry_job(conn, job_id)
+            return await change.retry_job(conn, id_of(job_id))
 
     @in_job_database()
-    async def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
+    async def set_job_priority(self, job_id: Job[Any] | int, priority: int) -> Job[Any]:
         """Change the priority of an available, scheduled or retryable job.
 
         To change many jobs, use `set_priority`.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             priority: The new priority, from 1 (first) to 4 (last).
 
         Returns:
@@ -507,14 +510,14 @@ class JobMethods(ClientBase):
                 five seconds.
         """
         async with self.connection() as conn:
-            return await change.set_job_priority(conn, job_id, priority)
+            return await change.set_job_priority(conn, id_of(job_id), priority)
 
     @in_job_database()
-    async def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
+    async def reschedule_job(self, job_id: Job[Any] | int, run_at: datetime | str) -> Job[Any]:
         """Change when an available, scheduled or retryable job is due.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             run_at: The new due time with a time zone, as a datetime or in ISO 8601 format.
 
         Returns:
@@ -528,12 +531,12 @@ class JobMethods(ClientBase):
             UniqueConflict: If another job holds the unique key that this job would need.
         """
         async with self.connection() as conn:
-            return await change.reschedule_job(conn, job_id, run_at)
+            return await change.reschedule_job(conn, id_of(job_id), run_at)
 
     @in_job_database()
     async def edit_job_args(
         self,
-        job_id: int,
+        job_id: Job[Any] | int,
         *,
         set: Mapping[str, Any] | None = None,
         remove: Sequence[str] | None = None,
@@ -546,7 +549,7 @@ class JobMethods(ClientBase):
         afterwards to run a failed job again.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             set: The values to add or replace, by argument name.
             remove: The names of the arguments to remove.
             rename: The new name for each old name.
@@ -570,16 +573,18 @@ class JobMethods(ClientBase):
         edits = {"set": set, "remove": remove, "rename": rename}
         async with self.connection() as conn:
             await publish_keys(conn, self.tasks)
-            return await edit_job_args(conn, job_id, edits)
+            return await edit_job_args(conn, id_of(job_id), edits)
 
     @in_job_database()
-    async def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
+    async def move_job(
+        self, job_id: Job[Any] | int, queue: str, priority: int | None = None
+    ) -> Job[Any]:
         """Move an available, scheduled or retryable job to another queue.
 
         The move takes effect immediately. To move many jobs, use `move_queue`.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             queue: The queue to move the job to. It may be new or paused.
             priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
 
@@ -594,4 +599,4 @@ class JobMethods(ClientBase):
             UniqueConflict: If another job holds the unique key that this job would need.
         """
         async with self.connection() as conn:
-            return await change.move_job(conn, job_id, queue, priority)
+            return await change.move_job(conn, id_of(job_id), queue, priority)

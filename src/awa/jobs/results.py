@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from awa.core import lazy
@@ -10,6 +11,7 @@ from awa.core.job import Job, JobFailed
 from awa.core.json import plain_value
 from awa.core.states import JobState
 from awa.core.support.waiting import waiting_for
+from awa.core.units.times import in_seconds
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
 
@@ -34,13 +36,13 @@ class ResultMethods(ClientBase):
     async def wait_job(
         self,
         job: Job[Any] | int,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109
     ) -> Job[Any]:
         """Wait until a job has completed, failed permanently or been cancelled.
 
         Args:
             job: The job, or its ID.
-            timeout: How many seconds to wait. By default, there is no limit.
+            timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
             The job in its final state. Unlike `result`, this method also returns if the job failed.
@@ -51,6 +53,7 @@ class ResultMethods(ClientBase):
             ValidationError: If the ID or the timeout is invalid.
         """
         job_id = _id_of(job)
+        timeout = in_seconds(timeout)
         if timeout is not None and not (
             type(plain_value(timeout)) in (int, float) and timeout >= 0
         ):
@@ -70,13 +73,13 @@ class ResultMethods(ClientBase):
     async def result(
         self,
         job: Job[Any] | int,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109
     ) -> Any:
         """Wait for a job to complete, and return its handler's return value.
 
         Args:
             job: The job, or its ID.
-            timeout: How many seconds to wait. By default, there is no limit.
+            timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
             The return value as decoded JSON. For example, a dataclass comes back as a dict.

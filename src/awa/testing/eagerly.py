@@ -26,7 +26,7 @@ from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.support.threads import Threads
 from awa.core import json
 from awa.core.errors import Conflict, NotFound
-from awa.core.job import JOB_COLUMNS, Job, JobFailed
+from awa.core.job import JOB_COLUMNS, Job, JobFailed, id_of
 from awa.core.options import JobOptions, check_options
 from awa.core.states import JobState
 from awa.core.support.objects import replaced
@@ -37,6 +37,11 @@ from awa.testing import django
 from awa.testing.draining import JOBS_MAX, DrainedTooMany
 from awa.testing.running import Ran, attempted, build_result, claimed_row, memory_ledger
 
+# Far above the IDs in a test's database, so that no filter or other client finds a stored job by an
+# eager job's ID. It still fits an application's 32-bit column.
+FIRST_ID: Final = 2_000_000_001
+
+_READS: Final = ("get_job", "wait_job", "result")
 _STATES: Final = {"retried": "retryable", "snoozed": "scheduled", "waiting": "waiting_external"}
 
 
@@ -65,7 +70,7 @@ def eager(client: AsyncClient | Client, *, reraise: bool = True) -> Iterator[lis
     aio = client.aio if isinstance(client, Client) else client
     runner = _Eager(aio.tasks, reraise)
     changes: list[tuple[object, str, object]] = [(aio, "_eager", runner)]
-    changes += [(aio, name, getattr(runner, name)) for name in ("get_job", "wait_job", "result")]
+    changes += [(aio, name, getattr(runner, name)) for name in _READS]
     for name in ("insert", "insert_many"):
         changes.append((aio, name, partial(runner.run, name)))
         if client is not aio:
@@ -104,7 +109,8 @@ class _Eager:
         self.ran: list[Ran] = []
         self._tasks = tasks
         self._reraise = reraise
-        self._ids = count(1)
+        self._ids = count(FIRST_ID)
+        self._started_ids: set[int] = set()
         self._jobs: dict[int, Job[Any]] = {}
         # Blocking calls share an event loop, so that lifespans stay open for the whole block.
         self._loop = asyncio.Runner(loop_factory=asyncio.new_event_loop)
@@ -143,13 +149,27 @@ class _Eager:
                 call()
         return running.result()[0] if method == "insert" else running.result()
 
-    async def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+    def has_started(self, job: object) -> bool:
+        """Return whether the job is one of this block."""
+        return isinstance(job, Job | int) and id_of(job) in self._started_ids
+
+    async def call_about(self, job: Job[Any] | int, method: str) -> Any:
+        """Take the place of a client's method for one job."""
+        if method in _READS:
+            return await getattr(self, method)(job)
+        raise Conflict(
+            f"job {id_of(job)} has run in eager mode, and isn't stored",
+            hint="to test this call, enqueue the job outside of eager, and use awa.testing.drain",
+        )
+
+    async def get_job(self, job_id: Job[Any] | int, *, large_args: bool = False) -> Job[Any]:
+        job_id = id_of(job_id)
         if job_id not in self._jobs:
             raise NotFound(f"no job {job_id} has run in this eager block")
         return self._jobs[job_id]
 
     async def wait_job(self, job: Job[Any] | int, timeout: object = None) -> Job[Any]:  # noqa: ASYNC109
-        current = await self.get_job(job.id if isinstance(job, Job) else job)
+        current = await self.get_job(job)
         if current.finalized_at is None:
             raise Conflict(f"job {current.id} is {current.state}, and won't continue in eager mode")
         return current
@@ -198,6 +218,7 @@ class _Eager:
 
     async def _run_one(self, new: NewJob, threads: Threads) -> tuple[Job[Any], list[NewJob]]:
         row = claimed_row(new, next(self._ids))
+        self._started_ids.add(row.job_id)
         if self._tasks.need(row.kind).is_workflow:
             raise Conflict(
                 f"the workflow {row.kind} can't run in eager mode",

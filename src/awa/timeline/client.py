@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS, PAGE_MAX_ROWS, check_whole_number
+from awa.core.job import Job
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
@@ -63,6 +64,8 @@ class TimelineMethods(ClientBase):
             ('ada', 'the provider is down')
         """
         check_whole_number(limit, "limit", 1, LIST_MAX_EVENTS)
+        if isinstance(subject, Job):
+            subject = subject.id
         event_filter = service.EventFilter.parse(
             since, until, actor=actor, queue=queue, action=action, subject=subject
         )

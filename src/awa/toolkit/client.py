@@ -42,6 +42,7 @@ class ClientBase:
     """The connection pool, the tasks and the settings of a client."""
 
     _members: Members | None = None  # set by a fleet
+    _eager: Any = None  # set by `awa.testing.eager`
 
     def __init__(
         self,

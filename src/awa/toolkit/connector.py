@@ -239,6 +239,10 @@ class Connector:
 
     def call_sync(self, work: Coroutine[Any, Any, T], scope: Scope) -> T:
         """As `call`, for blocking code, even if that runs on the loop of `portal()`."""
+        return self.call_on_pool(work)
+
+    def call_on_pool(self, work: Coroutine[Any, Any, T]) -> T:
+        """As `call_sync`, but never on a framework's connection, so that the work can wait."""
         loop = running_loop()
         portal = self._portal()
         return (self._portal(second=True) if loop and loop is portal.loop else portal).run(work)

@@ -105,16 +105,22 @@ class Members(Protocol):
 def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
     """In a fleet, run a client's method in the database of its job, or in the named `database`.
 
-    A method that `waits` gets the job as it was given, and also begins during an outage.
+    A method that `waits` gets the job as it was given, and also begins during an outage. Inside
+    `awa.testing.eager`, a call about an eager job never reaches a database.
     """
+    parameter = "job" if waits else "job_id"
 
     def decorate(method: F) -> F:
         @wraps(method)
         async def call(client: Any, /, *args: Any, **named: Any) -> Any:
+            if (eager := client._eager) is not None:
+                job = args[0] if args else named.get(parameter)
+                if eager.has_started(job):
+                    return await eager.call_about(job, method.__name__)
             if client._members is None:
                 return await method(client, *args, **named)
             database = named.pop("database", None)
-            job, *rest = args or (named.pop("job" if waits else "job_id", None),)
+            job, *rest = args or (named.pop(parameter, None),)
             member = await client._members.of_job(job, database, waits=waits)
             job_or_id = job.id if isinstance(job, Job) and not waits else job
             return await method(member, job_or_id, *rest, **named)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from awa.core import lazy
+from awa.core.job import Job, id_of
 from awa.toolkit.client import ClientBase
 from awa.toolkit.fleet import in_job_database
 
@@ -23,12 +24,12 @@ class JournalMethods(ClientBase):
 
     @in_job_database()
     async def get_workflow(
-        self, job_id: int, *, limit: int = 100, cursor: str | None = None
+        self, job_id: Job[Any] | int, *, limit: int = 100, cursor: str | None = None
     ) -> WorkflowDetail:
         """Return a workflow's latest steps, and what it is waiting for.
 
         Args:
-            job_id: The ID of the workflow's job.
+            job_id: The workflow's job, or its ID.
             limit: The maximum number of steps, from 1 to 1,000.
             cursor: The `next_cursor` of the previous result, to read earlier steps.
 
@@ -46,4 +47,4 @@ class JournalMethods(ClientBase):
             reading.snapshot(conn),
             reading.omitting_large(conn, reading.PYTHON_FACTOR),
         ):
-            return await read.get(conn, job_id, limit=limit, cursor=cursor)
+            return await read.get(conn, id_of(job_id), limit=limit, cursor=cursor)

@@ -18,6 +18,8 @@ from awa.apps.client.client import AsyncClient, call_on_blocking
 from awa.apps.client.workflows import signal_sync
 from awa.batch.rows import BulkPreview, Operation
 from awa.core import context, lazy
+from awa.core.tasks import draft_connections
+from awa.core.tasks.named_connection import InsertRequest
 from awa.jobs.client import Transaction as AsyncTransaction
 from awa.toolkit.portal import Portal
 
@@ -58,15 +60,28 @@ def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any
             if not isinstance(kwargs["connection"], Transaction):
                 return call_on_blocking(getattr(self.aio, name), *args, **kwargs)
             kwargs["connection"] = kwargs["connection"].aio
-        if context.hooks and name in ("insert", "insert_many"):
-            insert = getattr(self.aio, name)
-            return context.call_from_here(lambda: self._portal.run(insert(*args, **kwargs)))
+        if name in ("insert", "insert_many") and (
+            request := InsertRequest.of(self.aio, name, args, kwargs)
+        ):
+            return _insert(self._portal, request)
         return self._portal.run(getattr(self.aio, name)(*args, **kwargs))
 
     # Some frameworks unwrap a function to find out whether they have to await its result.
     del call.__wrapped__
     call.__signature__ = inspect.signature(method)
     return call
+
+
+def _insert(portal: Portal, request: InsertRequest) -> Any:
+    """Insert in the portal's thread, unless the drafts name a connection of this thread."""
+
+    def in_portal() -> Any:
+        insert = getattr(request.client, request.method)
+        return context.call_from_here(lambda: portal.run(insert(request.given, **request.options)))
+
+    if isinstance(request.client, AsyncTransaction):
+        return in_portal()
+    return draft_connections.insert_sync(request, in_portal)
 
 
 @_blocking(AsyncTransaction)

@@ -309,7 +309,7 @@ class Client:
         Raises:
             ValidationError: If an argument is invalid.
         """
-    def cancel(self, job_id: int, *, reason: str | None = None) -> Job[Any]:
+    def cancel(self, job_id: Job[Any] | int, *, reason: str | None = None) -> Job[Any]:
         """Cancel a waiting or running job.
 
         A running job is marked as cancelled immediately. Its handler can detect that with
@@ -317,7 +317,7 @@ class Client:
         its sequential key, which lets the next job start.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
 
         Returns:
@@ -753,7 +753,7 @@ class Client:
         """
     def edit_job_args(
         self,
-        job_id: int,
+        job_id: Job[Any] | int,
         *,
         set: Mapping[str, Any] | None = None,
         remove: Sequence[str] | None = None,
@@ -766,7 +766,7 @@ class Client:
         afterwards to run a failed job again.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             set: The values to add or replace, by argument name.
             remove: The names of the arguments to remove.
             rename: The new name for each old name.
@@ -939,11 +939,11 @@ class Client:
             ValidationError: If an argument is invalid.
             NotFound: If the schedule doesn't exist.
         """
-    def get_job(self, job_id: int, *, large_args: bool = False) -> Job[Any]:
+    def get_job(self, job_id: Job[Any] | int, *, large_args: bool = False) -> Job[Any]:
         """Return a job in its current state.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             large_args: Also load arguments above 16 MiB. By default, they are replaced by
                 `{"_awa_omitted": …}`.
 
@@ -991,12 +991,12 @@ class Client:
             Conflict: If the filter has no list, or the leader hasn't finished listing the jobs.
         """
     def get_workflow(
-        self, job_id: int, *, limit: int = 100, cursor: str | None = None
+        self, job_id: Job[Any] | int, *, limit: int = 100, cursor: str | None = None
     ) -> WorkflowDetail:
         """Return a workflow's latest steps, and what it is waiting for.
 
         Args:
-            job_id: The ID of the workflow's job.
+            job_id: The workflow's job, or its ID.
             limit: The maximum number of steps, from 1 to 1,000.
             cursor: The `next_cursor` of the previous result, to read earlier steps.
 
@@ -1387,13 +1387,13 @@ class Client:
         Raises:
             ValidationError: If an existing schema uses the other storage engine.
         """
-    def move_job(self, job_id: int, queue: str, priority: int | None = None) -> Job[Any]:
+    def move_job(self, job_id: Job[Any] | int, queue: str, priority: int | None = None) -> Job[Any]:
         """Move an available, scheduled or retryable job to another queue.
 
         The move takes effect immediately. To move many jobs, use `move_queue`.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             queue: The queue to move the job to. It may be new or paused.
             priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
 
@@ -1979,11 +1979,11 @@ class Client:
             ValidationError: If the selection is missing, or the token is for another change.
             PlanDrifted: If the schedules differ from the preview, apart from later arrivals.
         """
-    def reschedule_job(self, job_id: int, run_at: datetime | str) -> Job[Any]:
+    def reschedule_job(self, job_id: Job[Any] | int, run_at: datetime | str) -> Job[Any]:
         """Change when an available, scheduled or retryable job is due.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             run_at: The new due time with a time zone, as a datetime or in ISO 8601 format.
 
         Returns:
@@ -1996,12 +1996,12 @@ class Client:
                 stays locked by another transaction for five seconds.
             UniqueConflict: If another job holds the unique key that this job would need.
         """
-    def result(self, job: Job[Any] | int, timeout: float | None = None) -> Any:
+    def result(self, job: Job[Any] | int, timeout: float | timedelta | None = None) -> Any:
         """Wait for a job to complete, and return its handler's return value.
 
         Args:
             job: The job, or its ID.
-            timeout: How many seconds to wait. By default, there is no limit.
+            timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
             The return value as decoded JSON. For example, a dataclass comes back as a dict.
@@ -2139,13 +2139,13 @@ class Client:
             ValidationError: If an argument is invalid.
             NotFound: If the release is unknown.
         """
-    def retry(self, job_id: int) -> Job[Any]:
+    def retry(self, job_id: Job[Any] | int) -> Job[Any]:
         """Make a failed, cancelled, retryable or scheduled job available to run now.
 
         The job keeps its ID and its errors. If it has no attempts left, it gets one more.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
 
         Returns:
             The updated job.
@@ -2236,7 +2236,7 @@ class Client:
         """
     def retry_from_dlq(
         self,
-        job_id: int,
+        job_id: Job[Any] | int,
         *,
         queue: str | None = None,
         priority: int | None = None,
@@ -2245,7 +2245,7 @@ class Client:
         """Run a dead letter again, with a full set of attempts.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             queue: The queue to run it in. None keeps the job's queue.
             priority: The new priority, from 1 (first) to 4 (last). None keeps the job's priority.
             run_at: The earliest time to run, with a time zone. The default is now.
@@ -2404,13 +2404,13 @@ class Client:
             Conflict: If the queue has unfinished jobs with an ordering key, because newer jobs
                 could overtake them.
         """
-    def set_job_priority(self, job_id: int, priority: int) -> Job[Any]:
+    def set_job_priority(self, job_id: Job[Any] | int, priority: int) -> Job[Any]:
         """Change the priority of an available, scheduled or retryable job.
 
         To change many jobs, use `set_priority`.
 
         Args:
-            job_id: The job ID.
+            job_id: The job, or its ID.
             priority: The new priority, from 1 (first) to 4 (last).
 
         Returns:
@@ -2506,7 +2506,7 @@ class Client:
             >>> settings["rate_limit"], settings["max_running"]
             (100, None)
         """
-    def shutdown(self, timeout: float | None = None) -> int:
+    def shutdown(self, timeout: float | timedelta | None = None) -> int:
         """Stop claiming jobs, and wait for running handlers to finish.
 
         Jobs that don't finish in time go back to their queue without using up an attempt. The
@@ -2514,8 +2514,9 @@ class Client:
         0.
 
         Args:
-            timeout: How many seconds to wait. Defaults to AWA_SHUTDOWN_TIMEOUT_S, or 25. During a
-                shutdown, a second call with 0 ends the wait.
+            timeout: How long to wait, in seconds or as a timedelta. Defaults to
+                AWA_SHUTDOWN_TIMEOUT_S, or 25. During a shutdown, a second call with 0 ends the
+                wait.
 
         Returns:
             The number of unfinished jobs that went back to their queue.
@@ -2719,9 +2720,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds after which an async handler is cancelled, or the handler's process is
-                killed. A synchronous handler needs `executor="process"` for this, because a thread
-                can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
+                handler's process is killed. A synchronous handler needs `executor="process"` for
+                this, because a thread can't be stopped. There is no timeout by default.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
@@ -2793,9 +2794,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds after which an async handler is cancelled, or the handler's process is
-                killed. A synchronous handler needs `executor="process"` for this, because a thread
-                can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
+                handler's process is killed. A synchronous handler needs `executor="process"` for
+                this, because a thread can't be stopped. There is no timeout by default.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
@@ -2867,9 +2868,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds after which an async handler is cancelled, or the handler's process is
-                killed. A synchronous handler needs `executor="process"` for this, because a thread
-                can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
+                handler's process is killed. A synchronous handler needs `executor="process"` for
+                this, because a thread can't be stopped. There is no timeout by default.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
@@ -2992,7 +2993,7 @@ class Client:
             >>> await client.shutdown()
         """
     def wait_batch_operation(
-        self, operation_id: UUID | str, *, timeout: float | None = None
+        self, operation_id: UUID | str, *, timeout: float | timedelta | None = None
     ) -> Operation:
         """Wait until a bulk operation has completed, failed or been cancelled.
 
@@ -3005,7 +3006,7 @@ class Client:
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            timeout: How many seconds to wait. None waits indefinitely.
+            timeout: How long to wait, in seconds or as a timedelta. None waits indefinitely.
 
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
@@ -3017,12 +3018,12 @@ class Client:
             NotFound: If the operation doesn't exist.
             TimeoutError: If the operation hasn't ended in time. It isn't cancelled.
         """
-    def wait_job(self, job: Job[Any] | int, timeout: float | None = None) -> Job[Any]:
+    def wait_job(self, job: Job[Any] | int, timeout: float | timedelta | None = None) -> Job[Any]:
         """Wait until a job has completed, failed permanently or been cancelled.
 
         Args:
             job: The job, or its ID.
-            timeout: How many seconds to wait. By default, there is no limit.
+            timeout: How long to wait, in seconds or as a timedelta. By default, there is no limit.
 
         Returns:
             The job in its final state. Unlike `result`, this method also returns if the job failed.

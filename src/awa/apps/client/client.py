@@ -10,6 +10,7 @@ import inspect
 import sys
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from functools import wraps
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol, TypeVar, cast
 
@@ -23,6 +24,7 @@ from awa.core.job import CURRENT_JOB
 from awa.core.logs import Log
 from awa.core.support.objects import without_collections
 from awa.core.tasks.task import Event, H, L, check_event
+from awa.core.units.times import in_seconds
 from awa.cron.client import CronMethods
 from awa.dead_letters.client import DeadLetterMethods
 from awa.jobs.causes.client import CauseMethods
@@ -214,7 +216,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
             self._node = self._connector.worker_loop = None
             raise
 
-    async def shutdown(self, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def shutdown(self, timeout: float | timedelta | None = None) -> int:  # noqa: ASYNC109
         """Stop claiming jobs, and wait for running handlers to finish.
 
         Jobs that don't finish in time go back to their queue without using up an attempt. The
@@ -222,8 +224,9 @@ class RunMethods(ScheduleMethods, RuleMethods):
         0.
 
         Args:
-            timeout: How many seconds to wait. Defaults to AWA_SHUTDOWN_TIMEOUT_S, or 25. During a
-                shutdown, a second call with 0 ends the wait.
+            timeout: How long to wait, in seconds or as a timedelta. Defaults to
+                AWA_SHUTDOWN_TIMEOUT_S, or 25. During a shutdown, a second call with 0 ends the
+                wait.
 
         Returns:
             The number of unfinished jobs that went back to their queue.
@@ -231,6 +234,7 @@ class RunMethods(ScheduleMethods, RuleMethods):
         if self._request_stop is not None:
             self._request_stop()
             return 0
+        timeout = in_seconds(timeout)
         node = self._node
         self._node = None
         if node is None:

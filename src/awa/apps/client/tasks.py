@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import (
     TYPE_CHECKING,
     Any,
@@ -22,6 +22,7 @@ from typing import (
 
 from awa.apps.client.children import ChildCalls
 from awa.apps.client.discovery import SHARED, import_related
+from awa.apps.client.results import TaskResults
 from awa.core import context, lazy
 from awa.core.arguments.payload import check_args_type
 from awa.core.arguments.signature import Signature
@@ -31,6 +32,8 @@ from awa.core.errors import ValidationError, invalid_field, suggestion
 from awa.core.job import Job
 from awa.core.logs import Log
 from awa.core.options import JOB_OPTIONS, JobOptions, check_options
+from awa.core.tasks import draft_connections
+from awa.core.tasks.named_connection import InsertRequest
 from awa.core.tasks.prepare import Call, Draft, Draftable, at_position, draft_call
 from awa.core.tasks.task import Handler, Middleware, SyncMiddleware, Task, TaskOptions
 from awa.jobs.client import JobMethods, Transaction
@@ -38,9 +41,11 @@ from awa.toolkit.connector import Scope
 
 if TYPE_CHECKING:
     from awa import bridge
+    from awa.apps.client.draft_connection import DraftConnection
     from awa.core.fleet.placement import Key
 else:
     bridge = lazy.module("awa.bridge")
+    DraftConnection = lazy.name("awa.apps.client.draft_connection", "DraftConnection")
     Key = lazy.hint("awa.core.fleet.placement", "Key")
 
 A = TypeVar("A")
@@ -68,7 +73,7 @@ _CELERY_METHODS = {
 log = Log("awa.node")
 
 
-class FunctionTask(Draftable, ChildCalls[P, R]):
+class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
     """A function whose calls can be enqueued as jobs.
 
     `@client.task` and `@client.workflow` create these objects. Calling a task directly runs the
@@ -83,7 +88,7 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         for name in vars(self).keys() & {*vars(FunctionTask), "run"} - {"__doc__", "__module__"}:
             del vars(self)[name]  # the attributes of a callable object must not hide methods
         self.kind: str = task.kind
-        self._client = client
+        self._client: TaskMethods = client
         self._task = task
         self._signature = signature
         self._options: JobOptions = {}
@@ -184,6 +189,7 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
             changed._step = check_kind(step, field="step")
         if connection is not None:
             changed._connection = connection
+            changed._draft_connection = DraftConnection(connection, self.kind)
         if key is not None or database is not None:
             if not self._client._places_jobs:
                 raise invalid_field("database" if key is None else "key", "requires an awa.Fleet")
@@ -204,6 +210,9 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
     def draft(self, /, *args: P.args, **kwargs: P.kwargs) -> Draft[Arguments]: ...
     def draft(self, /, *args: Any, **kwargs: Any) -> Draft[Arguments]:
         """Prepare a call without enqueueing it.
+
+        The draft keeps the task's options. Its `connection` is used if the inserting call has none,
+        and all drafts name the same one. Awa logs a warning if it can't use that connection.
 
         Args:
             *args: The positional arguments for the task's function, without its `job` parameter.
@@ -226,7 +235,9 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
         if self._place:
             field = "database" if self._place["key"] is None else "key"
             raise invalid_field(field, "can't be part of a draft", hint="pass it to insert_many")
-        return draft_call(self._task, self._signature, args, kwargs, self._options_now())
+        options = self._options_now()
+        connection = self._draft_connection
+        return draft_call(self._task, self._signature, args, kwargs, options, connection=connection)
 
     @overload
     async def enqueue(  # type: ignore[misc]
@@ -356,6 +367,7 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
                             merged,
                             shape=call.shape,
                             keyed=call.keyed,
+                            connection=call.connection,
                         )
                     case tuple():
                         draft = draft_call(self._task, self._signature, call, {}, options)
@@ -384,7 +396,10 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
                 )
             return await bridged(connection, jobs)
         client = self._client._producer()
-        return await client._connector.call(self._send(client, method, jobs), _SCOPES[method])
+        return await draft_connections.insert(
+            InsertRequest(client, method, jobs, self._place),
+            lambda: client._connector.call(self._send(client, method, jobs), _SCOPES[method]),
+        )
 
     def _insert_sync(self, jobs: Any, method: str, bridged: Callable[..., A]) -> A:
         self._refuse_in_workflow()
@@ -392,7 +407,10 @@ class FunctionTask(Draftable, ChildCalls[P, R]):
             ran: A = eager.run_sync(method, jobs)
             return ran
         if (connection := self._connection) is None:
-            sent: A = context.call_from_here(self._send_sync, method, jobs)
+            sent: A = draft_connections.insert_sync(
+                InsertRequest(self._client._producer(), method, jobs, self._place),
+                partial(context.call_from_here, self._send_sync, method, jobs),
+            )
             return sent
         fleet = self._client._fleet()
         key = self._place.get("key")
@@ -500,9 +518,9 @@ class TaskMethods(JobMethods):
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds after which an async handler is cancelled, or the handler's process is
-                killed. A synchronous handler needs `executor="process"` for this, because a thread
-                can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
+                handler's process is killed. A synchronous handler needs `executor="process"` for
+                this, because a thread can't be stopped. There is no timeout by default.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The

@@ -43,6 +43,7 @@ from awa.core.job import Job
 from awa.core.options import JobOptions, check_options
 from awa.core.outcome import Backoff
 from awa.core.settings import Settings
+from awa.core.tasks.draft_connections import using_draft_connection
 from awa.core.tasks.prepare import prepare, prepare_alike, prepare_many
 from awa.core.tasks.task import UnknownArgs
 from awa.cron import dynamic
@@ -229,6 +230,7 @@ class Fleet(AsyncClient):
         """
         return await self._members.migrate(storage)
 
+    @using_draft_connection
     async def insert(
         self,
         args: A,
@@ -264,6 +266,7 @@ class Fleet(AsyncClient):
         used = prepare(args, check_options(options), self.tasks).options
         return await self._members.anywhere(used, lambda member: member.insert(args, **options))
 
+    @using_draft_connection
     async def insert_many(
         self,
         jobs: Sequence[Any],

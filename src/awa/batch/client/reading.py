@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
 from functools import partial
 from math import inf
 from time import monotonic
@@ -15,6 +16,7 @@ from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
 from awa.core.errors import DatabaseError
 from awa.core.support.waiting import Backoff
+from awa.core.units.times import in_seconds
 from awa.toolkit import merge
 from awa.toolkit.client import ClientBase
 
@@ -106,7 +108,7 @@ class ReadingMethods(ClientBase):
         self,
         operation_id: UUID | str,
         *,
-        timeout: float | None = None,  # noqa: ASYNC109
+        timeout: float | timedelta | None = None,  # noqa: ASYNC109
     ) -> Operation:
         """Wait until a bulk operation has completed, failed or been cancelled.
 
@@ -119,7 +121,7 @@ class ReadingMethods(ClientBase):
 
         Args:
             operation_id: The operation's ID, or a unique prefix of at least four characters.
-            timeout: How many seconds to wait. None waits indefinitely.
+            timeout: How long to wait, in seconds or as a timedelta. None waits indefinitely.
 
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.
@@ -131,6 +133,7 @@ class ReadingMethods(ClientBase):
             NotFound: If the operation doesn't exist.
             TimeoutError: If the operation hasn't ended in time. It isn't cancelled.
         """
+        timeout = in_seconds(timeout)
         deadline_s = inf if timeout is None else monotonic() + timeout
         backoff = Backoff(WAIT_FIRST_S, WAIT_LONGEST_S, 1.02)
         read = partial(self.get_batch_operation, operation_id)

@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 from typing import Any, Final
 from uuid import UUID
@@ -198,7 +199,7 @@ class CeleryClient(AsyncClient):
             log.warning("Celery: %s", note)
         await asyncio.to_thread(self._controller.consumer.start)
 
-    async def shutdown(self, timeout: float | None = None) -> int:  # noqa: ASYNC109
+    async def shutdown(self, timeout: float | timedelta | None = None) -> int:  # noqa: ASYNC109
         """Stop the worker. Without a timeout here or in the settings, wait for running tasks."""
         if self._request_stop is not None or self._stopping_node is not None:
             return await super().shutdown(timeout)

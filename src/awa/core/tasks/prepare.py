@@ -29,6 +29,7 @@ from awa.core.errors import FieldProblem, ValidationError, invalid_field, sugges
 from awa.core.job import link_to_parent
 from awa.core.options import EXPIRES_KEY, JobOptions, Options, check_metadata, check_options
 from awa.core.tasks.concurrency import Concurrency, store_order
+from awa.core.tasks.named_connection import NamedConnection
 from awa.core.tasks.task import Task, Tasks
 
 if TYPE_CHECKING:
@@ -73,12 +74,13 @@ deprecated.add_draft_fields(Draft)
 class Call(Draft[dict[str, Any]]):
     """A checked call of a function task. Its task's defaults apply wherever it is inserted."""
 
-    __slots__ = ("json", "keyed", "shape", "task")
+    __slots__ = ("connection", "json", "keyed", "shape", "task")
 
     task: Task[Any]
     json: bytes
     shape: Shape | None
     keyed: tuple[bytes, Shape] | None  # see `Signature.keyed_form`
+    connection: NamedConnection | None
 
     def __init__(
         self,
@@ -89,6 +91,7 @@ class Call(Draft[dict[str, Any]]):
         *,
         shape: Shape | None,
         keyed: tuple[bytes, Shape] | None,
+        connection: NamedConnection | None = None,
     ) -> None:
         assign = object.__setattr__
         assign(self, "task", task)
@@ -97,12 +100,14 @@ class Call(Draft[dict[str, Any]]):
         assign(self, "options", options)
         assign(self, "shape", shape)
         assign(self, "keyed", keyed)
+        assign(self, "connection", connection)
 
 
 class Draftable:
     """A function task. In place of a job, it stands for its call without arguments."""
 
     draft: Callable[..., Draft[Any]]
+    _draft_connection: NamedConnection | None = None
 
 
 def arguments_of(job: object) -> Any:
@@ -127,13 +132,15 @@ def draft_call(
     args: tuple[Any, ...],
     kwargs: Mapping[str, Any],
     options: JobOptions,
+    *,
+    connection: NamedConnection | None = None,
 ) -> Call:
     """Name, check and encode the arguments of a call. Raises ValidationError."""
     arguments = signature.bind(args, kwargs)
     shape = signature.shape(arguments, (args, kwargs))
     values, args_json, shape = signature.encode(arguments, shape, is_call=True)
     keyed = signature.keyed_form(arguments, args_json)
-    return Call(task, values, args_json, options, shape=shape, keyed=keyed)
+    return Call(task, values, args_json, options, shape=shape, keyed=keyed, connection=connection)
 
 
 def prepare(job: object, options: Options, tasks: Tasks | None = None) -> NewJob:

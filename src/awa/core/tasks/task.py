@@ -24,6 +24,7 @@ from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.concurrency import Concurrency, KeyOf, check_order, concurrency
 from awa.core.tasks.debounce import Debounce, Debouncing, debouncing
 from awa.core.tasks.origin import Origin, Portable
+from awa.core.units.times import in_seconds
 
 KEEP_MAX_S: Final = 999_999_999
 
@@ -133,9 +134,9 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
             client's `backoff`, or to exponential backoff.
         autoretry_for: Retry only these exception types and their subclasses. Any other exception
             fails the job immediately. By default, all except `awa.TerminalError` are retried.
-        timeout: Seconds after which an async handler is cancelled, or the handler's process is
-            killed. A synchronous handler needs `executor="process"` for this, because a thread
-            can't be stopped. There is no timeout by default.
+        timeout: Seconds or a timedelta after which an async handler is cancelled, or the
+            handler's process is killed. A synchronous handler needs `executor="process"` for
+            this, because a thread can't be stopped. There is no timeout by default.
         expires: When to cancel a job instead of starting it: seconds or a timedelta after it was
             enqueued, or a timezone-aware datetime.
         executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The task
@@ -168,7 +169,7 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
     concurrency_limit: int | None
     debounce: Debounce | None
     executor: Literal["process"] | None
-    timeout: float | None
+    timeout: float | timedelta | None
     autoretry_for: Sequence[type[BaseException]] | None
     backoff: Backoff | None
     unknown_args: UnknownArgs | None
@@ -298,7 +299,7 @@ class Tasks:
             debounce=debounce,
             signature=signature,
             origin=Origin(function, kind) if options.get("executor") == "process" else None,
-            timeout_s=options.get("timeout"),
+            timeout_s=in_seconds(options.get("timeout")),
             is_wrapped=signature is not None or len(layers(function)) > 1,
             aliases=tuple(_aliases(options)),
             is_workflow=is_workflow,

@@ -189,6 +189,11 @@ _PART: Final = re.compile(
 _BARE_SECONDS: Final = re.compile(rf"(?:.*[\d\s](?:{_UNITS['min']}))?\s*[\d.]+", re.IGNORECASE)
 
 
+def in_seconds(span: float | timedelta | None) -> float | None:
+    """Return a timedelta in seconds. Any other value is returned unchecked."""
+    return span.total_seconds() if isinstance(span, timedelta) else span
+
+
 def typed_seconds(text: str) -> float | None:
     """Read a duration or a number of seconds, which may be negative. None if it is neither.
 

@@ -83,6 +83,7 @@ _JSON_TYPES: Final[dict[Any, Any]] = {
     float: StrictFloat,
     str: StrictStr,
     timedelta: StrictStr,
+    int | timedelta: StrictInt,
     datetime: Moment,
 }
 

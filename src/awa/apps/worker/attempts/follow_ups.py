@@ -18,6 +18,7 @@ from awa.core.engine.observing import metrics
 from awa.core.errors import invalid_field
 from awa.core.job import ENQUEUED_BY_KEY, Job
 from awa.core.options import JobOptions, check_options
+from awa.core.tasks.draft_connections import FOR_LATER_JOBS, warn_of_unused
 from awa.core.tasks.prepare import NewJob, prepare
 from awa.core.tasks.task import FollowUps, Tasks
 from awa.core.telemetry import tracing
@@ -26,6 +27,7 @@ from awa.core.telemetry import tracing
 def make_follow_up(args: object, options: JobOptions, tasks: Tasks) -> NewJob:
     """Return a follow-up, checked. Raises ValidationError as an insert does."""
     job = prepare(args, check_options(options), tasks)
+    warn_of_unused([args], FOR_LATER_JOBS)
     if "unique_opts" in job.options:
         # Its insert might wait for another transaction with the same key. That would delay the
         # end of up to a thousand attempts.

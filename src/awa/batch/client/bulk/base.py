@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeVar, Unpack, cast, overload
 from uuid import UUID
 
@@ -97,7 +98,9 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
         return cast("OperationResult", self._run(self._submit(preview, allow_all, options)))
 
     def wait(
-        self, operation_or_id: Mapping[str, Any] | UUID | str, timeout: float | None = None
+        self,
+        operation_or_id: Mapping[str, Any] | UUID | str,
+        timeout: float | timedelta | None = None,
     ) -> OperationResult:
         """Wait until an operation has completed, failed or been cancelled.
 
@@ -106,7 +109,7 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
 
         Args:
             operation_or_id: The operation, its ID, or a unique prefix of the ID.
-            timeout: How many seconds to wait. None waits indefinitely.
+            timeout: How long to wait, in seconds or as a timedelta. None waits indefinitely.
 
         Returns:
             The operation. Check its `state`, because "failed" and "cancelled" raise no exception.

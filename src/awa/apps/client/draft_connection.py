@@ -1,0 +1,114 @@
+"""Insert drafts on the connection that they name. See `core/tasks/draft_connections.py`."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass
+from typing import Any
+
+from awa import bridge
+from awa.bridge.adapter import DriverAdapter
+from awa.bridge.facade import Facade
+from awa.bridge.recognise import find_adapter
+from awa.core import context
+from awa.core.engine.inserting.route import Route
+from awa.core.errors import Conflict, ValidationError
+from awa.core.options import check_options
+from awa.core.tasks.named_connection import InsertRequest
+from awa.jobs.client import Transaction
+
+
+@dataclass(slots=True)
+class DraftConnection:
+    """The implementation of `NamedConnection`, for Awa's transactions and all bridges."""
+
+    given: Any
+    kind: str
+
+    def is_same(self, other: object) -> bool:
+        """Return whether `other` is this connection, or a wrapper of it."""
+        return other is self.given or _unwrapped(other) is _unwrapped(self.given)
+
+    async def insert(self, request: InsertRequest) -> Any:
+        """Return the result of the request, or None if this connection can't serve it."""
+        if isinstance(self.given, Transaction):
+            return await _insert_in(self.given, request)
+        return await _insert_on(self.given, request, blocking=False)
+
+    def insert_sync(self, request: InsertRequest) -> Any:
+        """As `insert`, for blocking code."""
+        if not _is_blocking_transaction(self.given):
+            return bridge.at_once(_insert_on(self.given, request, blocking=True))
+        if (transaction := self.given.aio)._connection is None:
+            return None
+        run = self.given._portal.run
+        return context.call_from_here(lambda: run(_insert_in(transaction, request)))
+
+
+async def _insert_in(transaction: Transaction, request: InsertRequest) -> Any:
+    async with transaction._turn:
+        return await _insert_on(transaction._connection, request, blocking=False)
+
+
+async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool) -> Any:
+    client = request.client
+    if client._eager is not None or not await _can_serve(connection, request, blocking=blocking):
+        return None
+    options: Any = dict(request.options)
+    if client._places_jobs:
+        if options.pop("database", None) is not None:
+            return None
+        key = options.pop("key", None)
+        try:
+            connection = await client._checked(connection, key, blocking=blocking)
+        except Conflict:  # it leads to another database, and the usual insert warns
+            return None
+    check_options(options)  # the bridges have parameters that aren't options
+    if blocking:
+        insert_sync: Any = (
+            bridge.insert_job_sync if request.method == "insert" else bridge.insert_many_jobs_sync
+        )
+        return insert_sync(connection, request.given, tasks=client.tasks, **options)
+    insert: Any = bridge.insert_job if request.method == "insert" else bridge.insert_many_jobs
+    return await insert(connection, request.given, tasks=client.tasks, **options)
+
+
+async def _can_serve(connection: Any, request: InsertRequest, *, blocking: bool) -> bool:
+    adapter = _adapter_of(connection)
+    if adapter is None or adapter.blocking != blocking or _is_closed(adapter._connection):
+        return False
+    try:
+        return await adapter.in_transaction() or request.method == "insert"
+    except ValidationError:  # SQLAlchemy uses an unsupported driver
+        return False
+
+
+def _adapter_of(connection: object) -> DriverAdapter | None:
+    try:
+        return find_adapter(connection)
+    except ValidationError:  # it doesn't lead to PostgreSQL
+        return None
+
+
+def _is_closed(connection: Any) -> bool:
+    if not hasattr(connection, "is_closed"):
+        return bool(getattr(connection, "closed", False))
+    try:
+        return bool(connection.is_closed())
+    except sys.modules["asyncpg"].InterfaceError:  # it has returned to its pool
+        return True
+
+
+def _is_blocking_transaction(connection: object) -> bool:
+    return isinstance(getattr(connection, "aio", None), Transaction)
+
+
+def _unwrapped(connection: Any) -> object:
+    if isinstance(connection, Route):
+        connection = connection.conn
+    if _is_blocking_transaction(connection):
+        connection = connection.aio
+    if isinstance(connection, Transaction):
+        return connection._connection or connection
+    adapter = connection.adapter if isinstance(connection, Facade) else _adapter_of(connection)
+    return connection if adapter is None else adapter._connection

@@ -1,0 +1,56 @@
+"""Read a job's result outside a workflow, where nothing but its JSON is stored."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pydantic
+from pydantic_core import to_json
+
+from awa.core.arguments.signature import Signature
+from awa.core.arguments.unset import Keys
+from awa.workflows.values.storing import task_reader
+
+
+def read_result(signature: Signature, stored: object) -> object:
+    """Return a JSON value as the return type of a task. Raises ValueError.
+
+    A model may reject its own JSON, because of a computed field or a default like `str = None`. A
+    journal records such keys. Here the errors name them, and the reader only leaves a key out if it
+    is a computed field, or if its default has the stored value.
+    """
+    reader = task_reader(signature)
+    text = to_json(stored)
+    try:
+        return reader.read(text)
+    except ValueError as problem:
+        if not isinstance(cause := problem.__context__, pydantic.ValidationError):
+            raise
+        rejected: Keys = {}
+        for error in cause.errors():
+            _add_key(rejected, _path_in(stored, error["loc"]))
+        try:
+            return reader.read(text, rejected)
+        except ValueError:
+            raise problem from None
+
+
+def _path_in(document: Any, location: Sequence[str | int]) -> list[str]:
+    """Return the keys of an error's location, which also names the members of unions."""
+    path = []
+    for part in location:
+        keys = range(len(document)) if isinstance(document, list) else document
+        if isinstance(keys, range | dict) and part in keys:
+            path.append(str(part))
+            document = document[part]
+    return path
+
+
+def _add_key(keys: Keys, path: list[str]) -> None:
+    for outer in path[:-1]:
+        if not isinstance(keys.get(outer), dict):
+            keys[outer] = {}
+        keys = keys[outer]
+    if path:
+        keys.setdefault(path[-1], True)
