@@ -40,6 +40,7 @@ from awa.testing.running import Ran, attempted, build_result, claimed_row, memor
 # Far above the IDs in a test's database, so that no filter or other client finds a stored job by an
 # eager job's ID. It still fits an application's 32-bit column.
 FIRST_ID: Final = 2_000_000_001
+_ids: Final = count(FIRST_ID)  # shared by all blocks, so that none mistakes the jobs of another
 
 _READS: Final = ("get_job", "wait_job", "result")
 _STATES: Final = {"retried": "retryable", "snoozed": "scheduled", "waiting": "waiting_external"}
@@ -109,7 +110,6 @@ class _Eager:
         self.ran: list[Ran] = []
         self._tasks = tasks
         self._reraise = reraise
-        self._ids = count(FIRST_ID)
         self._started_ids: set[int] = set()
         self._jobs: dict[int, Job[Any]] = {}
         # Blocking calls share an event loop, so that lifespans stay open for the whole block.
@@ -217,7 +217,7 @@ class _Eager:
         return ended[: len(jobs)]
 
     async def _run_one(self, new: NewJob, threads: Threads) -> tuple[Job[Any], list[NewJob]]:
-        row = claimed_row(new, next(self._ids))
+        row = claimed_row(new, next(_ids))
         self._started_ids.add(row.job_id)
         if self._tasks.need(row.kind).is_workflow:
             raise Conflict(

@@ -100,3 +100,35 @@ async def test_model_that_rejects_its_own_json_is_read_without_losing_values(cli
             returned = [{"net": 1} | wrong]
             with pytest.raises(awa.ValidationError):
                 await lines.result(await lines.enqueue())
+
+
+class Tax(pydantic.BaseModel):
+    vat: int = pydantic.Field(0, serialization_alias="VAT")
+
+    @pydantic.computed_field(alias="isFree")
+    def is_free(self) -> bool:
+        return not self.vat
+
+
+async def test_value_under_a_write_only_alias_is_not_replaced_by_its_default(client):
+    returned = [Tax(vat=19)]
+
+    @client.task
+    def taxes() -> list[Tax]:
+        return returned
+
+    with eager(client):
+        with pytest.raises(awa.ValidationError, match="VAT"):
+            await taxes.result(await taxes.enqueue())
+        returned = [{"isFree": True, "removed": 1}]
+        assert await taxes.result(await taxes.enqueue()) == [Tax()]
+
+
+async def test_job_of_an_earlier_eager_block_never_gets_another_result(client):
+    task = client.task(bill)
+    with eager(client):
+        earlier = await task.enqueue(1)
+    with eager(client):
+        await task.enqueue(2)
+        with pytest.raises(awa.NotFound):
+            await task.result(earlier)

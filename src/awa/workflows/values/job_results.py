@@ -6,15 +6,30 @@ from collections.abc import Sequence
 from typing import Any
 
 import pydantic
-from pydantic_core import to_json
+from pydantic_core import to_json, to_jsonable_python
 
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.unset import Keys
 from awa.workflows.values.storing import task_reader
+from awa.workflows.values.unknown_fields import unknown_keys
 
 
 def read_result(signature: Signature, stored: object) -> object:
-    """Return a JSON value as the return type of a task. Raises ValueError.
+    """Return a JSON value as the return type of a task. Raises ValueError."""
+    value = _read(signature, stored)
+    # The key of a removed field does no harm. But if the type still writes a key that it doesn't
+    # read, a default has replaced the stored value.
+    if unread := set(unknown_keys(stored, value)):
+        written = to_jsonable_python(value, by_alias=True, serialize_unknown=True)
+        if written != stored and (lost := unread.intersection(unknown_keys(written, value))):
+            raise ValueError(
+                f"its type writes the key {min(lost)!r} but doesn't read it; use one alias for both"
+            )
+    return value
+
+
+def _read(signature: Signature, stored: object) -> object:
+    """Validate a JSON value.
 
     A model may reject its own JSON, because of a computed field or a default like `str = None`. A
     journal records such keys. Here the errors name them, and the reader only leaves a key out if it

@@ -30,7 +30,10 @@ def fields_by_key(value: Any) -> Mapping[str, Any] | None:
     if (fields := getattr(kind, "__pydantic_fields__", None)) is None:
         names = getattr(kind, "__dataclass_fields__", None)
         return None if names is None else {name: getattr(value, name, None) for name in names}
-    by_key = dict.fromkeys(getattr(kind, "__pydantic_computed_fields__", ()))
+    computed = getattr(kind, "__pydantic_computed_fields__", {})
+    by_key = dict.fromkeys(
+        [*computed, *(field.alias for field in computed.values() if field.alias)]
+    )
     for name, field in fields.items():
         alias = field.validation_alias or name
         for choice in (name, *getattr(alias, "choices", [alias])):
