@@ -154,6 +154,20 @@ async def test_abandoned_block_of_a_plain_client_ends_with_its_job(plain, notes,
     assert has_locks == [False]
 
 
+async def test_own_transaction_of_the_driver_is_not_taken_for_a_leftover(plain, notes):
+    def connect():
+        execute("SELECT")
+
+    def load():
+        with connection.connection.transaction():
+            connection.connection.execute("INSERT INTO notes VALUES ('driver')")
+            execute("INSERT INTO notes VALUES ('orm')")
+
+    first = register(plain, "sync", connect)
+    await run_in_turn(plain, first, [], register(plain, "sync", load))
+    assert await notes() == ["driver", "orm"]
+
+
 async def test_plain_client_keeps_the_connection_and_cursor_of_a_failed_job(plain):
     def export():
         use_kept_cursor()

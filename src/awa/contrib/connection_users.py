@@ -150,7 +150,9 @@ class _Session:
         def is_over(user: _User | None) -> bool:
             return user is not None and has_left(user)
 
-        has_users = self._has_unknown_user or not all(map(has_left, self._users))
+        # If all users were cleaned up before, an open transaction of the driver is the caller's.
+        have_all_left = bool(self._users) and all(map(has_left, self._users))
+        has_users = self._has_unknown_user or not have_all_left
         self.work.roll_back_blocks(is_over)
         self.work.close_cursors(
             is_over,
