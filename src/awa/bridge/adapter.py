@@ -35,8 +35,11 @@ class DriverAdapter(ABC):
 
     async def in_transaction(self) -> bool:
         """Return whether a transaction is open, which the caller commits."""
-        idle = self._connection.info.transaction_status == psycopg.pq.TransactionStatus.IDLE
-        return not (self._connection.autocommit and idle)
+        return self.has_begun() or not self._connection.autocommit
+
+    def has_begun(self) -> bool:
+        """Return whether a transaction has begun, rather than beginning with the next statement."""
+        return bool(self._connection.info.transaction_status != psycopg.pq.TransactionStatus.IDLE)
 
 
 def fetched(cursor: Any) -> Result:

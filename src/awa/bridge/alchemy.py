@@ -24,6 +24,9 @@ class Alchemy(DriverAdapter):
     async def in_transaction(self) -> bool:
         return not _commits_at_once(self._connection)
 
+    def has_begun(self) -> bool:
+        return bool(self._connection.in_transaction())
+
 
 class AsyncAlchemy(DriverAdapter):
     """Wraps an AsyncConnection or an AsyncSession."""
@@ -35,6 +38,9 @@ class AsyncAlchemy(DriverAdapter):
 
     async def in_transaction(self) -> bool:
         return not await self._connection.run_sync(_commits_at_once)
+
+    def has_begun(self) -> bool:
+        return bool(self._connection.in_transaction())
 
 
 def find(candidate: Any) -> DriverAdapter | None:

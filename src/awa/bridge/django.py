@@ -33,6 +33,9 @@ class Django(DriverAdapter):
     async def in_transaction(self) -> bool:
         return bool(self._connection.in_atomic_block or not self._connection.get_autocommit())
 
+    def has_begun(self) -> bool:
+        return bool(self._connection.in_atomic_block)
+
 
 def find(candidate: Any) -> DriverAdapter | None:
     """Return the adapter for a Django connection, or None."""

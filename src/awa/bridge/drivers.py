@@ -61,6 +61,9 @@ class Asyncpg(DriverAdapter):
         return Result(columns, [tuple(record.values()) for record in records])
 
     async def in_transaction(self) -> bool:
+        return self.has_begun()
+
+    def has_begun(self) -> bool:
         return bool(self._connection.is_in_transaction())
 
 

@@ -1,5 +1,6 @@
 """No way of enqueueing silently drops an option of a draft."""
 
+import asyncio
 import inspect
 from datetime import UTC, datetime
 
@@ -7,6 +8,8 @@ import asyncpg
 import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
+from sqlalchemy import create_engine
+from sqlalchemy.orm import Session
 
 import awa
 from awa import bridge
@@ -169,3 +172,27 @@ async def test_unusable_connection_is_reported_and_the_jobs_are_stored(
         await task.enqueue_many([draft, task.draft()])
         await task.enqueue_many([draft, task.options(connection=tx).draft()])
     assert (len(await client.list_jobs()), caplog.text.count(UNUSED)) == (11, 9)
+
+
+def test_draft_is_stored_although_its_transaction_has_ended(database_url, caplog):
+    engine = create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(database_url))
+    with awa.Client(database_url) as client, psycopg.connect(database_url) as conn:
+        task = client.task(note)
+        with Session(engine) as session, session.begin(), conn.transaction():
+            drafts = [task.options(connection=given).draft() for given in (session, conn)]
+            for draft in drafts:
+                client.insert(draft)
+            assert client.list_jobs() == []
+        for draft in drafts:
+            client.insert(draft)
+        assert (len(client.list_jobs()), caplog.text.count(UNUSED)) == (4, 2)
+    engine.dispose()
+
+
+async def test_drafts_of_an_idle_connection_can_be_inserted_concurrently(client, database_url):
+    place = conninfo_to_dict(database_url)
+    place["database"] = place.pop("dbname")
+    async with asyncpg.create_pool(**place, min_size=1) as pool, pool.acquire() as idle:
+        draft = client.task(note).options(connection=idle).draft()
+        await asyncio.gather(client.insert(draft), client.insert(draft))
+    assert len(await client.list_jobs()) == 2

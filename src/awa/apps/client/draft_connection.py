@@ -24,6 +24,12 @@ class DraftConnection:
 
     given: Any
     kind: str
+    had_begun: bool = False
+    """True if the draft was made in a transaction. Once that has ended, nobody commits another."""
+
+    def for_new_draft(self) -> DraftConnection:
+        """Return the connection of a draft that is made now."""
+        return DraftConnection(self.given, self.kind, _has_begun(self.given))
 
     def is_same(self, other: object) -> bool:
         """Return whether `other` is this connection, or a wrapper of it."""
@@ -31,12 +37,16 @@ class DraftConnection:
 
     async def insert(self, request: InsertRequest) -> Any:
         """Return the result of the request, or None if this connection can't serve it."""
+        if self.had_begun and not _has_begun(self.given):
+            return None
         if isinstance(self.given, Transaction):
             return await _insert_in(self.given, request)
         return await _insert_on(self.given, request, blocking=False)
 
     def insert_sync(self, request: InsertRequest) -> Any:
         """As `insert`, for blocking code."""
+        if self.had_begun and not _has_begun(self.given):
+            return None
         if not _is_blocking_transaction(self.given):
             return bridge.at_once(_insert_on(self.given, request, blocking=True))
         if (transaction := self.given.aio)._connection is None:
@@ -52,7 +62,7 @@ async def _insert_in(transaction: Transaction, request: InsertRequest) -> Any:
 
 async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool) -> Any:
     client = request.client
-    if client._eager is not None or not await _can_serve(connection, request, blocking=blocking):
+    if client._eager is not None or not await _can_serve(connection, blocking=blocking):
         return None
     options: Any = dict(request.options)
     if client._places_jobs:
@@ -73,14 +83,19 @@ async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool)
     return await insert(connection, request.given, tasks=client.tasks, **options)
 
 
-async def _can_serve(connection: Any, request: InsertRequest, *, blocking: bool) -> bool:
+async def _can_serve(connection: Any, *, blocking: bool) -> bool:
     adapter = _adapter_of(connection)
     if adapter is None or adapter.blocking != blocking or _is_closed(adapter._connection):
         return False
     try:
-        return await adapter.in_transaction() or request.method == "insert"
+        return await adapter.in_transaction()
     except ValidationError:  # SQLAlchemy uses an unsupported driver
         return False
+
+
+def _has_begun(connection: object) -> bool:
+    adapter = _adapter_of(connection)
+    return adapter is not None and not _is_closed(adapter._connection) and adapter.has_begun()
 
 
 def _adapter_of(connection: object) -> DriverAdapter | None:

@@ -236,7 +236,7 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
             field = "database" if self._place["key"] is None else "key"
             raise invalid_field(field, "can't be part of a draft", hint="pass it to insert_many")
         options = self._options_now()
-        connection = self._draft_connection
+        connection = self._draft_connection and self._draft_connection.for_new_draft()
         return draft_call(self._task, self._signature, args, kwargs, options, connection=connection)
 
     @overload

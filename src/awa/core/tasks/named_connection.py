@@ -39,6 +39,9 @@ class NamedConnection(Protocol):
     given: Any
     kind: str
 
+    def for_new_draft(self) -> NamedConnection:
+        """Return the connection of a draft that is made now."""
+
     def is_same(self, other: object) -> bool:
         """Return whether `other` is this connection, or a wrapper of it."""
 
