@@ -25,7 +25,7 @@ log = Log("awa.worker")
 
 
 def needs_watching() -> bool:
-    """Return whether a job that starts here inherits a context, and no warning has said so."""
+    """Return whether a job that starts here inherits a context, and no warning was logged."""
     if _warned.is_set() or RUNS_ALONE.get():  # in awa.testing, jobs may use the test's context
         return False
     # Another thread may still be importing Flask.
