@@ -54,7 +54,10 @@ async def test_release_without_workers_is_paused_only_while_its_jobs_fail(conn, 
 
 @pytest.mark.parametrize(
     ("mails", "words"),
-    [(80, "100 % of the failures do, against 40 %"), (10, "charge, against 40 %")],
+    [
+        (80, "100 % of the failures do, against 40 % of the successes (both are weighted"),
+        (10, "charge, against 40 %"),
+    ],
 )
 async def test_healed_outage_has_supporting_figures_and_follows_a_live_cause(
     conn, client, mails, words

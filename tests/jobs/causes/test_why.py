@@ -1,5 +1,6 @@
 """Explaining failures, with real jobs."""
 
+import asyncio
 import json
 from datetime import UTC, datetime
 from random import Random
@@ -13,6 +14,7 @@ from awa.core.query.finding.matches import Matches
 from awa.core.query.searching.search import parse
 from awa.jobs.causes import attempts
 from tests.fixtures.api import fields_of
+from tests.fixtures.engine import new_job
 from tests.jobs.causes.scene import ERROR, acme_fails, attempt, invoice, is_of
 
 ACME = {"by": "tags", "value": "tenant:acme"}
@@ -179,3 +181,28 @@ async def test_fleet_compares_within_each_database(two):
         with two.down("us"):
             partial = await fleet.explain_failures()
     assert (partial["failures"], list(partial["unreachable"])) == (20, ["us"])
+
+
+async def test_weighted_share_is_named_beside_the_plain_count(conn, client, api, console, awa):
+    """Acme has 2 of the 100 successful invoices, and all 50 successful mails."""
+    await attempt(
+        conn, [invoice(n, "hooli" if n % 50 else "acme") for n in range(100)], lambda _: False
+    )
+    mails = [new_job("send_mail", "{}", "billing", tags=["tenant:acme"])] * 50
+    await attempt(conn, mails, lambda _: False)
+    await attempt(conn, [invoice(n, "acme") for n in range(20)] + mails[:5], is_of("acme"))
+    (finding,) = (await client.explain_failures())["findings"]
+    assert finding["success_share"] == pytest.approx((20 * 0.02 + 5 * 1) / 25)
+    sentence = finding["sentence"]
+    assert "22 % of the successes, weighted by" in sentence
+    assert "52 of 150 successes" in sentence
+    assert (await api.get("/api/jobs/why")).json()["findings"][0]["sentence"] == sentence
+    page = await console.follow((await console.get("/")).link("/jobs?q=cause"))
+    assert sentence in page.one(id="why").text
+    assert sentence in " ".join((await asyncio.to_thread(awa, "why")).out.split())
+
+
+async def test_weighting_is_not_mentioned_if_it_changes_nothing(conn, client):
+    await acme_fails(conn)
+    (finding,) = (await client.explain_failures())["findings"]
+    assert finding["sentence"].endswith("against 0 % of the successes.")

@@ -114,8 +114,8 @@ class CauseMethods(ClientBase):
 
         Returns:
             The comparison. Each of its `findings` has a `sentence` for people, the shared `traits`,
-            and searches for the jobs to `hold` and to `retry`. If there are no findings, `verdict`
-            explains why.
+            and searches for the jobs to `hold` and to `retry`. Its `success_share` is weighted by
+            where the failures occurred. If there are no findings, `verdict` explains why.
 
         Raises:
             ValidationError: If an argument is invalid.

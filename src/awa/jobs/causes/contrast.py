@@ -88,6 +88,9 @@ class Contrast:
     traits: tuple[Trait, ...]
     failure_share: float
     success_share: float
+    """Weighted by the failures of each stratum."""
+    success_counts: tuple[int, int]
+    """Without weights: the successes with these traits, and all successes."""
     p_value: float
     is_concurrent: bool
     tested_shares: tuple[float, float] | None
@@ -137,6 +140,10 @@ def contrasts(attempts: Iterable[Attempt]) -> list[Contrast]:
 def have_recovered(failures: Iterable[Attempt]) -> bool:
     """Return whether the jobs of these failures have completed, apart from cancelled ones."""
     return {failure.job_state for failure in failures} - {"cancelled"} == {"completed"}
+
+
+def _has_place(traits: Iterable[Trait]) -> bool:
+    return any(trait.sort in PLACES for trait in traits)
 
 
 def _rank(finding: Contrast) -> tuple[bool, bool, float]:
@@ -239,11 +246,19 @@ class _Sample:
             tuple(traits),
             of_failures,
             of_successes,
+            self._success_counts(traits),
             p_value,
             _p_value(self._tables(traits, among, by_time=True)) <= FALSE_FINDING_RATE,
             None if is_evident else self._tested_shares(traits, among),
             [attempt for _, attempt in self._members(found & among)],
         )
+
+    def _success_counts(self, traits: list[Trait]) -> tuple[int, int]:
+        """Return how many successes have these traits, and how many were examined for them."""
+        successes = self._known(traits) & ~self.failed
+        if _has_place(traits):  # the other successes were drawn because of their kind and queue
+            successes &= _bits(i for i, attempt in enumerate(self._attempts) if attempt.is_any)
+        return (successes & self.with_all(traits)).bit_count(), successes.bit_count()
 
     def _tested_shares(self, traits: list[Trait], among: int) -> tuple[float, float] | None:
         """Return the shares of the tested failures and successes that have these traits.
@@ -299,7 +314,7 @@ class _Sample:
 
     def _tables(self, traits: list[Trait], among: int, *, by_time: bool = False) -> list[_Table]:
         """Return the tables of the strata that have both failures and successes."""
-        design = self._any if any(trait.sort in PLACES for trait in traits) else self._alike
+        design = self._any if _has_place(traits) else self._alike
         having = self.with_all(traits)
         among = among & self._known(traits)
         tables = []

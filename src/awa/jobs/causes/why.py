@@ -36,7 +36,11 @@ class Finding(Remedy):
     sentence: str
     traits: Annotated[list[dict[str, str | bool]], "each with `by` and `value`, as in a count"]
     failure_share: float
-    success_share: float
+    success_share: Annotated[
+        float,
+        "weighted by the failures of each kind, queue and database, or only of each database if "
+        "a trait is a kind or a queue",
+    ]
     p_value: Annotated[float, "at most this likely by chance, with all candidates considered"]
     caveat: str | None
     search: Annotated[str | None, "the search, narrowed to the traits"]
@@ -366,12 +370,20 @@ def _sentence(contrast: Contrast) -> str:
     *first, last = map(_words, contrast.traits)
     traits = f"{', '.join(first)} and {last}" if first else last
     of_all = f"{_percent(contrast.failure_share)} of these failures have {traits}"
-    if contrast.tested_shares is None:
-        return f"{of_all}, against {_percent(contrast.success_share)} of the successes."
-    failures, successes = map(_percent, contrast.tested_shares)
+    if contrast.tested_shares is not None:
+        failures, successes = map(_percent, contrast.tested_shares)
+        return (
+            f"{of_all}. Among comparable jobs that nothing else explains, {failures} of the "
+            f"failures do, against {successes} of the successes (both are weighted shares)."
+        )
+    weighted = _percent(contrast.success_share)
+    comparison = f"{of_all}, against {weighted} of the successes"
+    matching, examined = contrast.success_counts
+    if not examined or _percent(matching / examined) == weighted:
+        return f"{comparison}."
     return (
-        f"{of_all}. Among comparable jobs that nothing else explains, {failures} of the failures "
-        f"do, against {successes} of the successes."
+        f"{comparison}, weighted by where the failures occurred. The unweighted share is "
+        f"{_percent(matching / examined)} ({matching:,} of {examined:,} successes)."
     )
 
 
