@@ -56,8 +56,13 @@ def commands(full: bool) -> str:
     common = _options_of_operations(root)
     for name, command in _children(root):
         leaves = dict(_leaves(f"awa {name}", command))
+        repeated = _same_as_in_bulk(root, leaves) if name == "batch-ops" else []
+        leaves = {path: leaf for path, leaf in leaves.items() if path not in repeated}
         if full:
             parts.append(f"### awa {name}")
+        if repeated:
+            parts.append(bullet(f"the same as in `awa bulk`: {code_list(repeated)}"))
+        if full:
             for path, leaf in leaves.items():
                 parts += [f"#### {path}"] if len(leaves) > 1 else []
                 parts += [f"`{_usage(path, leaf)}`", _help(leaf), _options(leaf)]
@@ -73,6 +78,14 @@ def commands(full: bool) -> str:
     return ("\n\n" if full else "\n").join(filter(None, parts))
 
 
+def _same_as_in_bulk(root: Any, leaves: dict[str, Any]) -> list[str]:
+    """Return the commands that `awa bulk` has with the same name, help and options."""
+    in_bulk = [(name, leaf.help, _flags(leaf)) for name, leaf in _children(root.commands["bulk"])]
+    return [
+        path for path, leaf in leaves.items() if (leaf.name, leaf.help, _flags(leaf)) in in_bulk
+    ]
+
+
 def _in_all(flags: list[list[str]]) -> list[str]:
     """Return the options that several commands share."""
     return [one for one in flags[0] if all(one in other for other in flags)] if flags[1:] else []
@@ -80,7 +93,8 @@ def _in_all(flags: list[list[str]]) -> list[str]:
 
 def _options_of_operations(root: Any) -> list[str]:
     """Return the options that the commands of all kinds of operation share."""
-    return _in_all([_flags(leaf) for _, leaf in _leaves("awa", root) if "--spec" in _flags(leaf)])
+    in_bulk = [_flags(leaf) for _, leaf in _children(root.commands["bulk"])]
+    return _in_all([flags for flags in in_bulk if "--spec" in flags])
 
 
 def _abridged(flags: list[str], common: list[str]) -> str:
@@ -96,20 +110,13 @@ def older_spellings(_full: bool) -> str:
     root = typer.main.get_command(app)
     current = dict(_leaves("awa", root))
     common = _options_of_operations(root)
-    rows, regrouped, aliases = [], defaultdict(list), defaultdict(list)
+    rows, aliases = [], defaultdict(list)
     for path, leaf in _leaves("awa", root, hidden=True):
-        group, _, name = path.removeprefix("awa ").partition(" ")
         if path not in current:
-            new = (
-                former_spellings.COMMANDS.get(f"{group} {name}")
-                or f"{former_spellings.COMMANDS[group]} {name}"
-            )
+            new = former_spellings.COMMANDS[path.removeprefix("awa ")]
             known = _flags(current[f"awa {new}"]) if f"awa {new}" in current else []
             flags = _abridged([flag for flag in _flags(leaf) if flag not in known], common)
-            if not flags and new.partition(" ")[2] == name:
-                regrouped[group, new.partition(" ")[0]].append(path)
-            else:
-                rows.append((f"`{_usage(path, leaf)}`", f"`awa {new}`", flags))
+            rows.append((f"`{_usage(path, leaf)}`", f"`awa {new}`", flags))
             continue
         for option in leaf.params:
             if getattr(option, "hidden", False) and option.help:
@@ -117,10 +124,6 @@ def older_spellings(_full: bool) -> str:
     return "\n\n".join(
         [
             table(("older command", "write instead", "options of the older command"), rows),
-            *(
-                wrapped(f"In these commands, write `{new}` instead of `{old}`: {code_list(paths)}.")
-                for (old, new), paths in regrouped.items()
-            ),
             table(
                 ("older option", "meaning", "in"),
                 [(*option, code_list(paths)) for option, paths in sorted(aliases.items())],

@@ -80,3 +80,9 @@ def test_options_that_take_a_duration_do_not_ask_for_seconds():
     titles = {option.title for option in options if option.form == "duration"}
     assert titles
     assert [title for title in titles if "second" in title.lower()] == []
+
+
+def test_general_form_of_bulk_is_listed_and_not_deprecated(bare):
+    assert "\n  batch-ops  " in bare("--help").out
+    for words in ([], ["preview"], ["submit"], ["cancel"]):
+        assert "older spelling" not in bare("batch-ops", *words, "--help").out

@@ -19,8 +19,6 @@ OLDER = re.compile(
 # They define the older commands, or recognise them.
 EXEMPT = (
     "apps/commands/former_spellings.py",
-    "apps/commands/table.py",
-    "toolkit/hints.py",
     "dead_letters/cli.py",
     "management/commands/awa.py",
     "schedule_findings.py",  # --to-queue is the current spelling for schedules
@@ -73,7 +71,7 @@ def test_help_has_sentences_and_one_name_for_each_option():
                 assert not path.startswith(("awa bulk", "awa rule")), path
 
 
-@pytest.mark.parametrize("group", ["", "bulk", "queue", "dlq"])
+@pytest.mark.parametrize("group", ["", "bulk", "batch-ops", "queue", "dlq"])
 def test_older_commands_are_not_listed(bare, group):
     listed = re.findall(r"^  ([a-z][\w-]+)  ", bare(*group.split(), "--help").out, re.MULTILINE)
     assert listed

@@ -5,10 +5,6 @@ from typing import Any, Final
 
 # Each older command, and the command that replaces it.
 COMMANDS: Final = {
-    "batch-ops": "bulk",
-    "batch-ops preview": "bulk KIND SEARCH --preview",
-    "batch-ops submit": "bulk KIND SEARCH",
-    "batch-ops cancel": "bulk stop",
     "batch-ops hold": "bulk freeze",
     "batch-ops release": "bulk unfreeze",
     "batch-ops move-back": "bulk undo OPERATION_ID --also-ran",
@@ -37,8 +33,7 @@ OPTIONS: Final = {
 def hide(command: Any, path: str) -> None:
     """Remove the older spellings from the help of a command and of those below it."""
     if path in COMMANDS:
-        # The help of an older group still lists all its commands.
-        command.hidden = path.partition(" ")[0] not in COMMANDS or " " not in path
+        command.hidden = True
         command.epilog = f"This is an older spelling. Use: awa {COMMANDS[path]}"
     for option in list(command.params):
         current = next((name for name in option.opts if name in OPTIONS), "")

@@ -31,6 +31,10 @@ PANELS: Final = {
         "enqueue": ("jobs.cli.enqueue:enqueue", "Add jobs."),
         "job": ("jobs.cli.jobs:app", "Show and change single jobs."),
         "bulk": ("batch.cli.bulk:app", "Change all jobs of a search, then watch or undo it."),
+        "batch-ops": (
+            "batch.cli.operations:general_app",
+            "Use the general form of bulk, with JSON, from programs.",
+        ),
         "rule": ("rules.cli:app", "Hold, limit, move or cancel present and future jobs."),
         "queue": ("queues.cli:app", "List, pause and limit queues."),
         "dlq": ("dead_letters.cli:app", "List dead letters, and choose which queues keep them."),
@@ -52,9 +56,7 @@ PANELS: Final = {
         "bench": ("apps.commands.bench:bench", "Measure how fast jobs are enqueued and run."),
     },
 }
-_SOURCES: Final = {name: row[0] for rows in PANELS.values() for name, row in rows.items()} | {
-    "batch-ops": "batch.cli.operations:older_app"
-}
+_SOURCES: Final = {name: row[0] for rows in PANELS.values() for name, row in rows.items()}
 
 
 @cache

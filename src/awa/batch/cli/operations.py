@@ -174,12 +174,17 @@ PANELS: Final[Mapping[str, Mapping[str, Callable[..., object]]]] = {
         "purge": purge,
     },
 }
-_OLDER_NAMES: Final = {"stop": "cancel", "freeze": "hold", "unfreeze": "release"}
+# The commands that `awa batch-ops` names differently from `awa bulk`.
+_GENERAL_NAMES: Final = {"stop": "cancel", "freeze": "hold", "unfreeze": "release"}
 
-older_app = typer.Typer(help="Change many jobs with one durable operation.", no_args_is_help=True)
-older_app.command("preview")(cli.preview)
-older_app.command("submit")(cli.submit)
+general_app = typer.Typer(
+    help="Change many jobs from a program. This is the general form of awa bulk. It takes the "
+    "filter and the parameters as JSON.",
+    no_args_is_help=True,
+)
+general_app.command("preview")(cli.preview)
+general_app.command("submit")(cli.submit)
 for _commands in PANELS.values():
     for _name, _function in _commands.items():
-        if _name != "continue":  # the older group gets no new spellings
-            older_app.command(_OLDER_NAMES.get(_name, _name))(_function)
+        if _name != "continue":  # only `awa bulk` has this spelling
+            general_app.command(_GENERAL_NAMES.get(_name, _name))(_function)
