@@ -130,3 +130,10 @@ def _anchor(title: str) -> str:
     """Return the anchor of a heading as GitHub creates it."""
     plain = re.sub(r"[`*]|\]\([^)]*\)", "", title).strip().lower()
     return re.sub(r"[^\w\- ]", "", plain).replace(" ", "-")
+
+
+def first_column(page: str, heading: str) -> set[str]:
+    """Return the code spans in the first column of a section's table."""
+    section = text_of(page).split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    cells = re.findall(r"^\|([^|]*)", section, re.M)
+    return set(re.findall(r"`([^`]+)`", " ".join(cells)))

@@ -5,12 +5,14 @@ import re
 from datetime import UTC, datetime
 from typing import Any
 
+import pytest
+
 import awa
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_words
 from tests.conventions.walk import SOURCE
-from tests.docs.pages import spans, text_of
+from tests.docs.pages import first_column, spans, text_of
 
 PYTHON = "docs/reference/python.md"
 SQL = "docs/reference/sql.md"
@@ -18,10 +20,24 @@ SEARCH = "docs/reference/search.md"
 OPERATIONS = "docs/reference/operations.md"
 
 
-def test_options_and_parameters_of_the_client_are_documented() -> None:
+def test_options_of_jobs_and_tasks_are_documented() -> None:
     names = {*awa.JobOptions.__annotations__, *awa.TaskOptions.__annotations__}
-    names |= inspect.signature(awa.AsyncClient).parameters.keys()
     assert names - spans(PYTHON) == set()
+
+
+def test_table_of_the_client_has_all_its_parameters() -> None:
+    assert first_column(PYTHON, "Client") == inspect.signature(awa.AsyncClient).parameters.keys()
+
+
+@pytest.mark.lanes
+async def test_install_guide_has_the_size_of_the_schema(conn: Any) -> None:
+    cursor = await conn.execute(
+        "SELECT (SELECT count(*) FROM pg_tables WHERE schemaname = 'awa'),"
+        " (SELECT count(*) FROM pg_views WHERE schemaname = 'awa'),"
+        " (SELECT count(*) FROM pg_proc WHERE pronamespace = 'awa'::regnamespace)"
+    )
+    stated = re.findall(r"(\d+)\s(?:tables|views|functions)", text_of("docs/guide/install.md"))
+    assert tuple(map(int, stated)) == pytest.approx(await cursor.fetchone(), rel=0.05)
 
 
 def test_all_filter_fields_are_documented_with_their_cost() -> None:

@@ -6,17 +6,10 @@ from awa.apps.commands import former_spellings
 from awa.core import deprecated
 from tests.conventions.internals import uses_by_module
 from tests.conventions.walk import SOURCE
-from tests.docs.pages import spans, text_of
+from tests.docs.pages import first_column, spans
 from tests.upgrades.surface import stored
 
 PAGE = "docs/reference/stability.md"
-
-
-def first_column(heading):
-    """Return the code spans in the first column of a section's table."""
-    section = text_of(PAGE).split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    cells = re.findall(r"^\|([^|]*)", section, re.M)
-    return set(re.findall(r"`([^`]+)`", " ".join(cells)))
 
 
 def recorded(part):
@@ -29,16 +22,16 @@ def test_public_modules_are_those_of_the_recorded_surface():
         ".".join(path.relative_to(SOURCE.parent).with_suffix("").parts).removesuffix(".__init__")
         for path in SOURCE.rglob("*.py")
     }
-    names = recorded("python") - first_column("Deprecated names")
+    names = recorded("python") - first_column(PAGE, "Deprecated names")
     owners = {name.rpartition(".")[0] for name in names}
-    assert first_column("What is public") == owners & modules
+    assert first_column(PAGE, "What is public") == owners & modules
 
 
 def test_deprecated_names_are_those_of_the_code():
     python = "\n".join(path.read_text() for path in SOURCE.rglob("*.py"))
     sql = (SOURCE / "core/schema/functions/compatibility/deprecated.sql").read_text()
     public_sql = set(re.findall(r"REPLACE FUNCTION (awa\.\w+)", sql)) & recorded("sql")
-    assert first_column("Deprecated names") == {
+    assert first_column(PAGE, "Deprecated names") == {
         *re.findall(r'deprecated\.(?:warn|renamed)\(\s*"([^"]+)"', python),
         *re.findall(r"(AWA_\w+) is deprecated", python),
         *(f"create_app({name}=…)" for name in deprecated._IGNORED_BY_APP),
