@@ -74,7 +74,7 @@ PATIENCE = {
     "awa.batch.previewing.overlaps.COMPARISON_MAX_S": 60.0,
     "awa.core.query.advising.history.STATES_MAX_MS": 60_000,
     "awa.core.query.advising.exclusions.CHECK_MAX_MS": 60_000,
-    "awa.batch.previewing.preview.INELIGIBLE_MAX_MS": 60_000,
+    "awa.batch.previewing.time_limits.QUICK_MAX_MS": 60_000,
     "awa.batch.previewing.indirect_stops.CHECK_MAX_MS": 60_000,
     "awa.batch.records.later_outcomes.COUNT_MAX_MS": 60_000,
     "awa.batch.records.remaining.COUNT_MAX_MS": 60_000,

@@ -6,21 +6,15 @@ from typing import Any
 
 import pytest
 
-from awa.batch.previewing.preview import Candidates, preview
+from awa.batch.previewing.preview import preview
 from awa.batch.running.runner import Runner
+from awa.batch.selecting.candidates import Candidates
 from awa.batch.selecting.plan import PlanExpired
 from awa.batch.submitting.drift import PlanDrifted
 from awa.batch.submitting.submit import submit
 from awa.core.errors import Conflict, TooSlow, ValidationError
 from awa.core.settings import PlanLimits
-from tests.batch.kit import (
-    Conn,
-    add_jobs,
-    add_scheduled,
-    claim_jobs,
-    run_to_end,
-    value,
-)
+from tests.batch.kit import Conn, add_jobs, add_scheduled, claim_jobs, run_to_end, value
 from tests.fixtures.plans import aged, unbounded
 from tests.fixtures.refusals import details, fields
 

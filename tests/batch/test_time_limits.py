@@ -7,8 +7,7 @@ import pytest
 
 from awa.batch.gates import approval
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import consequence_counts, left_out
-from awa.batch.previewing import preview as previews
+from awa.batch.previewing import consequence_counts, left_out, running_jobs, searching, time_limits
 from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.selecting.candidates import matching
@@ -121,9 +120,9 @@ async def each_state(world):
 
 @pytest.fixture
 def nothing_is_quick(monkeypatch):
-    if_quick = previews.rows_if_quick
+    if_quick = time_limits.rows_if_quick
     monkeypatch.setattr(
-        previews,
+        searching,
         "rows_if_quick",
         lambda conn, _: if_quick(conn, partial(run.rows_of, conn, CANCELLED, {})),
     )
@@ -133,7 +132,7 @@ def nothing_is_quick(monkeypatch):
 async def test_preview_always_counts_running_jobs_and_names_the_uncounted_states(conn):
     seen = await preview(conn, "cancel", {"kind": "work"}, {})
     assert (seen["total_matched"], seen["ineligible"]) == (4, {"running": 3})
-    assert previews.MISSES_RUNNING in seen["warnings"]
+    assert running_jobs.MISSES_RUNNING in seen["warnings"]
     running, uncounted = (note.text for note in outline(seen).left_out)
     assert "3 running" in running
     assert uncounted.startswith("Not counted: any cancelled, completed or failed jobs")
@@ -175,7 +174,7 @@ async def test_preview_of_a_fleet_adds_up_what_was_counted(two):
 
 async def test_short_limit_of_a_preview_does_not_reach_later_statements(conn):
     async with conn.transaction():
-        assert await previews.rows_if_quick(conn, partial(run.rows, conn, "db/now"))
+        assert await time_limits.rows_if_quick(conn, partial(run.rows, conn, "db/now"))
         assert await value(conn, "SHOW statement_timeout") == "0"
 
 

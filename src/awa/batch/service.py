@@ -14,7 +14,8 @@ from awa.batch.continuing.continuation import Continuation
 from awa.batch.controlling import approval_decisions, control
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.previewing import lists, still_starting
-from awa.batch.previewing.preview import preview_jobs, with_limit
+from awa.batch.previewing.limit import with_limit
+from awa.batch.previewing.preview import preview_jobs
 from awa.batch.records import parts, read
 from awa.batch.records.arguments import shown_sample
 from awa.batch.records.later_outcomes import Since, since

@@ -6,7 +6,7 @@ from typing import Any, Final, Self
 
 from awa.batch import fleet
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing.preview import policy_reason
+from awa.batch.previewing.approvals import policy_reason
 from awa.batch.rows import Preview
 from awa.toolkit.cli.session import Session
 from awa.toolkit.fleet import Target

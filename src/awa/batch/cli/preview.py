@@ -11,8 +11,8 @@ from rich.text import Text
 from awa.batch import wording
 from awa.batch.kinds.move_queue import MoveQueue
 from awa.batch.previewing.facts import Fact
+from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import Note, Outline, outline
-from awa.batch.previewing.preview import with_limit
 from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.output import Output

@@ -24,6 +24,7 @@ from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
 from awa.batch.previewing import preview as previews
 from awa.batch.previewing import still_starting
+from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Consequence, Operation, Preview
@@ -383,7 +384,7 @@ def show_preview(
     """Show a preview, and the command that submits it."""
     out.show(preview_page(summary, max_jobs))
     if out.as_json:
-        out.json(previews.with_limit(summary, max_jobs))
+        out.json(with_limit(summary, max_jobs))
     elif summary["plan_token"] is None:
         out.say("No plan token, because this database role can't submit operations.", style="dim")
     elif summary["total_matched"] and out.is_terminal:

@@ -16,7 +16,10 @@ from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
 from awa.batch.previewing import still_starting
-from awa.batch.previewing.preview import Part, preview_part, whole_preview, with_approval
+from awa.batch.previewing.approvals import with_approval
+from awa.batch.previewing.part import Part
+from awa.batch.previewing.preview import whole_preview
+from awa.batch.previewing.searching import preview_part
 from awa.batch.records import parts, read, remaining
 from awa.batch.records.short_ids import resolve
 from awa.batch.records.undo_advice import UndoScope

@@ -6,7 +6,7 @@ from uuid import UUID
 from awa.batch.controlling.control import Author, checked_author
 from awa.batch.gates.approval import is_requested
 from awa.batch.operation import BatchOperation
-from awa.batch.previewing.preview import PREVIEW_MAX_MS
+from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
 from awa.batch.records import read
 from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import Candidates, candidates, count_of

@@ -29,7 +29,7 @@ from awa.batch.pages.form import (
 )
 from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
-from awa.batch.previewing.preview import about_running
+from awa.batch.previewing.running_jobs import about_running
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in

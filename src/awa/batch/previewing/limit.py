@@ -1,13 +1,18 @@
 """What `max_jobs` changes about a preview."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import accumulate, pairwise
 
 from awa.batch.consequences.change import Change
 from awa.batch.previewing import consequence_counts as cases
 from awa.batch.previewing.consequence_counts import Counted
+from awa.batch.previewing.part import Part
+from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
+from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates
 from awa.core.db.run import Connection
+from awa.core.fleet.gather import Databases, gather, only
 
 
 def shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | None]:
@@ -21,7 +26,34 @@ def shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | 
     return {name: size for name, size in zip(jobs, sizes, strict=True) if size > 0}
 
 
-async def recounted(
+def with_limit(summary: Preview, max_jobs: int | None) -> Preview:
+    """Return a preview with a warning if `max_jobs` keeps some of its jobs from changing."""
+    if max_jobs is None or max_jobs >= summary["total_matched"]:
+        return summary
+    allowed = f"only {max_jobs:,}" if max_jobs > 0 else "none"
+    warning = f"The operation's limit allows {allowed} of these jobs to change."
+    return summary | {"warnings": [warning, *summary["warnings"]]}
+
+
+async def limited_parts(
+    databases: Databases, parts: Mapping[str, Part], max_jobs: int
+) -> dict[str, Part]:
+    """Return the parts that exceed their share of a limit, with the consequences of that share."""
+    totals = {name: part.summary["total_matched"] for name, part in parts.items()}
+    allowed = shares(max_jobs, totals)
+    exceeded = {name: share for name, share in allowed.items() if share and share < totals[name]}
+
+    async def recount(name: str, conn: Connection) -> Part:
+        part = parts[name]
+        share = exceeded[name]
+        async with part.jobs.reading(conn, PREVIEW_MAX_MS, "nothing was changed"):
+            counted = await _recounted(conn, part.change, part.jobs, part.counted, share)
+        return replace(part, counted=counted)
+
+    return (await gather(only(databases, exceeded), recount)).check().results if exceeded else {}
+
+
+async def _recounted(
     conn: Connection, change: Change, jobs: Candidates, counted: Sequence[Counted], max_jobs: int
 ) -> list[Counted]:
     """Count the cases about other jobs again, because a limit leaves more jobs behind.

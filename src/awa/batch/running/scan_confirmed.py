@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from awa.batch.operation import BatchOperation
-from awa.batch.previewing.preview import rows_if_quick
+from awa.batch.previewing.time_limits import rows_if_quick
 from awa.batch.selecting.candidates import matching
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.db import run

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from awa.batch.previewing.preview import about_queues
+from awa.batch.previewing.advice import about_queues
 from awa.batch.records.parts import parts_of
 from awa.batch.rows import Operation
 from awa.core.db import run

@@ -25,7 +25,7 @@ from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import UNDO
 from awa.batch.operation import SubmitOptions
 from awa.batch.previewing import indirect_stops, relatives
-from awa.batch.previewing.preview import PREVIEW_MAX_MS
+from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
 from awa.batch.selecting import plan
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import Bound, Count, ParsedOperation, Plan, PlanSubject

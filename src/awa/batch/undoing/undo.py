@@ -29,14 +29,11 @@ from awa.batch.kinds.undo import Undo, undo_spec
 from awa.batch.kinds.undo import check_undoable as check_kind
 from awa.batch.operation import ACTIVE_OPERATION_STATES, OperationState
 from awa.batch.previewing import lists, relatives
-from awa.batch.previewing.preview import (
-    PREVIEW_MAX_MS,
-    Part,
-    preview_candidates,
-    rows_if_quick,
-    whole_preview,
-    with_approval,
-)
+from awa.batch.previewing.approvals import with_approval
+from awa.batch.previewing.counting import preview_candidates
+from awa.batch.previewing.part import Part
+from awa.batch.previewing.preview import whole_preview
+from awa.batch.previewing.time_limits import PREVIEW_MAX_MS, rows_if_quick
 from awa.batch.records import chains, parts, read
 from awa.batch.records.read import hold, no_such_operation
 from awa.batch.records.short_ids import resolve

@@ -1,0 +1,84 @@
+"""A preview's warnings about states, freezes, target queues, schedules and unlisted databases."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from awa.batch.consequences.change import Change
+from awa.batch.kinds import other_states
+from awa.batch.kinds.base import Kind
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.kinds.effects import Effect
+from awa.batch.previewing import left_out, moves
+from awa.batch.rows import Preview
+from awa.batch.selecting.candidates import Candidates, values_after
+from awa.core.db import run
+from awa.core.db.run import Connection
+from awa.core.fleet import controls
+from awa.core.fleet.gather import Databases, gather, only
+from awa.core.query.advising import remarks
+from awa.core.states import JobState
+from awa.core.units.formatting import quantity
+
+
+def about_ineligible(
+    spec: Kind, summary: Preview, shown_filter: Mapping[str, Any], *, is_rule: bool
+) -> list[str]:
+    """Say what to do about the matching jobs that the operation can't change in their state."""
+    ineligible = summary["ineligible"] or {}
+    repeats_a_step = getattr(spec, "from_step", None)  # which no other command can do
+    warnings = []
+    if own_advice := spec.advice_for(ineligible):
+        warnings.append(own_advice)
+    elif ineligible and not (summary["total_matched"] or is_rule or repeats_a_step):
+        warnings.append(other_states.warning(summary["op_kind"], shown_filter, ineligible))
+    if isinstance(spec, Cancel) and JobState.FAILED in ineligible:
+        warnings.append(left_out.FAILED_CAN_RESTART)
+    return warnings
+
+
+async def about_freeze(conn: Connection) -> list[str]:
+    """Warn if all operations are frozen."""
+    freeze = await run.row(conn, "controlling/present_hold")
+    if freeze is None:
+        return []
+    reason = f" (“{freeze['reason']}”)" if freeze["reason"] else ""
+    fact = f"{freeze['held_by']} froze all operations{reason}."
+    return [f"{fact} This one will wait until they are unfrozen."]
+
+
+async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
+    """Return why jobs that are put into these queues would wait there."""
+    names = list(dict.fromkeys(filter(None, queues)))[: moves.WARNINGS_MAX_COUNT]
+    return [text for name in names for text in await remarks.about_target(conn, name)]
+
+
+async def about_ticks(conn: Connection, change: Change, jobs: Candidates) -> list[str]:
+    """Warn if the jobs that run again include several ticks of one schedule."""
+    effects = change.spec.effects
+    if not effects & (Effect.RERUNS | Effect.RESTORES):
+        return []
+    fragments = {"after": values_after(change)}
+    reruns = Effect.RERUNS in effects
+    (ticks,) = await jobs.read(conn, "previewing/several_ticks", fragments, reruns=reruns)
+    if not ticks["schedules"]:
+        return []
+    text = (
+        f"This selects several ticks of the same schedule: {quantity(ticks['jobs'])} of "
+        f"{quantity(ticks['schedules'], 'schedule')}, up to {ticks['most']:,} of one. Each of them "
+        "runs."
+    )
+    is_continuation = change.filter is not None and jobs.among is not None
+    if not is_continuation:
+        text += " If only the latest tick is needed, narrow the search with age:, such as age:<1d."
+    return [text]
+
+
+async def about_unlisted_databases(databases: Databases, summary: Preview) -> list[str]:
+    """Warn about the databases of the fleet that the caller hasn't listed."""
+    gathered = await gather(
+        only(databases, summary["databases"]), lambda _, conn: controls.read(conn)
+    )
+    return [
+        f"The database {name} belongs to the fleet but isn't listed, so its jobs are left out."
+        for name in controls.dropped(gathered.results, databases)
+    ]

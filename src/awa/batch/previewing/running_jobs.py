@@ -1,0 +1,80 @@
+"""Warn about the jobs that an operation misses because they run or are between attempts."""
+
+from functools import partial
+from typing import Final
+
+from awa.batch.consequences.change import Change
+from awa.batch.kinds.base import Kind
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.previewing import groups
+from awa.batch.previewing.time_limits import rows_if_quick
+from awa.batch.rows import Preview
+from awa.batch.selecting.candidates import Candidates, Counts, count_of, matching
+from awa.core.db.run import Connection
+from awa.core.fleet.gather import as_only
+from awa.core.query.advising import remarks
+from awa.core.query.filter import JobFilter
+from awa.core.states import JobState
+from awa.core.units.formatting import quantity
+
+_RUNNING_STAY: Final = (
+    "Some of the matching jobs are running or between attempts. A job that is running isn't "
+    "cancelled, and keeps retrying if it fails."
+)
+MISSES_RUNNING: Final = f"{_RUNNING_STAY} To cancel such jobs too, add --running."
+
+
+def warnings(
+    change: Change, jobs: Candidates, grouped: groups.Groups, ineligible: Counts | None
+) -> list[str]:
+    """Warn if a cancellation lacks the option `running`, which a continuation can't add."""
+    if not _misses_running(change, grouped, ineligible):
+        return []
+    return [MISSES_RUNNING if jobs.among is None else _RUNNING_STAY]
+
+
+def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
+    """Return whether the option `running` would catch jobs that run now or are between attempts."""
+    job_filter = change.filter
+    spec = change.spec
+    if job_filter is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
+        return False
+    if job_filter.state or (job_filter.states and JobState.RUNNING not in job_filter.states):
+        return False
+    return JobState.RUNNING in (ineligible or ()) or any(
+        group["has_run"] and group["timing"] != "waiting" for group in grouped.changing
+    )
+
+
+async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[str]:
+    """Warn about the jobs that a search for a state misses, because retries pass through three."""
+    searched_states = {job_filter.state} if job_filter.state else set(job_filter.states or JobState)
+    missed_states = {JobState.AVAILABLE, JobState.RUNNING, JobState.RETRYABLE} - searched_states
+    means_retries = JobState.RETRYABLE in searched_states and JobState.AVAILABLE in spec.states
+    if not (missed_states and (means_retries or getattr(spec, "running", False))):
+        return []
+    wider = {
+        "state": None,
+        "states": sorted(missed_states),
+        "attempt_gte": job_filter.attempt_gte or 1,
+    }
+    jobs = matching(Cancel(running=True), job_filter.model_copy(update=wider))
+    rows = await rows_if_quick(conn, partial(jobs.read, conn, jobs.counts))
+    count = None if rows is None else count_of(rows)[0].jobs
+    # Without any state, the search would also select scheduled or ended jobs.
+    states = ",".join(sorted(searched_states | (missed_states & spec.states)))
+    terms = f"state:{states}" if job_filter.attempt_gte else f"attempt:>=1 state:{states}"
+    text = (
+        f"The state in the search leaves out {quantity(count) if count else 'any jobs'} in an "
+        "attempt or between attempts."
+    )
+    if missed_states & spec.states:
+        text += f" To select such jobs too, replace it with {terms}."
+    return [] if count == 0 else [text]
+
+
+def about_running(summary: Preview) -> list[str]:
+    """Return the preview's advice to add `--running`, after the databases that it applies to."""
+    parts = summary.get("databases") or as_only(summary)
+    affected = [name for name, part in parts.items() if MISSES_RUNNING in part["warnings"]]
+    return remarks.by_database({name: [MISSES_RUNNING] for name in affected})
