@@ -12,8 +12,8 @@ import orjson
 import psycopg
 
 from awa.apps.maintenance.maintenance import maintenance_tasks
-from awa.apps.worker.attempts.attempt import AttemptResult
 from awa.apps.worker.attempts.expiry import Expired
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.running.execution import decide
 from awa.core.db.migrate import migrate
 from awa.core.engine.maintaining import leases

@@ -15,7 +15,8 @@ from typing import Final
 from uuid import uuid4
 
 from awa.apps.client.client import AsyncClient, on_selector_loop
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
 from awa.apps.worker.running.lifespans import Lifespans

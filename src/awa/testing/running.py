@@ -13,7 +13,8 @@ from uuid import uuid4
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.attempts.attempt import Attempt, AttemptResult, HeldAttempts, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.running.execution import run_attempt
 from awa.apps.worker.running.executors import OnLoop
 from awa.apps.worker.running.job import RunningJob

@@ -94,7 +94,7 @@ async def test_reported_attempt_is_rescued_once_it_is_lost_but_not_while_its_res
 
 @pytest.mark.usefixtures("search_often")
 async def test_job_of_a_claim_that_hangs_is_rescued_and_not_started_late(client, monkeypatch):
-    monkeypatch.setattr("awa.apps.worker.attempts.attempt.CLAIM_MAX_S", 0.3)
+    monkeypatch.setattr("awa.apps.worker.attempts.ledger.CLAIM_MAX_S", 0.3)
     release, ran = asyncio.Event(), []
     lose_first_claim(monkeypatch, release.wait)
 

@@ -14,7 +14,8 @@ from collections.abc import Awaitable, Callable, Container, Sequence
 from itertools import repeat
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.shared_slots import SharedSlots
 from awa.apps.worker.claiming.slots import Slots

@@ -14,15 +14,9 @@ from time import monotonic
 from typing import Final
 from uuid import UUID, uuid4
 
-from awa.apps.worker.attempts.attempt import (
-    ENDED,
-    RETURNED,
-    UNWIND_S,
-    Attempt,
-    HeldAttempts,
-    StopReason,
-)
+from awa.apps.worker.attempts.attempt import ENDED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.cancellation import drop, read_control
+from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.controls import Controls
 from awa.apps.worker.claiming.idle_check import check_idle_queues
@@ -33,11 +27,7 @@ from awa.apps.worker.claiming.shared_slots import SharedSlots
 from awa.apps.worker.crashes.suspects import Probation, Suspects
 from awa.apps.worker.health.heartbeat import Heartbeat, allow_starts
 from awa.apps.worker.health.watchdog import Watchdog
-from awa.apps.worker.pending_follow_ups import (
-    PendingFollowUps,
-    kinds_with_on_failed,
-    known_kinds,
-)
+from awa.apps.worker.pending_follow_ups import PendingFollowUps, kinds_with_on_failed, known_kinds
 from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.relay.relay import Relay
 from awa.apps.worker.reporting.finisher import Finisher

@@ -18,8 +18,9 @@ from typing import Any, Final, cast
 import orjson
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, StopReason
 from awa.apps.worker.attempts.crash_records import stop_culprit
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.running.executors import InPool
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback

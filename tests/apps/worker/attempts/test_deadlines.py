@@ -9,8 +9,9 @@ from uuid import uuid4
 
 import pytest
 
-from awa.apps.worker.attempts.attempt import COMPLETED, Attempt, AttemptCallbacks, HeldAttempts
+from awa.apps.worker.attempts.attempt import Attempt, AttemptCallbacks, HeldAttempts
 from awa.apps.worker.attempts.cancellation import Deadlines
+from awa.apps.worker.attempts.results import COMPLETED
 from awa.core.engine.working.claim import ClaimedJob
 from tests.fixtures.waiting import eventually
 

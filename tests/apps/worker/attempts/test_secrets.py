@@ -4,7 +4,7 @@ import json
 from types import SimpleNamespace
 
 import awa
-from awa.apps.worker.attempts.attempt import AttemptResult
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.query.redaction.masking import DEFAULT_MASK, NO_MASK

@@ -6,7 +6,8 @@ from uuid import uuid4
 
 import pytest
 
-from awa.apps.worker.attempts.attempt import COMPLETED, Attempt, HeldAttempts, State, StopReason
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, State, StopReason
+from awa.apps.worker.attempts.results import COMPLETED
 from awa.core.tasks.task import Tasks
 from tests.conventions.walk import SOURCE
 

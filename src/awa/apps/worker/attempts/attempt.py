@@ -1,20 +1,20 @@
-"""The attempts that this process holds, and how each one ended."""
+"""An attempt: its states, what its handler has reported, and what it needs of the worker."""
 
 from __future__ import annotations
 
 import asyncio
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Container, Coroutine, Iterable, Iterator, Mapping
-from datetime import datetime, timedelta
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from datetime import datetime
 from enum import Enum, StrEnum, auto
-from itertools import count
 from time import monotonic
 from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from awa.apps.worker.attempts.follow_ups import make_follow_up
-from awa.apps.worker.attempts.starts import StartPage
+from awa.apps.worker.attempts.ledger import Ledger
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.support import workflow_parts
 from awa.apps.worker.support.workflow_parts import CURRENT_STEP
 from awa.core import checkpoint
@@ -22,9 +22,8 @@ from awa.core.arguments.signature import restore_details
 from awa.core.callback import CallbackToken
 from awa.core.context import is_dry_run
 from awa.core.db.loaders import Inexact
-from awa.core.db.run import Connection
 from awa.core.engine.working.claim import ClaimedJob
-from awa.core.engine.working.finish import AttemptError, AttemptOutcome
+from awa.core.engine.working.finish import AttemptOutcome
 from awa.core.interpreter.cycles import free_soon
 from awa.core.job import CHECKPOINT_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
@@ -41,8 +40,6 @@ T = TypeVar("T")
 PROGRESS_KEY: Final = "_awa_progress"
 # How long a cancelled handler may take to end.
 UNWIND_S: Final = 1.0
-# A claim without a response is given up after this time. The leader then rescues its jobs.
-CLAIM_MAX_S: Final = 60.0
 
 
 class State(Enum):
@@ -70,29 +67,6 @@ class StopReason(StrEnum):
     LOST = "lost"  # this runtime was declared dead, or the database has lost the claim
     SHUTDOWN = "shutdown"
     UNAWAITED = "no longer awaited"  # by its workflow; it stays open until its handler has ended
-
-
-class Writes(Protocol):
-    """Rows to write in the transaction that ends an attempt, if the worker still owns it."""
-
-    async def write_all(self, conn: Connection, by_job: Mapping[int, Any]) -> None:
-        """Write the rows of a whole batch. `by_job` has an object of this class for each job."""
-
-
-class AttemptResult(NamedTuple):
-    """The result of an attempt, as awa.finish expects it."""
-
-    outcome: AttemptOutcome
-    delay_s: float | None = None
-    error: AttemptError | None = None
-    callback_id: UUID | None = None
-    exception: BaseException | None = None  # of the handler; not stored
-    value: bytes | None = None  # what the handler returned, as JSON
-    writes: Writes | None = None
-
-
-COMPLETED: Final = AttemptResult("completed")
-RETURNED: Final = AttemptResult("returned")  # handed back before it began; not counted
 
 
 class StackFrame(TypedDict):
@@ -467,38 +441,18 @@ class AttemptCallbacks(Protocol):
     def from_thread(self, coroutine: Coroutine[Any, Any, T]) -> T: ...
 
 
-class HeldAttempts:
-    """The attempts of one registration of this process. They are void after `declare_dead`.
-
-    If this process dies, a rescue looks for its attempts among the claims since `open_since`. So
-    that value must never be later than the claim of an attempt that is neither ended nor recorded
-    in awa.attempts. Claims without a response, for example because the connection broke, count
-    from the database's time when they began.
-    """
+class HeldAttempts(Ledger[Attempt]):
+    """A worker's ledger, with the services and deadlines that its attempts share."""
 
     __slots__ = (
-        "_answered_numbers",
-        "_began_since_beat",
-        "_calls",
-        "_given_up",
-        "_numbers",
-        "_unanswered",
         "callbacks",
-        "claim_numbers",
         "confirmed_s",
-        "db_now",
-        "dead",
         "flush_progress",
-        "forgotten",
         "journals",
         "kinds",
         "mask",
         "on_failed",
-        "open",
-        "page",
-        "page_offset",
         "processes",
-        "runtime_id",
         "start_until_s",
         "steps_until_s",
         "stopping",
@@ -512,17 +466,13 @@ class HeldAttempts:
         flush_progress: Callable[[Attempt], Awaitable[None]],
         callbacks: AttemptCallbacks,
     ) -> None:
-        self.runtime_id: UUID = runtime_id
+        super().__init__(runtime_id, db_now)
         self.callbacks: AttemptCallbacks = callbacks
         self.flush_progress: Callable[[Attempt], Awaitable[None]] = flush_progress
-        self.db_now: datetime = db_now
         self.confirmed_s: float = monotonic()  # when the database last confirmed the registration
-        self.dead: bool = False
         self.mask: Mask = DEFAULT_MASK
         # By `uptime_s`. Later this runtime may have been declared dead, so no job may start.
         self.start_until_s: float = math.inf
-        self.page: StartPage | None = None
-        self.page_offset: int = 0
         # None in awa.testing, which runs all handlers in the process of the test.
         self.processes: ProcessPool | None = None
         self.journals: workflow_parts.Store | None = None
@@ -532,135 +482,5 @@ class HeldAttempts:
         self.on_failed: list[str] = []
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
-        # By position. A position is claimed once, unless the database loses commits.
-        self.open: dict[int, Attempt] = {}
-        # The number of the latest claim in each lane; see awa.unused_claim_no.
-        self.claim_numbers: dict[int, int] = {}
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.
         self.thread_calls: dict[int, Attempt] = {}
-        # Positions of attempts that this process has lost track of. Their handlers may have run.
-        self.forgotten: set[int] = set()
-        self._given_up: set[int] = set()
-        self._numbers = count()
-        self._calls: dict[int, datetime] = {}
-        self._began_since_beat: datetime | None = None
-        self._unanswered: list[datetime] = []
-        self._answered_numbers: dict[int, int] = {}  # `claim_numbers` before the first of these
-
-    def claim_begins(self) -> int:
-        """Record a claim before it is sent. Returns a number that identifies it."""
-        number = next(self._numbers)
-        self._calls[number] = self.db_now
-        if self._began_since_beat is None:
-            self._began_since_beat = self.db_now
-        return number
-
-    def at_positions_of(self, attempts: Iterable[Attempt]) -> list[Attempt]:
-        """Return the open attempts that have the same positions as these new attempts."""
-        return [self.open[new.row.lane_seq] for new in attempts if new.row.lane_seq in self.open]
-
-    def claim_ends(self, number: int, attempts: Iterable[Attempt]) -> bool:
-        """Record the attempts that a claim returned. Returns False if they must not start, because
-        a heartbeat has given up the claim.
-        """
-        for attempt in attempts:
-            row = attempt.row
-            self.open[row.lane_seq] = attempt
-            self.claim_numbers[row.lane_id] = row.claim_no
-        del self._calls[number]
-        return number not in self._given_up
-
-    def claim_unanswered(self, number: int) -> None:
-        """Record that a claim failed, but may have been committed, with unknown jobs."""
-        if not self._unanswered:
-            self._answered_numbers = self.claim_numbers.copy()
-        self._unanswered.append(self._calls.pop(number))
-
-    def is_unknown(self, lane_id: int, claim_no: int, lane_seq: int) -> bool:
-        """Return whether an attempt that the database shows as open has never reached this process.
-
-        An attempt of an earlier claim has run, and is open because a failover has lost its end.
-        """
-        is_later = claim_no > self._answered_numbers.get(lane_id, 0)
-        return is_later and lane_seq not in self.open and lane_seq not in self.forgotten
-
-    @property
-    def unanswered_since(self) -> datetime | None:
-        """Return when the first claim without a response began, or None."""
-        return min(self._unanswered, default=None)
-
-    def unanswered_settled(self, since: datetime) -> None:
-        """Forget claims without a response that began up to `since`. Their jobs are known now."""
-        self._unanswered = [mark for mark in self._unanswered if mark > since]
-
-    def join_page(self, page: StartPage | None) -> None:
-        """Record the starts of this runtime for the supervisor, if there is one."""
-        if page is not None:
-            self.page_offset = page.add_runtime(self.runtime_id)
-            self.page = page
-
-    def note_start(self, attempt: Attempt) -> None:
-        """Record for the supervisor that an open attempt starts."""
-        if (page := self.page) is not None:
-            attempt.cell = cell = page.free.pop() if page.free else page.new_cell()
-            page.cells[cell] = self.page_offset + attempt.row.lane_seq
-
-    def forget_starts(self, attempts: Iterable[Attempt]) -> None:
-        """Record for the supervisor that these attempts have ended, or have to wait."""
-        if (page := self.page) is not None:
-            cells = page.cells
-            free = page.free
-            for attempt in attempts:
-                if cell := attempt.cell:
-                    attempt.cell = cells[cell] = 0
-                    free.append(cell)
-
-    def leave_page(self) -> None:
-        """Record for the supervisor that this runtime has ended."""
-        self.forget_starts(self.open.values())
-        if self.page is not None:
-            self.page.remove_runtime(self.page_offset)
-            self.page = None
-
-    def close(self, *attempts: Attempt) -> None:
-        """Forget ended attempts, but not a newer attempt that has taken the position of one."""
-        self.forget_starts(attempts)
-        for attempt in attempts:
-            if self.open.get(seq := attempt.row.lane_seq) is attempt:
-                del self.open[seq]
-
-    def keep_only(self, held: Container[Attempt]) -> list[Attempt]:
-        """Forget the open attempts that no part of this process holds, and return them."""
-        strays = [attempt for attempt in self.open.values() if attempt not in held]
-        self.close(*strays)
-        self.forgotten.update(attempt.row.lane_seq for attempt in strays)
-        return strays
-
-    def beat_begins(self, recorded: Iterable[Attempt]) -> datetime:
-        """Return the `open_since` to send. The `recorded` attempts have a row in awa.attempts."""
-        recorded_seqs = {attempt.row.lane_seq for attempt in recorded}
-        marks = [self.db_now, *self._calls.values(), *self._unanswered]
-        if self._began_since_beat is not None:
-            marks.append(self._began_since_beat)
-        # A claim that hangs must not keep the leader from finding stranded attempts.
-        earliest = self.db_now - timedelta(seconds=CLAIM_MAX_S)
-        self._given_up = {number for number in self._given_up if number in self._calls}
-        self._given_up.update(number for number, at in self._calls.items() if at < earliest)
-        marks = [max(min(marks), earliest)]
-        marks.extend(a.row.claimed_at for seq, a in self.open.items() if seq not in recorded_seqs)
-        self._began_since_beat = min(self._calls.values(), default=None)
-        return min(marks)
-
-    def declare_dead(self) -> list[Attempt]:
-        """Give up this registration, and return the attempts that were still open."""
-        self.dead = True
-        self.leave_page()
-        dropped = list(self.open.values())
-        self.open.clear()
-        return dropped
-
-    def __iter__(self) -> Iterator[Attempt]:
-        return iter(list(self.open.values()))
-
-    def __len__(self) -> int:
-        return len(self.open)

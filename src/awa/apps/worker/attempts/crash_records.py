@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import AttemptResult
 from awa.apps.worker.attempts.crash_decision import (
     SUSPECT_FROM_CRASHES,
     Action,
@@ -15,6 +14,7 @@ from awa.apps.worker.attempts.crash_decision import (
     Death,
     decide,
 )
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import AttemptError
 from awa.core.units.formatting import quantity

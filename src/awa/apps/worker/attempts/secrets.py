@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.core.query.redaction.masking import hide_in_error
 
 

@@ -12,7 +12,7 @@ from datetime import datetime
 from time import monotonic
 from typing import Final
 
-from awa.apps.worker.attempts.attempt import AttemptResult
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import UnknownJobKind

@@ -10,14 +10,9 @@ from operator import attrgetter
 from time import monotonic
 from typing import Final
 
-from awa.apps.worker.attempts.attempt import (
-    RETURNED,
-    Attempt,
-    AttemptResult,
-    HeldAttempts,
-    StopReason,
-)
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.cancellation import Deadlines, drop
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.attempts.unknown_kinds import UnknownKinds, is_missing

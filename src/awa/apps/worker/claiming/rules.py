@@ -8,7 +8,8 @@ from collections.abc import Collection
 from time import monotonic
 from typing import Final
 
-from awa.apps.worker.attempts.attempt import ENDED, RETURNED
+from awa.apps.worker.attempts.attempt import ENDED
+from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.processes.pool import Processes

@@ -15,14 +15,10 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, Final
 
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult, HeldAttempts
-from awa.apps.worker.attempts.crash_decision import (
-    WAIT_MAX_S,
-    Action,
-    Crashes,
-    Decision,
-)
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
+from awa.apps.worker.attempts.crash_decision import WAIT_MAX_S, Action, Crashes, Decision
 from awa.apps.worker.attempts.crash_records import crashes_of
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.crashes.containment import Containment, Host
 from awa.apps.worker.support.pacing import Retry
 from awa.core.db import run

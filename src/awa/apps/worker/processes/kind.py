@@ -14,16 +14,12 @@ from itertools import count
 from typing import Any, ClassVar, Final, NamedTuple
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, Executor, Reports, Stack
+from awa.apps.worker.attempts.attempt import Attempt, Executor, Reports, Stack
 from awa.apps.worker.attempts.crash_records import crash_in_process
 from awa.apps.worker.attempts.expiry import refuse_expired
+from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.attempts.starts import uptime_s
-from awa.apps.worker.processes.channel import (
-    IMPORT_MAX_S,
-    SYNC_INTERVAL_S,
-    Child,
-    spawn_keeper,
-)
+from awa.apps.worker.processes.channel import IMPORT_MAX_S, SYNC_INTERVAL_S, Child, spawn_keeper
 from awa.apps.worker.processes.deaths import Deaths
 from awa.apps.worker.processes.replies import Reply, pack_error, reply_of, unpack
 from awa.apps.worker.support.exceptions import ProcessDied

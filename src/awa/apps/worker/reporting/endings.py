@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, cast
 
-from awa.apps.worker.attempts.attempt import RETURNED, Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
 from awa.core.db import run

@@ -13,8 +13,9 @@ from datetime import datetime
 from time import monotonic
 from typing import Any, Final, NamedTuple
 
-from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.crash_records import WORKER_KILLED
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.support.exceptions import NO_TRACEBACK, RemoteTraceback
 from awa.apps.worker.support.workflow_parts import WaitFailed
 from awa.core.command import Command

@@ -20,15 +20,9 @@ from time import monotonic
 from typing import Final
 from uuid import UUID
 
-from awa.apps.worker.attempts.attempt import (
-    RETURNED,
-    Attempt,
-    AttemptResult,
-    HeldAttempts,
-    StopReason,
-    Writes,
-)
+from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
 from awa.apps.worker.reporting.endings import (
     UNSTORABLE,
     as_ascii,

@@ -14,17 +14,11 @@ from typing import Any, Final
 
 import pydantic
 
-from awa.apps.worker.attempts.attempt import (
-    COMPLETED,
-    RETURNED,
-    Attempt,
-    AttemptResult,
-    StopReason,
-    Writes,
-)
+from awa.apps.worker.attempts.attempt import Attempt, StopReason
 from awa.apps.worker.attempts.crash_records import stop_culprit
 from awa.apps.worker.attempts.expiry import Expired, refuse_expired
 from awa.apps.worker.attempts.follow_ups import follow_ups_from
+from awa.apps.worker.attempts.results import COMPLETED, RETURNED, AttemptResult, Writes
 from awa.apps.worker.attempts.stacks import line_of_handler
 from awa.apps.worker.attempts.unknown_kinds import return_job
 from awa.apps.worker.running.executors import OnLoop, call_handler

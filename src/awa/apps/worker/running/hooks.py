@@ -22,7 +22,8 @@ from awa.core.tasks.scopes import application_code
 from awa.core.tasks.task import Event, Hook, JobEvent
 
 if TYPE_CHECKING:
-    from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+    from awa.apps.worker.attempts.attempt import Attempt
+    from awa.apps.worker.attempts.results import AttemptResult
 
 
 WAITING_MAX_EVENTS: Final = 10_000

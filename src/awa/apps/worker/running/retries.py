@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from awa.apps.worker.attempts.attempt import Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.results import AttemptResult
 from awa.apps.worker.support.exceptions import (
     error_in,
     only_exceptions,

@@ -16,7 +16,8 @@ from collections.abc import Callable, Collection, Container
 from itertools import islice
 from typing import Final, TypeAlias
 
-from awa.apps.worker.attempts.attempt import CLAIMED, RETURNED, Attempt, AttemptResult
+from awa.apps.worker.attempts.attempt import CLAIMED, Attempt
+from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.running.execution import decide, run_attempt
 from awa.apps.worker.running.executors import OnLoop
