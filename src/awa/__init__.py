@@ -60,8 +60,8 @@ if TYPE_CHECKING:
     from awa import testing as testing
     from awa.apps.client.blocking import Client
     from awa.apps.client.client import AsyncClient
+    from awa.apps.client.function_task import FunctionTask
     from awa.apps.client.shared import shared_task
-    from awa.apps.client.tasks import FunctionTask
     from awa.apps.fleet.fleet import Fleet
     from awa.apps.node import Node
     from awa.batch.operation import OperationState
@@ -107,7 +107,7 @@ else:
             "awa.apps.client.blocking": ["Client"],
             "awa.apps.client.client": ["AsyncClient"],
             "awa.apps.client.shared": ["shared_task"],
-            "awa.apps.client.tasks": ["FunctionTask"],
+            "awa.apps.client.function_task": ["FunctionTask"],
             "awa.apps.fleet.fleet": ["Fleet"],
             "awa.apps.node": ["Node"],
             "awa.batch.operation": ["OperationState"],

@@ -13,7 +13,7 @@ import orjson
 from pydantic_core import to_json
 
 from awa.apps.client.client import AsyncClient, on_selector_loop
-from awa.apps.client.tasks import FunctionTask
+from awa.apps.client.function_task import FunctionTask
 from awa.bridge.recognise import bridged
 from awa.core.arguments.payload import encode, kind_of
 from awa.core.checks import PAGE_MAX_ROWS

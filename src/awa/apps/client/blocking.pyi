@@ -9,7 +9,8 @@ from typing import IO, Any, Self, Unpack, overload
 from uuid import UUID
 
 from awa.apps.client.client import AsyncClient
-from awa.apps.client.tasks import Function, FunctionTask, M, TaskDecorator
+from awa.apps.client.function_task import FunctionTask
+from awa.apps.client.tasks import Function, M, TaskDecorator
 from awa.apps.client.workflows import P, R, WorkflowDecorator
 from awa.batch.client.bulk.methods import Bulk
 from awa.batch.client.submitting import Filter

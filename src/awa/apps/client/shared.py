@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final, cast
 
 from awa.apps.client.discovery import SHARED
-from awa.apps.client.tasks import ChecksConnections, Eager, TaskMethods
+from awa.apps.client.function_task import ChecksConnections, Eager, TaskClient
+from awa.apps.client.tasks import TaskMethods
 from awa.core.errors import Conflict
 
 
@@ -33,7 +34,7 @@ class _AnyClient(TaskMethods):
         client = self._connected()
         return None if client is None else client._fleet()
 
-    def _producer(self) -> TaskMethods:
+    def _producer(self) -> TaskClient:
         if (client := self._connected()) is None:
             raise Conflict(
                 "shared tasks have no client yet",

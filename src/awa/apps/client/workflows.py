@@ -6,7 +6,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, Unpack, overload
 
-from awa.apps.client.tasks import FunctionTask, TaskMethods
+from awa.apps.client.function_task import FunctionTask
+from awa.apps.client.tasks import TaskMethods
 from awa.core import lazy
 from awa.core.arguments.signature import Signature
 from awa.core.arguments.wrappers import refuse_method
