@@ -14,7 +14,7 @@ are left out too.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import chain, combinations, islice
@@ -182,27 +182,47 @@ def _may_have_fields(document: Any) -> bool:
 
 
 def _choices(defaults: _Defaults) -> Iterator[Keys]:
-    """Yield the keys by the rule, and then with more and more fields as exceptions."""
+    """Yield sets of keys to leave out, for the caller to try until the value can be read.
+
+    Only running the application's validators shows which fields they need or reject. So the rule
+    comes first, then each field as its only exception, then each pair, and so on. Fields with the
+    same name count as one, so a long list of models adds no combinations.
+
+    The number of combinations is limited. The last resorts are to keep all defaults, and none.
+    """
     yield _keys_except((), defaults)
-    fields = sorted({(computed, path[-1]) for path, computed in defaults.items()})
-    few = chain.from_iterable(combinations(fields, n) for n in range(1, len(fields) + 1))
-    for exceptions in islice(few, EXCEPTIONS_MAX_TRIES):
+    fields = sorted(
+        {_Field(path[-1], computed) for path, computed in defaults.items()},
+        key=lambda field: (field.is_computed, field.key),
+    )
+    fewest_first = chain.from_iterable(combinations(fields, n) for n in range(1, len(fields) + 1))
+    for exceptions in islice(fewest_first, EXCEPTIONS_MAX_TRIES):
         yield _keys_except(exceptions, defaults)
     yield {}
-    yield _keys_except((), dict.fromkeys(defaults, False))
+    yield _tree(defaults)
 
 
-def _keys_except(exceptions: tuple[tuple[bool, str], ...], defaults: _Defaults) -> Keys:
+def _keys_except(exceptions: tuple[_Field, ...], defaults: _Defaults) -> Keys:
+    """Return the keys that the rule leaves out, if it is reversed for these fields."""
+    paths = []
+    for path, computed in defaults.items():
+        is_left_out = not computed
+        if exceptions and _Field(path[-1], computed) in exceptions:
+            is_left_out = not is_left_out
+        if is_left_out:
+            paths.append(path)
+    return _tree(paths)
+
+
+def _tree(paths: Iterable[_Path]) -> Keys:
     keys: Keys = {}
-    for (*around, key), computed in defaults.items():
-        is_exception = (computed, key) in exceptions
-        if is_exception if computed else not is_exception:
-            node = keys
-            for outer in around:
-                if (node := node.setdefault(outer, {})) is True:  # it is left out as a whole
-                    break
-            else:
-                node[key] = True
+    for *around, key in paths:
+        node = keys
+        for outer in around:
+            if (node := node.setdefault(outer, {})) is True:  # it is left out as a whole
+                break
+        else:
+            node[key] = True
     return keys
 
 
