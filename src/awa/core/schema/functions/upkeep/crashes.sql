@@ -75,21 +75,23 @@ CREATE OR REPLACE FUNCTION awa.judge_lost(p_runtimes uuid[], p_lanes int[], p_se
 RETURNS TABLE (lane_seq bigint, job_id bigint, outcome text, delay_s float8, error jsonb,
                has_hook boolean)
 LANGUAGE sql VOLATILE AS $$
-    WITH judged AS (
+    -- The numbers of crashes from which a job is treated differently, as in crash_decision.py.
+    WITH limits AS NOT MATERIALIZED (
+        SELECT 2 AS suspect_from, 3 AS alone_from, 4 AS fails_from
+    ), delays AS (
+        SELECT 1 AS first_s, 4 AS spread_s
+    ), judged AS (
         SELECT u.lane_seq, u.claimed_at, u.runtime, e.job_id,
-               -- A cleared suspect isn't charged with a crash while another was being watched.
-               c.crashes - CASE WHEN u.lane_seq = ANY (r.cleared) AND r.watched = ANY (p_seqs)
-                                THEN 1 ELSE 0 END AS crashes,
+               c.earlier + CASE WHEN facts.is_excused THEN 0 ELSE 1 END AS crashes,
                e.kind = ANY (r.on_failed) AS has_hook,
                CASE WHEN r.suspects IS NULL THEN 'counted'
                     WHEN u.lane_seq <> ALL (r.started) THEN 'unstarted'
-                    -- Crashes include this one. A worker records each suspect before it starts it.
-                    WHEN c.crashes > 2 AND u.lane_seq <> ALL (r.suspects) THEN 'unstarted'
-                    WHEN NOT r.stopping AND (
-                             c.crashes > 3 AND r.runs_alone AND u.lane_seq = r.watched
-                             OR (c.crashes > 3 OR e.max_attempts = 1) AND r.started_in_process = 1)
-                        THEN 'culprit'
-                    WHEN e.max_attempts = 1 THEN 'counted'
+                    -- A worker records each suspect before it starts it.
+                    WHEN facts.was_suspect AND u.lane_seq <> ALL (r.suspects) THEN 'unstarted'
+                    WHEN facts.is_last_crash AND facts.crashed_in_isolation THEN 'culprit'
+                    WHEN facts.is_last_crash AND facts.crashed_alone THEN 'culprit'
+                    WHEN facts.is_only_attempt AND facts.crashed_alone THEN 'culprit'
+                    WHEN facts.is_only_attempt THEN 'counted'
                     ELSE 'spared' END AS verdict
           FROM unnest(p_runtimes, p_lanes, p_seqs, p_claimed_at) u(runtime, lane_id, lane_seq,
                                                                    claimed_at)
@@ -99,18 +101,31 @@ LANGUAGE sql VOLATILE AS $$
                                FROM awa.ready_entries k
                               WHERE k.lane_id = u.lane_id AND k.lane_seq >= u.lane_seq
                                 AND k.lane_seq < u.lane_seq + 1 ORDER BY k.lane_seq LIMIT 1) e
-         CROSS JOIN LATERAL (SELECT awa.crashes_of(e.errors, e.run_at) + 1 OFFSET 0) c(crashes)
+         CROSS JOIN LATERAL (SELECT awa.crashes_of(e.errors, e.run_at) OFFSET 0) c(earlier)
+         CROSS JOIN limits
+         CROSS JOIN LATERAL (
+             SELECT c.earlier >= limits.suspect_from AS was_suspect,
+                    c.earlier + 1 >= limits.fails_from AS is_last_crash,
+                    e.max_attempts = 1 AS is_only_attempt,
+                    -- A worker that dies while it stops blames no job.
+                    NOT r.stopping AND r.started_in_process = 1 AS crashed_alone,
+                    NOT r.stopping AND r.runs_alone AND u.lane_seq = r.watched
+                        AS crashed_in_isolation,
+                    -- A cleared suspect isn't charged with a crash while another was being watched.
+                    u.lane_seq = ANY (r.cleared) AND r.watched = ANY (p_seqs) AS is_excused) facts
     )
     SELECT j.lane_seq, j.job_id,
            CASE j.verdict WHEN 'unstarted' THEN 'returned' WHEN 'culprit' THEN 'failed'
                 ELSE 'retried' END,
-           CASE WHEN j.verdict <> 'spared' THEN NULL WHEN j.crashes > 2 THEN 0
-                ELSE 1 + 4 * percent_rank() OVER (PARTITION BY j.runtime, j.verdict
-                                                  ORDER BY j.claimed_at DESC, j.lane_seq DESC) END,
+           CASE WHEN j.verdict <> 'spared' THEN NULL
+                WHEN j.crashes >= limits.alone_from THEN 0
+                ELSE delays.first_s + delays.spread_s * percent_rank() OVER (
+                    PARTITION BY j.runtime, j.verdict
+                    ORDER BY j.claimed_at DESC, j.lane_seq DESC) END,
            CASE WHEN j.verdict <> 'unstarted' THEN awa.crash_error(
                r, j.verdict, j.crashes, coalesce(r.started_in_process, (count(*) FILTER (
                    WHERE j.verdict <> 'unstarted') OVER (PARTITION BY j.runtime))::int) - 1,
                j.claimed_at) END,
            j.has_hook
-      FROM judged j JOIN awa.runtimes r ON r.id = j.runtime;
+      FROM judged j JOIN awa.runtimes r ON r.id = j.runtime CROSS JOIN limits CROSS JOIN delays;
 $$;
