@@ -58,7 +58,7 @@ async def test_events_are_found_by_their_job(client):
 async def test_call_about_an_eager_job_leaves_a_stored_job_alone(client, method, monkeypatch):
     task = client.task(note)
     stored = await client.get_job((await task.enqueue(1)).id)
-    monkeypatch.setattr("awa.testing.eagerly.FIRST_ID", stored.id)
+    monkeypatch.setattr("awa.testing.eagerly._ids", iter([stored.id]))
     with eager(client):
         job = await task.enqueue(1)
         expected = {"get_job": awa.Job, "wait_job": awa.Job, "result": type(None)}

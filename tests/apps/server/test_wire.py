@@ -12,6 +12,7 @@ import pytest
 
 from awa.jobs.api.models import FILTER_MAX_CHARS
 from awa.toolkit.http.route import BODY_MAX_BYTES
+from tests.batch.kit import rows
 from tests.fixtures.api import AS_LOCAL, LOCAL_TOKEN, error_of, local_app
 from tests.fixtures.serving import serving
 
@@ -104,12 +105,25 @@ async def test_endless_body_is_refused_at_the_size_limit(address: str) -> None:
             error_of(response, 413, "too_large")
 
 
-async def test_aborted_request_changes_nothing(address: str) -> None:
-    parts = urlsplit(address)
-    for _ in range(20):
-        _reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
-        writer.write(
-            b"POST /api/batch-ops HTTP/1.1\r\n" + HEADERS + b"Content-Length: 1000\r\n\r\n{"
-        )
-        await writer.drain()
+@pytest.mark.parametrize("missing_bytes", [1, 20])
+async def test_aborted_request_changes_nothing(database_url, conn, missing_bytes) -> None:
+    # Without its last byte, the body is still valid JSON.
+    body = orjson.dumps({"op_kind": "cancel", "filter": {"kind": "work"}, "spec": {}}) + b"\n"
+    head = b"POST /api/batch-ops HTTP/1.1\r\n" + HEADERS + b"Content-Type: application/json\r\n"
+    head += f"Content-Length: {len(body)}\r\n".encode()
+
+    async with serving(local_app(database_url)) as address, asyncio.timeout(60):
+        parts = urlsplit(address)
+        reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
+        writer.write(head + b"Expect: 100-continue\r\n\r\n")
+        assert (await reader.readline()).startswith(b"HTTP/1.1 100")  # the route reads the body
+        writer.write(body[:-missing_bytes])
+        writer.write_eof()
+        await reader.read()
         writer.close()
+    # The server has stopped, so the request can't take effect later.
+    assert await rows(conn, "SELECT op_kind FROM awa.batch_operations") == []
+
+    async with serving(local_app(database_url)) as address:
+        assert (await sent(address, head + b"\r\n" + body)).startswith(b"HTTP/1.1 20")
+    assert await rows(conn, "SELECT op_kind FROM awa.batch_operations") == [{"op_kind": "cancel"}]
