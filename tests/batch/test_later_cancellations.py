@@ -216,7 +216,8 @@ async def test_cancel_and_retry_in_a_row_retry_the_jobs(conn, runner, shop, canc
         (submit, {}),
         (confirmed, {}),
         (confirmed, {"state": "retryable"}),
-        (confirmed, {"attempt_gte": 1, "queue": "default"}),
+        (confirmed, {"attempt_gte": 1}),
+        (confirmed, {"queues": ["default", "slow"]}),
     ],
 )
 async def test_cancellation_passes_a_slow_retry(conn, runner, shop, *, cancel_by, search, retried):
@@ -233,12 +234,30 @@ async def test_cancellation_passes_the_slow_undo_of_a_retry(conn, runner, shop):
     assert await jobs_by(conn, "state") == {"cancelled": 3}
 
 
-async def test_retry_in_a_row_rescues_jobs_from_an_unpreviewed_cancellation(conn, runner, shop):
-    retry = await stalled(conn, runner, "retry", {"ids": shop.honest}, {"queue": "rescued"})
-    await submit(conn, "cancel", {"queue": "default"}, {})
+RESCUES = [({"queue": "rescued"}, {"queue": "default"}), ({"priority": 1}, WORK | {"priority": 2})]
+
+
+@pytest.mark.parametrize("cancel_by", [submit, confirmed])
+@pytest.mark.parametrize(("spec", "search"), RESCUES)
+async def test_retry_in_a_row_rescues_jobs_from_a_cancellation(
+    conn, runner, shop, *, cancel_by, spec, search
+):
+    retry = await stalled(conn, runner, "retry", {"ids": shop.honest}, spec)
+    await cancel_by(conn, "cancel", search, {})
     await run_to_end(runner)
     await finish(conn, runner, retry)
     assert await shop.run_all() == shop.honest
+
+
+@pytest.mark.parametrize(("spec", "search"), RESCUES)
+async def test_retry_rescues_no_job_that_a_cancellation_holds(conn, runner, shop, spec, search):
+    retry = await stalled(conn, runner, "retry", WORK, spec, state="running")
+    warnings = (await preview(conn, "cancel", search, {}))["warnings"]
+    assert any("With a hold" in text and f"pause {retry['id']}" in text for text in warnings)
+    cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
+    assert await awaited_by(conn, runner, cancel) is None
+    await finish(conn, runner, retry)
+    assert await shop.run_all() == []
 
 
 @pytest.fixture

@@ -4,7 +4,8 @@ The prediction follows `running/order.py` and `sql/later_decisions.sql`. A previ
 priority of its submission, so it assumes the default.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Final
 
 from awa.batch.gates import approval
 from awa.batch.kinds import KINDS, Kind
@@ -13,6 +14,11 @@ from awa.batch.operation import BatchOperation, OperationState
 from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
+
+_HOLD_DECIDES: Final = (
+    "With a hold, this cancellation goes first. Without one, it waits, and then skips the jobs "
+    "that have moved out of its search."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +38,9 @@ class Overlap:
         """Return the warning about jobs that both select."""
         if self.footprint.stops_jobs and not self.own.stops_jobs:
             outcome = self._with_stop()
+        elif self._waits_only_without_hold:
+            outcome = f"{_HOLD_DECIDES} To go first in any case, pause the other one: "
+            outcome += str(self._command("pause"))
         elif self._waits:
             outcome = self._waiting()
         elif self.own.stops_jobs:
@@ -45,8 +54,11 @@ class Overlap:
 
         Its advice also covers the shared jobs.
         """
+        order = "This cancellation goes first, but"
+        if self._waits_only_without_hold:
+            order = f"{_HOLD_DECIDES} In either case, it"
         return (
-            "This cancellation goes first, but leaves out failed and cancelled jobs, and "
+            f"{order} leaves out failed and cancelled jobs, and "
             f"the {self._name} will restart some of them. To prevent that, first stop it: "
             f"{self._command('stop')}"
         )
@@ -120,6 +132,11 @@ class Overlap:
         if self._is_requested and self.own.stops_jobs:
             return False
         return self._order_matters
+
+    @property
+    def _waits_only_without_hold(self) -> bool:
+        with_hold = replace(self, own=replace(self.own, holds_jobs=True))
+        return self._waits and not with_hold._waits
 
     @property
     def _order_matters(self) -> bool:

@@ -62,6 +62,8 @@ class Footprint:
     """True for a retry, and for the undo of a retry or a stop. A later cancellation wins."""
     is_confirmed: bool = False
     """True if a preview or an approval has determined its jobs."""
+    holds_jobs: bool = False
+    """True if it was submitted with `hold_jobs`."""
 
     @classmethod
     def of(cls, parsed: ParsedOperation) -> Self:
@@ -224,12 +226,23 @@ class Footprint:
     def _overrules(self, earlier: "Footprint") -> bool:
         """Return whether this is a cancellation that passes an earlier retry or undo.
 
-        Without a preview, that operation may be meant to take jobs out of the cancellation's
-        search, and then keeps its position.
+        That operation may be meant to take jobs out of the cancellation's search. It then keeps its
+        position, unless a preview has selected these jobs. A rescue into another queue or priority
+        yields only if the cancellation also holds them, which says that none may start.
         """
         cancels = self.writes.get("state") == _values(JobState.CANCELLED) and self.reads is not None
-        keeps_its_jobs = self.is_confirmed or not earlier.can_remove(self)
-        return cancels and earlier.yields_to_cancel and keeps_its_jobs
+        if not (cancels and earlier.yields_to_cancel):
+            return False
+        if not earlier.can_remove(self):
+            return True
+        return self.is_confirmed and (self.holds_jobs or not earlier._can_move_out_of(self))
+
+    def _can_move_out_of(self, other: "Footprint") -> bool:
+        """Return whether a new queue or priority can take a job out of the other's selection."""
+        return any(
+            other._reads(column) or other._may_refuse(column, self.writes[column])
+            for column in self.writes.keys() & {"queue", "priority"}
+        )
 
     def _admitting(self, other: "Footprint") -> frozenset[str]:
         """Return the changed columns that can bring a job into the other's selection."""

@@ -23,7 +23,11 @@ async def footprint_of(
     except ValidationError:
         return None
     if operation.undo_of is None:
-        return replace(Footprint.of(parsed), is_confirmed=operation.confirmed is not None)
+        return replace(
+            Footprint.of(parsed),
+            is_confirmed=operation.confirmed is not None,
+            holds_jobs=operation.hold_jobs,
+        )
     return await footprint_of_undo(conn, operation.undo_of, depth)
 
 
