@@ -153,6 +153,32 @@ async def test_retry_skips_a_job_whose_old_cancellation_is_restored(conn, runner
     assert (await finish(conn, runner, retry))["totals"] == SKIPPED
 
 
+async def test_retry_of_cancelled_jobs_can_be_repeated_after_its_undo(conn, runner, shop):
+    await operate(conn, runner, "cancel", {}, WORK)
+    token = (await preview(conn, "retry", WORK, {}))["plan_token"]
+    for _ in range(3):
+        retry = await finish(conn, runner, await submit(conn, "retry", WORK, {}, plan_token=token))
+        assert retry["processed"] == 3
+        await undone(conn, runner, retry)
+
+
+@pytest.mark.parametrize("cancel", [by_call, by_operation])
+async def test_undone_retry_leaves_a_later_cancellation_in_force(conn, runner, shop, cancel):
+    slow = await stalled(conn, runner, "retry", WORK, {}, state="running")
+    await cancel(conn, runner, shop)
+    mistake = await operate(conn, runner, "retry", {}, {"ids": [shop.fraud]}, priority=1)
+    await undone(conn, runner, mistake, priority=1)
+    assert (await finish(conn, runner, slow))["totals"] == SKIPPED
+
+
+async def test_undo_of_an_older_retry_counts_as_a_cancellation(conn, runner, shop):
+    await shop.client.cancel(shop.fraud)
+    mistake = await operate(conn, runner, "retry", {}, {"ids": [shop.fraud]})
+    slow = await stalled(conn, runner, "retry", WORK, {})
+    await undone(conn, runner, mistake, priority=1)
+    assert (await finish(conn, runner, slow))["totals"] == SKIPPED
+
+
 async def test_retry_skips_the_jobs_of_a_cancellation_that_is_resumed_later(conn, runner, shop):
     cancel = await submit(conn, "cancel", {"ids": [shop.fraud]}, {})
     await control.pause(conn, cancel["id"])

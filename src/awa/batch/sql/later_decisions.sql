@@ -88,6 +88,11 @@ BEGIN
                             AND event.to_state IN ('pending', 'scanning', 'running'))) AS decided_at
           FROM awa.operations_since(p_since) operation
          WHERE (awa.kind_is(operation.op_kind, 'cancels') OR operation.undo_of IS NOT NULL)
+           -- The undo of a later retry only withdraws that decision.
+           AND NOT EXISTS (SELECT FROM awa.batch_operations undone
+                            WHERE undone.id = operation.undo_of
+                              AND awa.kind_is(undone.op_kind, 'revives')
+                              AND awa.requested_at(undone) > p_since)
            -- The record of a rule has had no scan. A rule decides for each job on its own.
            AND operation.scan_bound IS NOT NULL
     ), endings AS (
