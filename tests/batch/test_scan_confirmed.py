@@ -97,6 +97,14 @@ async def test_job_that_starts_before_the_scan_remains_for_a_continuation(
     assert await result_of(conn, runner, continuation) == (1, 0, 1, {})
 
 
+async def test_unchecked_job_that_runs_meanwhile_is_reported(conn, runner, world, acme, either_way):
+    await add_jobs(conn, 1, args=UNREADABLE, queue="other")
+    operation = await confirm(conn)
+    await scanned(conn, runner, operation)
+    await world.finish(await world.claim(1, "other"), "completed")
+    assert await result_of(conn, runner, operation) == (6, 0, 2, {})
+
+
 async def test_older_jobs_that_begin_to_match_count_as_later(conn, runner, acme, either_way):
     others = await add_scheduled(conn, 2, args={"tenant": 9})
     operation = await confirm(conn)

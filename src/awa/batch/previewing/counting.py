@@ -60,6 +60,7 @@ async def preview_candidates(
     plan_limits: PlanLimits | None,
     max_ms: int,
     findings: Callable[[], Awaitable[list[str]]] | None = None,
+    unchecked: int = 0,
 ) -> Part:
     """Preview an operation over these jobs.
 
@@ -68,7 +69,11 @@ async def preview_candidates(
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         tally = await _count(conn, change, jobs)
         token, token_expires_at = await plan.make(
-            conn, subject, tally.count, tally.bound, plan_limits or PlanLimits()
+            conn,
+            subject,
+            replace(tally.count, unchecked=unchecked),
+            tally.bound,
+            plan_limits or PlanLimits(),
         )
         descendants, why = await _count_for_policy(conn, subject, change, jobs)
         unskipped, changing = await _without_skipped(conn, change, jobs, tally)
@@ -101,7 +106,7 @@ async def preview_candidates(
         "skipped": tally.count.skipped,
         "consequences": [],
         "descendants": descendants,
-        "unchecked": 0,
+        "unchecked": unchecked,
         "sample": first_jobs,
         "breakdown": {
             dimension: dict(list(tally.grouped.by(dimension).items())[:BREAKDOWN_MAX_VALUES])

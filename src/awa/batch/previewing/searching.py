@@ -31,7 +31,7 @@ class _Selection:
     filter: JobFilter
     """The filter, whose list of values may have been replaced by the IDs of their jobs."""
     unchecked: int
-    """How many jobs have arguments that are too large to compare."""
+    """How many jobs have arguments that the filter can't evaluate."""
     unmatched: Unmatched | None = None
     warnings: Sequence[str] = ()
 
@@ -63,6 +63,7 @@ async def preview_part(
         plan_limits=plan_limits,
         max_ms=max_ms,
         findings=partial(spec.findings, read),
+        unchecked=selection.unchecked,
     )
     if rule is None:
         part = await _with_other_states(conn, part, ineligible)
@@ -88,7 +89,6 @@ async def preview_part(
         for name, condition in predicate.conditions.items()
     ]
     return replace(part, findings=findings + family_warnings).having(
-        unchecked=selection.unchecked,
         cost=predicate.cost,
         costs=costs,
         requires_allow_all=operation.filter.is_empty(),

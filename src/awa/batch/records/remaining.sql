@@ -106,9 +106,11 @@ SELECT count(*) FILTER (WHERE f.is_selected AND f.matches AND NOT f.id <@ (
 -- name: store_left_out
 -- Stores the counts of records/count_left_out, and deletes the confirmed jobs.
 -- params: id, later, unchecked (null: the filter evaluates every job)
+-- The preview and the submission may have counted more jobs, which workers have run since.
 WITH deleted AS (
     DELETE FROM awa.confirmed_jobs c WHERE c.operation_id = %(id)s
 )
 UPDATE awa.batch_operations o
-   SET arrived_later = greatest(o.arrived_later, %(later)s), unchecked = %(unchecked)s
+   SET arrived_later = greatest(o.arrived_later, %(later)s),
+       unchecked = greatest(o.unchecked, %(unchecked)s)
  WHERE o.id = %(id)s

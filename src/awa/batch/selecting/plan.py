@@ -62,6 +62,8 @@ class Count:
     states: Mapping[str, int] = field(default_factory=dict)
     skipped: int = 0
     """The jobs that will be skipped because of a tie. Only a preview counts them."""
+    unchecked: int = 0
+    """The other jobs, whose arguments the filter can't evaluate. Only a preview counts them."""
 
     @property
     def changing(self) -> int:
@@ -221,6 +223,7 @@ def seal(plan: Plan, secret: bytes) -> str:
         "n": plan.count.jobs,
         "u": plan.count.noop,
         "x": plan.count.skipped,
+        "v": plan.count.unchecked,
         "q": plan.count.queues,
         "t": plan.count.states,
         "at": plan.made_at.timestamp(),
@@ -251,7 +254,14 @@ def unseal(token: object, secret: bytes) -> Plan:
         op_kind=content["k"],
         filter=content["f"],
         spec=content["s"],
-        count=Count(content["n"], content["u"], content["q"], content["t"], content.get("x", 0)),
+        count=Count(
+            content["n"],
+            content["u"],
+            content["q"],
+            content["t"],
+            skipped=content.get("x", 0),
+            unchecked=content.get("v", 0),
+        ),
         made_at=datetime.fromtimestamp(content["at"], UTC),
         expires_at=datetime.fromtimestamp(content["to"], UTC),
         nonce=content["id"],

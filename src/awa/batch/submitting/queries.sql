@@ -115,9 +115,11 @@ DO UPDATE SET databases = excluded.databases, left_out = excluded.left_out
 
 
 -- name: note_previewed
--- Records the number of jobs and the time of an operation's preview.
--- params: id, jobs, at
-UPDATE awa.batch_operations SET previewed = %(jobs)s, previewed_at = %(at)s WHERE id = %(id)s
+-- Records the counts and the time of an operation's preview.
+-- params: id, jobs, unchecked, at
+UPDATE awa.batch_operations
+   SET previewed = %(jobs)s, unchecked = nullif(%(unchecked)s, 0), previewed_at = %(at)s
+ WHERE id = %(id)s
 
 
 -- name: announce_skips

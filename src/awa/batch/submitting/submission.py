@@ -214,7 +214,12 @@ class Submission:
         subject = self.subject
         jobs = await self.candidates.narrowed(conn)
         previewed_at = planned.bound.counted_at or planned.made_at
-        preview = {"id": operation_id, "jobs": planned.count.jobs, "at": previewed_at}
+        preview = {
+            "id": operation_id,
+            "jobs": planned.count.jobs,
+            "unchecked": planned.count.unchecked,
+            "at": previewed_at,
+        }
         await run.count(conn, "submitting/note_previewed", preview)
         adds_running = await self._awaits_prefetched(conn)
         counts = await _confirm_jobs(
