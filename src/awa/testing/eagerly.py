@@ -103,6 +103,10 @@ class _InCaller(Threads):
         return asyncio.wrap_future(ended)
 
 
+class _NotStored(Conflict, NotFound):
+    """A call needs a stored job. Applications catch either class for a job that is over."""
+
+
 class _Eager:
     """The jobs of one block."""
 
@@ -157,7 +161,7 @@ class _Eager:
         """Take the place of a client's method for one job."""
         if method in _READS:
             return await getattr(self, method)(job)
-        raise Conflict(
+        raise _NotStored(
             f"job {id_of(job)} has run in eager mode, and isn't stored",
             hint="to test this call, enqueue the job outside of eager, and use awa.testing.drain",
         )

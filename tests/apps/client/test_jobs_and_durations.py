@@ -63,7 +63,8 @@ async def test_call_about_an_eager_job_leaves_a_stored_job_alone(client, method,
         job = await task.enqueue(1)
         expected = {"get_job": awa.Job, "wait_job": awa.Job, "result": type(None)}
         for given in (job, job.id):
-            assert await outcome(client, method, given) is expected.get(method, awa.Conflict)
+            actual = await outcome(client, method, given)
+            assert issubclass(actual, expected.get(method, awa.Conflict))
     assert await client.get_job(stored.id) == stored
 
 
@@ -73,6 +74,8 @@ async def test_eager_and_stored_jobs_have_different_ids(client):
     with eager(client):
         job = await task.enqueue(1)
         assert (await client.cancel(stored.id)).state == "cancelled"
+        with pytest.raises(awa.NotFound):
+            await client.cancel(job.id)
     with pytest.raises(awa.NotFound):
         await client.retry(job.id)
 
