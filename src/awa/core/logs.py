@@ -13,6 +13,8 @@ NAME: Final = "awa"
 _FIELDS: Final = "_awa_fields"
 # Not a context variable, because all threads of the process write to the log.
 _database_adders: Final[list[Callable[[str], str]]] = []
+# The `masked_keys` of all settings that were given to a client, for the same reason.
+masked_keys: Final[set[str | None]] = set()
 
 
 class Log(logging.LoggerAdapter[logging.Logger]):

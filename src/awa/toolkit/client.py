@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, context
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from awa.core import lazy
+from awa.core import lazy, logs
 from awa.core.checks import APP_DEFAULT, check_queue
 from awa.core.fleet.gather import Databases, as_only
 from awa.core.logs import Log
@@ -92,6 +92,8 @@ class ClientBase:
             listen=listen,
             prepare=prepare,
         )
+        if settings is not None:
+            logs.masked_keys.add(settings.masked_keys)
         self.tasks: Tasks = Tasks()
         self.tasks.defaults = check_options({"max_attempts": max_attempts})
         self.tasks.backoff = check_backoff(backoff)
@@ -116,6 +118,7 @@ class ClientBase:
     @settings.setter
     def settings(self, settings: Settings) -> None:
         self._connector.settings = settings
+        logs.masked_keys.add(settings.masked_keys)
 
     @property
     def pool(self) -> Pool:

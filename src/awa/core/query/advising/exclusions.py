@@ -16,12 +16,11 @@ from awa.core.errors import TooSlow, nearest, shortened
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.suspects import relation_for
 from awa.core.query.redaction import copies
-from awa.core.query.redaction.masking import Mask, hidden_in_output
+from awa.core.query.redaction.logged import mask_for_logs
 from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
 from awa.core.query.sql import compile_filter
-from awa.core.settings import Settings
 
 CHECK_MAX_MS: Final = 2_000
 SAMPLE_JOBS: Final = 10_000
@@ -84,10 +83,7 @@ async def find(conn: Connection, job_filter: JobFilter) -> IneffectiveExclusions
 
 
 def _shown(fields: dict[str, Any]) -> str:
-    mask = hidden_in_output.get()
-    if not mask.names:  # a Python caller sees all values, but its remarks go to the log
-        mask = Mask.of(Settings.from_env().masked_keys)
-    return f"-{write(masked_filter(fields, mask))}"
+    return f"-{write(masked_filter(fields, mask_for_logs()))}"
 
 
 def _single_values(job_filter: JobFilter) -> Iterator[dict[str, Any]]:

@@ -27,7 +27,8 @@ from awa.core.query.advising.listed_jobs import (
 )
 from awa.core.query.filter import JobFilter
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.redaction.masking import MASKED, Mask, hidden_in_output
+from awa.core.query.redaction.logged import mask_for_logs
+from awa.core.query.redaction.masking import MASKED
 from awa.core.units.formatting import quantity
 
 ACCEPT_MAX_MS: Final = 60_000
@@ -296,7 +297,7 @@ def _shows(job_filter: JobFilter, *values: str) -> bool:
     """Return whether values may be shown. Errors and remarks end up in logs, even an admin's."""
     if job_filter.args_in is None:
         return True
-    mask = hidden_in_output.get() if hidden_in_output.get().names else Mask.of(None)
+    mask = mask_for_logs()
     names = reversed(job_filter.args_in["path"].split("."))
     args: Any = list(values)
     return not mask.value(reduce(lambda inner, name: {name: inner}, names, args))[1]
