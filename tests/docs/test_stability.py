@@ -2,7 +2,6 @@
 
 import re
 
-from awa.apps.commands import former_spellings
 from awa.core import deprecated
 from tests.conventions.internals import uses_by_module
 from tests.conventions.walk import SOURCE
@@ -37,8 +36,6 @@ def test_deprecated_names_are_those_of_the_code():
         *(f"create_app({name}=…)" for name in deprecated._IGNORED_BY_APP),
         *('awa.Draft(args, "email", 1)', "Draft.priority"),  # examples of `add_draft_fields`
         *(name for name, _ in deprecated.FORMER_METRICS.values()),
-        *(f"awa {command}" for command in former_spellings.COMMANDS),
-        *(flag for flags in former_spellings.OPTIONS.values() for flag in flags),
         *public_sql,
     }
 

@@ -12,7 +12,6 @@
 --   p_errors     a JSON object, or null
 --   p_metadata   metadata to merge into the job's, or null
 --   p_callbacks  the callback to wait for (the array is null if no attempt waits)
--- The steps are numbered as under "End attempts" in docs/internals/engine.md.
 -- An attempt ends at most once. If it was rescued or cancelled, or the call is repeated, nothing
 -- changes.
 CREATE OR REPLACE FUNCTION awa.finish(

@@ -7,8 +7,8 @@
 -- params: as awa.finish; the transaction id, taken before any position is drawn; the slot from
 --         awa.lock_claims
 -- PostgreSQL sets up every part of a statement, even one that gets no rows. So each step is a
--- statement of its own, which runs only if an attempt needs it. The steps are numbered as under
--- "End attempts" in docs/internals/engine.md. The caller has done step 1, locking the claims.
+-- statement of its own, which runs only if an attempt needs it. The steps are numbered as in
+-- awa.finish, which has done step 1, locking the claims.
 DROP FUNCTION IF EXISTS awa.finish_with_outcomes(
     xid8, uuid, int[], bigint[], bigint[], text[], float8[], jsonb[], jsonb[], uuid[]);
 CREATE OR REPLACE FUNCTION awa.finish_with_outcomes(

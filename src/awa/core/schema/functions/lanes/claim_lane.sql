@@ -12,7 +12,7 @@
 --
 -- Before you change this function:
 -- - Keep the order of the phases, and don't merge their statements: each statement has a snapshot
---   of its own. "Claim" in docs/internals/engine.md explains the phases under the same numbers.
+--   of its own. "Claim" in docs/internals/engine.md has an example.
 -- - Put work that the usual claim doesn't need behind a condition. PostgreSQL sets up each query
 --   and call again in every transaction, so one more call costs a single claim about 2 %.
 -- - Run tests/concurrency. Its tests stop a claim at the pause points to replay each race.
