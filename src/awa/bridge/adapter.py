@@ -41,6 +41,10 @@ class DriverAdapter(ABC):
         """Return whether a transaction has begun, rather than beginning with the next statement."""
         return bool(self._connection.info.transaction_status != psycopg.pq.TransactionStatus.IDLE)
 
+    def current_transaction(self) -> object:
+        """Return the library's object for the outermost transaction, or None if it has none."""
+        return None
+
 
 def fetched(cursor: Any) -> Result:
     """Return the result of a blocking DB-API cursor."""

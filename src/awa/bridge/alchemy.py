@@ -27,6 +27,9 @@ class Alchemy(DriverAdapter):
     def has_begun(self) -> bool:
         return bool(self._connection.in_transaction())
 
+    def current_transaction(self) -> object:
+        return self._connection.get_transaction()
+
 
 class AsyncAlchemy(DriverAdapter):
     """Wraps an AsyncConnection or an AsyncSession."""
@@ -41,6 +44,10 @@ class AsyncAlchemy(DriverAdapter):
 
     def has_begun(self) -> bool:
         return bool(self._connection.in_transaction())
+
+    def current_transaction(self) -> object:
+        source = getattr(self._connection, "sync_session", None) or self._connection.sync_connection
+        return source.get_transaction()
 
 
 def find(candidate: Any) -> DriverAdapter | None:

@@ -10,6 +10,7 @@ from typing import Any
 
 import psycopg
 from psycopg.conninfo import make_conninfo
+from psycopg.pq import TransactionStatus
 from psycopg.types.datetime import TimestamptzLoader
 from psycopg.types.json import JsonbLoader, JsonLoader
 
@@ -34,7 +35,15 @@ class Django(DriverAdapter):
         return bool(self._connection.in_atomic_block or not self._connection.get_autocommit())
 
     def has_begun(self) -> bool:
-        return bool(self._connection.in_atomic_block)
+        if self._connection.in_atomic_block:
+            return True
+        driver = self._connection.connection
+        return driver is not None and driver.info.transaction_status != TransactionStatus.IDLE
+
+    def current_transaction(self) -> object:
+        # Without autocommit, even the outermost block is only a savepoint.
+        blocks = getattr(self._connection, "atomic_blocks", None)
+        return blocks[0] if blocks and self._connection.commit_on_exit else None
 
 
 def find(candidate: Any) -> DriverAdapter | None:

@@ -66,6 +66,9 @@ class Asyncpg(DriverAdapter):
     def has_begun(self) -> bool:
         return bool(self._connection.is_in_transaction())
 
+    def current_transaction(self) -> object:
+        return getattr(self._connection, "_top_xact", None)  # asyncpg has no public name for it
+
 
 class Psycopg2(DriverAdapter):
     """A psycopg2 connection."""

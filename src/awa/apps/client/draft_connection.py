@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,10 +11,13 @@ from awa.bridge.facade import Facade
 from awa.bridge.recognise import find_adapter
 from awa.core import context
 from awa.core.engine.inserting.route import Route
-from awa.core.errors import Conflict, ValidationError
+from awa.core.errors import Conflict
+from awa.core.logs import Log
 from awa.core.options import check_options
 from awa.core.tasks.named_connection import InsertRequest
 from awa.jobs.client import Transaction
+
+log = Log("awa.node")
 
 
 @dataclass(slots=True)
@@ -24,12 +26,16 @@ class DraftConnection:
 
     given: Any
     kind: str
-    had_begun: bool = False
-    """True if the draft was made in a transaction. Once that has ended, nobody commits another."""
+    transaction: object = None
+    """The transaction in which the draft was made. The program may never commit a later one."""
 
     def for_new_draft(self) -> DraftConnection:
         """Return the connection of a draft that is made now."""
-        return DraftConnection(self.given, self.kind, _has_begun(self.given))
+        return DraftConnection(self.given, self.kind, _transaction_of(self.given))
+
+    def has_ended(self) -> bool:
+        """Return whether the draft was made in a transaction that has ended."""
+        return self.transaction is not None and self.transaction is not _transaction_of(self.given)
 
     def is_same(self, other: object) -> bool:
         """Return whether `other` is this connection, or a wrapper of it."""
@@ -37,16 +43,12 @@ class DraftConnection:
 
     async def insert(self, request: InsertRequest) -> Any:
         """Return the result of the request, or None if this connection can't serve it."""
-        if self.had_begun and not _has_begun(self.given):
-            return None
         if isinstance(self.given, Transaction):
             return await _insert_in(self.given, request)
         return await _insert_on(self.given, request, blocking=False)
 
     def insert_sync(self, request: InsertRequest) -> Any:
         """As `insert`, for blocking code."""
-        if self.had_begun and not _has_begun(self.given):
-            return None
         if not _is_blocking_transaction(self.given):
             return bridge.at_once(_insert_on(self.given, request, blocking=True))
         if (transaction := self.given.aio)._connection is None:
@@ -85,33 +87,47 @@ async def _insert_on(connection: Any, request: InsertRequest, *, blocking: bool)
 
 async def _can_serve(connection: Any, *, blocking: bool) -> bool:
     adapter = _adapter_of(connection)
-    if adapter is None or adapter.blocking != blocking or _is_closed(adapter._connection):
+    if adapter is None or adapter.blocking != blocking:
         return False
     try:
-        return await adapter.in_transaction()
-    except ValidationError:  # SQLAlchemy uses an unsupported driver
+        return not _is_closed(adapter._connection) and await adapter.in_transaction()
+    except Exception as problem:  # such as a session in `after_commit`, or without an engine
+        _log_unusable(problem)
         return False
 
 
-def _has_begun(connection: object) -> bool:
+def _transaction_of(connection: object) -> object:
+    """Return the transaction that has begun, or None.
+
+    If the library has no object for it, the connection stands for all its transactions.
+    """
     adapter = _adapter_of(connection)
-    return adapter is not None and not _is_closed(adapter._connection) and adapter.has_begun()
+    try:
+        if adapter is None or _is_closed(adapter._connection) or not adapter.has_begun():
+            return None
+        return adapter.current_transaction() or adapter._connection
+    except Exception as problem:  # such as an asyncpg connection that has returned to its pool
+        _log_unusable(problem)
+        return None
 
 
 def _adapter_of(connection: object) -> DriverAdapter | None:
     try:
         return find_adapter(connection)
-    except ValidationError:  # it doesn't lead to PostgreSQL
+    except Exception as problem:  # a scoped session calls the application's code to find its scope
+        _log_unusable(problem)
         return None
 
 
+def _log_unusable(problem: Exception) -> None:
+    """Log the cause. The warning follows if the draft is inserted without its connection."""
+    log.debug("checking a draft's connection raised %s", type(problem).__name__)
+
+
 def _is_closed(connection: Any) -> bool:
-    if not hasattr(connection, "is_closed"):
-        return bool(getattr(connection, "closed", False))
-    try:
+    if hasattr(connection, "is_closed"):
         return bool(connection.is_closed())
-    except sys.modules["asyncpg"].InterfaceError:  # it has returned to its pool
-        return True
+    return bool(getattr(connection, "closed", False))
 
 
 def _is_blocking_transaction(connection: object) -> bool:

@@ -85,9 +85,12 @@ def warn_of_unused(jobs: Sequence[object], advice: str, *, used: object = None) 
 
 def _shared_by(jobs: Sequence[object]) -> NamedConnection | None:
     connections = _named_by(jobs)
-    if _is_declined.get() or (first := next(connections, None)) is None:
+    if _is_declined.get() or (first := next(connections, None)) is None or first.has_ended():
         return None
-    is_shared = all(other is not None and first.is_same(other.given) for other in connections)
+    is_shared = all(
+        other is not None and first.is_same(other.given) and not other.has_ended()
+        for other in connections
+    )
     return first if is_shared else None
 
 

@@ -42,6 +42,9 @@ class NamedConnection(Protocol):
     def for_new_draft(self) -> NamedConnection:
         """Return the connection of a draft that is made now."""
 
+    def has_ended(self) -> bool:
+        """Return whether the draft was made in a transaction that has ended."""
+
     def is_same(self, other: object) -> bool:
         """Return whether `other` is this connection, or a wrapper of it."""
 
