@@ -92,6 +92,56 @@ async def test_synchronous_jobs_reuse_a_backend_that_is_closed_between_them(work
     assert (first[1], second) == (0, [first[0], 1])
 
 
+async def test_async_jobs_reuse_backends_that_are_reset_between_them(worker):
+    @worker.task(max_attempts=1)
+    async def use() -> tuple[str, int]:
+        assert cache.key_prefix == ""
+        cache.key_prefix = "tenant"
+        return await cache.aget("key"), cache.closes
+
+    uses = await results(worker, await use.enqueue_many([()] * 20), 1)
+    assert len({name for name, _ in uses}) <= 10
+    assert len(set(map(tuple, uses))) == 20
+
+
+@pytest.mark.parametrize("leftover", ["task", "cancelled call", "thread", "replacement"])
+async def test_async_jobs_reuse_no_backend_that_is_still_owned(worker, leftover, monkeypatch):
+    entered, finished, pending = threading.Event(), threading.Event(), []
+
+    def slow_get(backend, *_):
+        entered.set()
+        finished.wait(60)
+
+    @worker.task(max_attempts=1)
+    async def leave() -> str:
+        match leftover:
+            case "task":
+                pending.append(asyncio.create_task(asyncio.to_thread(finished.wait, 60)))
+            case "cancelled call":
+                call = sync_to_async(cache.get, thread_sensitive=False)
+                reading = asyncio.create_task(call("key"))
+                await asyncio.to_thread(entered.wait, 60)
+                reading.cancel()
+            case "thread":  # it doesn't have the job's context
+                threading.Thread(target=cache.get, args=["key"]).start()
+            case "replacement":
+                caches["default"] = NamedCache("elsewhere", {})
+        return cache.name
+
+    @worker.task
+    async def use() -> str:
+        return cache.name
+
+    monkeypatch.setattr(NamedCache, "get", slow_get)
+    jobs = [await leave.enqueue(), *await use.enqueue_many([()] * 10)]
+    try:
+        first, *later = await results(worker, jobs, 1)
+    finally:
+        finished.set()
+        await asyncio.gather(*pending)
+    assert first not in later
+
+
 async def test_eager_job_sees_a_mock_of_the_cache(worker):
     @worker.task
     async def use() -> str:

@@ -5,16 +5,19 @@ It has no setting for that, so this module wraps its private storage, and warns 
 
 - In a thread, a job uses the thread's backends.
 - On an event loop, a job has its own backends, because `cache.aget` takes them to another thread.
+  A later job reuses them once nothing else refers to them.
 - All other code, such as a view in the same process, uses Django's storage.
 """
 
 from __future__ import annotations
 
+import sys
 import threading
+from collections import deque
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, Final
 from weakref import ref
 
 from django.core.cache import caches
@@ -23,6 +26,9 @@ from awa.core.logs import Log
 from awa.core.support.waiting import running_loop
 from awa.core.tasks.batching import RUNS_ALONE
 from awa.core.tasks.scopes import VariableScope, framework_scopes
+
+MAX_POOLED_BACKENDS: Final = 256
+_SETTINGS: Final = ("key_prefix", "key_func", "version", "default_timeout")
 
 log = Log("awa.worker")
 
@@ -65,25 +71,85 @@ class _ThreadBackends(threading.local):
         return self._backends
 
 
+class _PooledBackend:
+    """A backend that a job has opened on an event loop."""
+
+    def __init__(self, alias: str, backend: Any) -> None:
+        self.alias = alias
+        self.backend = backend
+        self._loop = running_loop()
+        self._settings = {
+            name: getattr(backend, name) for name in _SETTINGS if hasattr(backend, name)
+        }
+        self._unshared = object()
+
+    def is_reusable(self) -> bool:
+        """Return whether it is unused, and belongs to the running loop.
+
+        A job's tasks and threads can outlive it, and a thread that was given `cache.get` doesn't
+        even have its context. So only the reference count shows that a backend is unused.
+        """
+        return (
+            sys.getrefcount(self.backend) == sys.getrefcount(self._unshared)
+            and self._loop is running_loop()
+        )
+
+    def reset(self) -> None:
+        """Call `close`, and undo a job's changes to the settings, such as a tenant's prefix."""
+        self.backend.close()
+        for name, value in self._settings.items():
+            if getattr(self.backend, name) is not value:
+                setattr(self.backend, name, value)
+
+
+class _LoopPool(threading.local):
+    """The newest backends of a thread that has an event loop, whether in use or not."""
+
+    def __init__(self) -> None:
+        self._pooled: deque[_PooledBackend] = deque(maxlen=MAX_POOLED_BACKENDS)
+        self._missing_alias: str | None = None
+
+    def take(self, alias: str) -> object:
+        """Return an unused backend, or raise AttributeError so that Django opens one."""
+        for pooled in self._pooled:
+            if pooled.alias == alias and pooled.is_reusable():
+                pooled.reset()
+                return pooled.backend
+        self._missing_alias = alias
+        raise AttributeError(alias)
+
+    def offer(self, alias: str, backend: object) -> None:
+        """Keep the backend that `take` has asked for, but none that a job assigns itself."""
+        if alias == self._missing_alias and hasattr(sys, "getrefcount"):
+            self._pooled.append(_PooledBackend(alias, backend))
+        self._missing_alias = None
+
+
 class _Storage:
     """Has an attribute for the alias of each backend that the calling code has opened."""
 
     _awa_original: object
     _awa_thread: _ThreadBackends
+    _awa_pool: _LoopPool
     _awa_scope: ContextVar[threading.local]  # a job can have event loops in several threads
 
     def __init__(self, original: object) -> None:
         vars(self).update(
             _awa_original=original,
             _awa_thread=_ThreadBackends(),
+            _awa_pool=_LoopPool(),
             _awa_scope=ContextVar("awa_django_caches"),
         )
 
     def __getattr__(self, alias: str) -> Any:
-        return getattr(self._awa_backends(), alias)
+        backends = self._awa_backends()
+        if backends is self._awa_scope.get(None) and not hasattr(backends, alias):
+            setattr(backends, alias, self._awa_pool.take(alias))
+        return getattr(backends, alias)
 
     def __setattr__(self, alias: str, backend: object) -> None:
         setattr(self._awa_backends(), alias, backend)
+        self._awa_pool.offer(alias, backend)
 
     def __delattr__(self, alias: str) -> None:
         delattr(self._awa_backends(), alias)
