@@ -70,7 +70,34 @@ def test_errbacks_run_once_for_the_tenant_and_a_retry_continues_the_chord(workin
     assert working.notes(result.id) == ["called acme FAILURE", "published acme"]
 
 
-def test_chord_fails_although_its_errback_kills_the_last_part(working):
+@pytest.mark.parametrize(("tenant", "fails"), [("acme", True), ("unknown", False), (None, True)])
+def test_errback_has_neither_the_session_nor_the_limits_of_the_last_part(working, tenant, fails):
+    last = visit_with_hooks.s(fails=fails).set(headers=tenant and {"tenant": tenant})
+    if fails:
+        last.set(soft_time_limit=500, time_limit=600)
+    ended = last.freeze()
+    result = chord([last])(tenants.slow_body.si().on_error(tenants.inspecting_errback.s()))
+    assert isinstance(result.get(timeout=WAIT_S, propagate=False), ChordError)
+    assert working.notes(result.id) == [str(tenant)]
+    until(lambda: working.job(ended) != "running")
+    assert working.notes(f"ended {ended.id}") == ["visit_with_hooks"]
+
+
+@pytest.mark.parametrize("limit", ["soft_time_limit", "time_limit"])
+@pytest.mark.parametrize("task", [visit, visit_with_hooks], ids=["publish hook", "run hook"])
+def test_part_succeeds_if_its_limit_passes_while_it_publishes_the_body(working, task, limit):
+    last = part(task).set(**{limit: 600})
+    ended = last.freeze()
+    result = chord([last])(tenants.slow_body.si())
+    assert result.get(timeout=WAIT_S) == "acme"
+    until(lambda: working.job(ended) != "running")
+    assert (ended.state, *working.job(ended, "state, errors")) == ("SUCCESS", "completed", [])
+    assert working.job(result, "kind") == "slow_body"
+    if task is visit_with_hooks:
+        assert working.notes(f"succeeded {ended.id}") == [task.name]
+
+
+def test_chord_fails_although_its_errback_kills_its_process_once(working):
     _, result = failed_chord(working, "deadly")
     assert isinstance(app.AsyncResult(result.id).result, ChordError)
 

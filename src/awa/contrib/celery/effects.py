@@ -4,8 +4,8 @@ The transport and the backend record these effects instead of writing them. The 
 in the transaction that ends the attempt, so they happen once or not at all. If the application has
 hooks, the task's process writes the effects in a separate transaction before the hooks run.
 
-To *join* a complete chord is to publish its body or report its failure. A last part with hooks does
-that itself, in the context that its hooks have set up. Otherwise a job does it.
+To *join* a complete chord is to publish its body or report its failure. A last part with hooks
+publishes the body itself, in the context that its hooks have set up. A job does everything else.
 """
 
 from __future__ import annotations
@@ -69,10 +69,9 @@ class RetryChange(NamedTuple):
 
 
 class CompleteChord(NamedTuple):
-    """A chord whose parts have all ended, as the arguments of the backend's `join_chord`."""
+    """A chord whose parts have all succeeded."""
 
     group_id: str
-    failed_id: str | None
     body: list[Any]
     parts: Sequence[Any]
 
@@ -90,7 +89,6 @@ class Effects:
     sizes: dict[str, tuple[int | None, int]] = field(default_factory=dict)  # set and added
     joined: str | None = None  # the chord whose body is among the jobs
     joins: dict[str, Effects] = field(default_factory=dict)  # written if a part completes the chord
-    failed_joins: dict[str, Effects] = field(default_factory=dict)  # of chords with a failed part
     retry: RetryChange | None = None
     task_id: str | None = None  # of the task that the job of a schedule continues as
     owner_id: int | None = None  # the job that the results belong to, if it is another one
@@ -102,7 +100,7 @@ class Effects:
 
     def is_empty(self) -> bool:
         """Return whether there is nothing to write."""
-        if self.earlier or self.written or self.failed_joins:
+        if self.earlier or self.written:
             return False
         has_rows = self.results or self.jobs or self.parts or self.sizes
         return not (has_rows or self.is_repeated or self.joined or self.retry or self.unreported)
@@ -124,7 +122,7 @@ class Effects:
     ) -> None:
         """Write the effects of the attempts that this transaction has ended.
 
-        Complete chords are added to `unjoined` if it is given, and otherwise get a job.
+        Successful chords are added to `unjoined` if it is given, and otherwise get a job.
         """
         if lost := await _lost_effects(conn, by_job):
             await self.write_all(conn, lost)
@@ -162,11 +160,8 @@ class Effects:
             columns = _columns("job_ids task_ids are_retried", ends)
             await run.count(conn, "celery/end_hooks", columns)
         await size_chords(conn, {k: v for effects in publishing for k, v in effects.sizes.items()})
-        for effects in by_job.values():
-            for group_id, join in effects.failed_joins.items():
-                await write_failed_join(conn, group_id, join)
         await _end_parts(conn, by_job, unjoined)
-        if not _lacks_body(unjoined):  # the metrics would count jobs that are rolled back
+        if not unjoined:  # the metrics would count jobs that are rolled back
             await publish(conn, [job for effects in publishing for job in effects.jobs])
 
 
@@ -193,7 +188,7 @@ class Running:
     is_recording: bool = True  # false while the task's function or its hooks run
     is_in_function: bool = False
     has_hooks: bool = False
-    headers: dict[str, Any] | None = None  # the application's, if this thread runs a hooked part
+    headers: dict[str, Any] | None = None  # the custom headers of a chord's part with hooks
     has_succeeded: bool = False  # only known with hooks, which can't change that
     cause: BaseException | None = None  # what the function has raised, or has passed to `retry`
     frames: list[FrameType] = field(default_factory=list)  # of what the function has raised
@@ -244,9 +239,9 @@ class Running:
                 raise Rollback
             effects = replace(self.effects, is_repeated=False, written=None)
             await effects.write_all(conn, {self.job_id: effects}, unjoined)
-            if _lacks_body(unjoined):
+            if unjoined:
                 raise Rollback
-        return not _lacks_body(unjoined) and is_owned
+        return not unjoined and is_owned
 
     def note_written(self, state: str) -> None:
         """Stop recording after `write_effects`. The attempt's end checks that nothing is lost."""
@@ -312,12 +307,6 @@ async def end_part(conn: Connection, group_id: str, task_id: str, part: Part) ->
     return await run.tuples(conn, "awa.celery_end_parts", columns)
 
 
-async def write_failed_join(conn: Connection, group_id: str, join: Effects) -> None:
-    """Write the report of a chord's failure in an open transaction, unless it is outdated."""
-    if await run.tuples(conn, "celery/lock_unreported_chord", {"group_id": group_id}):
-        await _write_join(conn, group_id, join)
-
-
 def job_from_text(text: str) -> NewJob:
     """Return the retry that `Running.write_effects` has stored."""
     args_json, options = orjson.loads(text)
@@ -355,10 +344,6 @@ async def _not_continued(conn: Connection, by_job: Mapping[int, Effects]) -> lis
     return [effects for job_id, effects in by_job.items() if job_id not in asking]
 
 
-def _lacks_body(unjoined: list[CompleteChord] | None) -> bool:
-    return any(chord.failed_id is None for chord in unjoined or ())
-
-
 async def _end_parts(
     conn: Connection, by_job: Mapping[int, Effects], unjoined: list[CompleteChord] | None
 ) -> None:
@@ -377,26 +362,15 @@ async def _end_parts(
     for group_id, failed_id in complete:
         effects = last[group_id]
         if failed_id is None and group_id in effects.joins:
-            await _write_join(conn, group_id, effects.joins[group_id])
-        elif unjoined is None:
+            join = effects.joins[group_id]
+            assert join.owner_id is not None
+            await join.write_all(conn, {join.owner_id: join})
+        elif failed_id is not None or unjoined is None:
             for_jobs.append((group_id, failed_id))
         else:
             rows = await run.tuples(conn, "celery/parts", {"group_id": group_id}, binary=True)
-            unjoined.append(CompleteChord(group_id, failed_id, effects.bodies[group_id], rows))
-            # If the process dies in an errback, the report of that loss completes the chord again.
-            await _note_error_owner(conn, group_id, None)
+            unjoined.append(CompleteChord(group_id, effects.bodies[group_id], rows))
     await _enqueue_joins(conn, for_jobs, last)
-
-
-async def _write_join(conn: Connection, group_id: str, join: Effects) -> None:
-    assert join.owner_id is not None
-    if not join.joined:
-        await _note_error_owner(conn, group_id, join.owner_id)
-    await join.write_all(conn, {join.owner_id: join})
-
-
-async def _note_error_owner(conn: Connection, group_id: str, owner_id: int | None) -> None:
-    await run.count(conn, "celery/note_error_owner", {"group_id": group_id, "owner_id": owner_id})
 
 
 async def _enqueue_joins(

@@ -156,9 +156,7 @@ class Handlers:
 
         async def begin() -> None:
             nonlocal has_begun
-            self.waiting.discard(attempt)
-            if self.threads is not None and job.should_stop():  # since it began to wait
-                raise RuntimeGone("this worker is shutting down")
+            await self._stop_waiting(job)
             if not (limits.acks_late or await self._starts.record(attempt)):
                 raise RuntimeGone("this worker no longer owns the attempt")
             has_begun = True
@@ -231,9 +229,25 @@ class Handlers:
         return report
 
     async def _join_chord(self, job: Job[Any]) -> AttemptResult:
-        chord = job.args["group_id"], job.args["failed_id"], job.args[BODY]
-        effects = await asyncio.to_thread(self._celery.join_chord, job.id, job.queue, *chord)
-        return AttemptResult("completed", writes=effects)
+        attempt = _attempt_of(job)
+        meta = {"id": job.args["group_id"]}
+        call = Call(job.id, job.kind, job.queue, job.priority, job.attempt, attempt.row.args, meta)
+        *_, inherited = job.args[BODY]
+        if not inherited.get("headers"):
+            return await _ending_of(attempt, self._celery.join_chord, call)
+        if attempt.ledger.processes is None:  # in awa.testing
+            return await _ending_of(attempt, self._celery.run, call)
+        # Receivers restore the headers, and may rely on having a process to themselves.
+        try:
+            report = await self._run_in_pool(job, call, None, partial(self._stop_waiting, job))
+        except RuntimeGone:
+            return RETURNED
+        return _ending(attempt, report)
+
+    async def _stop_waiting(self, job: Job[Any]) -> None:
+        self.waiting.discard(_attempt_of(job))
+        if self.threads is not None and job.should_stop():  # since it began to wait
+            raise RuntimeGone("this worker is shutting down")
 
     async def _report_end(self, job: Job[Any]) -> AttemptResult | None:
         """Run Celery's failure or revocation handling for a job that ended outside a worker."""

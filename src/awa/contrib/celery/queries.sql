@@ -126,23 +126,6 @@ UPDATE awa.celery_chords c SET error_job_id = u.job_id
  WHERE c.group_id = u.group_id
 
 
--- name: note_error_owner
--- Records the owner of the results that report a chord's failure. Null means that it is unreported.
--- index: celery_chords primary key
--- params: group_id, owner_id
-UPDATE awa.celery_chords SET error_job_id = %(owner_id)s::bigint WHERE group_id = %(group_id)s
-
-
--- name: lock_unreported_chord
--- Returns a row if a chord is complete, and has neither started its body nor reported a failure.
--- index: celery_chords primary key
--- params: group_id
-SELECT 1 FROM awa.celery_chords c
- WHERE c.group_id = %(group_id)s AND c.ended >= c.size + c.added
-   AND NOT c.is_joined AND c.error_job_id IS NULL
-   FOR UPDATE
-
-
 -- name: drop_failures
 -- Deletes the failures that earlier attempts of these jobs have stored for their chains.
 -- index: celery_results (job_id), celery_jobs primary key

@@ -39,7 +39,7 @@ class ThreadPool:
             threading.Thread(target=self.serve, name="awa-celery", daemon=True).start()
         ended: asyncio.Future[tuple[Any, BaseException | None]] = asyncio.Future()
         self._calls.put(
-            partial(self._call, partial(copy_context().run, _in_scopes, function), ended)
+            partial(self._call, partial(copy_context().run, in_scopes, function), ended)
         )
         value: T
         value, problem = await ended
@@ -73,7 +73,7 @@ class ThreadPool:
             ended.set_result(outcome)
 
 
-def _in_scopes(function: Callable[[], T]) -> T:
+def in_scopes(function: Callable[[], T]) -> T:
     """Call a task, and let frameworks clean up in its thread before the next task gets it."""
     prepare_thread()
     with application_code():

@@ -5,10 +5,13 @@ from __future__ import annotations
 import atexit
 import multiprocessing
 import os
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from functools import partial
 from typing import Any, NamedTuple
 
 import billiard
+import orjson
 from celery import Celery, signals
 from celery.beat import SchedulingError
 from celery.utils.time import rate
@@ -16,7 +19,8 @@ from celery.worker import state
 
 from awa.contrib.celery import effects
 from awa.contrib.celery.database import close_old_connections, is_ours
-from awa.contrib.celery.effects import Effects, RetryChange
+from awa.contrib.celery.effects import JOIN_CHORD, RetryChange
+from awa.contrib.celery.internals import last_part
 from awa.contrib.celery.internals.beat import Beat
 from awa.contrib.celery.internals.control import TASK_ATTRIBUTES
 from awa.contrib.celery.internals.differences import differences, obstacles
@@ -24,8 +28,9 @@ from awa.contrib.celery.internals.names import named_arguments
 from awa.contrib.celery.internals.reports import Call, Report, delay_of, error_of
 from awa.contrib.celery.internals.state import forbid_waiting_for_tasks
 from awa.contrib.celery.internals.steps import announce_process, process_sender
-from awa.contrib.celery.internals.tracing import Tracer
-from awa.contrib.celery.messages import KEY, TICK
+from awa.contrib.celery.internals.tracing import Tracer, decoded_header
+from awa.contrib.celery.messages import BODY, KEY, TICK
+from awa.contrib.celery.threads import in_scopes
 from awa.core.engine.working.finish import AttemptError
 from awa.core.errors import invalid_field
 from awa.core.query.redaction.job_secrets import argument_readers
@@ -138,12 +143,29 @@ class Application(Tracer):
             "concurrency": concurrency,
         }
 
-    def join_chord(self, job_id: int, queue: str, *chord: Any) -> Effects:
+    def run(self, call: Call) -> Report:
+        """Run a task, or join a chord with the headers of its last part."""
+        if call.kind != JOIN_CHORD:
+            return super().run(call)
+        # This thread may still have the tenant or the open transaction of its previous task.
+        with ThreadPoolExecutor(1, "awa-celery-join") as thread:
+            join = partial(in_scopes, partial(self._join_with_headers, call))
+            return thread.submit(copy_context().run, join).result()
+
+    def _join_with_headers(self, call: Call) -> Report:
+        *_, inherited = orjson.loads(call.args_json)[BODY]
+        with last_part.restored(self.app, decoded_header(inherited), self._delivery(call)):
+            return self.join_chord(call)
+
+    def join_chord(self, call: Call) -> Report:
         """Publish the body of a complete chord, or report its failure."""
-        with effects.running(self.running(job_id, queue)) as attempt:
-            if self.app.backend.join_chord(*chord):
-                attempt.effects.joined = chord[0]
-        return attempt.effects
+        args = orjson.loads(call.args_json)
+        *_, inherited = args[BODY]
+        with effects.running(self.running(call.job_id, call.queue)) as attempt:
+            attempt.headers = inherited.get("headers")  # for an outer chord that fails too
+            if self.app.backend.join_chord(args["group_id"], args["failed_id"], args[BODY]):
+                attempt.effects.joined = args["group_id"]
+        return Report("completed", attempt.effects)
 
     def publish_tick(self, call: Call) -> Report:
         """Publish the task of a schedule as beat does. The job continues as that task."""

@@ -309,7 +309,8 @@ class Backend(BaseBackend):
     ) -> bool:
         """Publish the body of a complete chord and return True, or report its failure.
 
-        The last part passes `parts`. A job lacks that part's context, and copies its headers.
+        The last part passes `parts`, and gets the errors, because errbacks must not run inside it.
+        A job may lack some of that part's context, and copies its headers.
         """
         accept = serialization.prepare_accept_content(self.app.conf.accept_content)
         data, content, inherited = encoded
@@ -317,6 +318,7 @@ class Backend(BaseBackend):
         body = maybe_signature(signature, app=self.app)
         options = {k: v for k, v in inherited.items() if body.options.get(k) is None}
         options.pop("headers", None)
+        is_in_part = parts is not None
         if parts is None:
             parts = self._chords.rows("celery/parts", group_id=group_id)
             if headers := inherited.get("headers"):
@@ -334,11 +336,12 @@ class Backend(BaseBackend):
             body.apply_async((values,), **options)
         except DatabaseError:
             raise
-        except ChordError as problem:
-            self.chord_error_from_stack(body, problem)
-            return False
         except Exception as problem:
-            self.chord_error_from_stack(body, ChordError(f"Callback error: {problem!r}"))
+            if is_in_part:
+                raise
+            wrapped = ChordError(f"Callback error: {problem!r}")
+            error = problem if isinstance(problem, ChordError) else wrapped
+            self.chord_error_from_stack(body, error)
             return False
         return True
 

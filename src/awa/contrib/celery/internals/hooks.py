@@ -167,16 +167,10 @@ def _write(attempt: Running, backend: Any, state: str) -> None:
         return
     with uninterrupted():
         try:
-            failed_chords = last_part.write_with_bodies(attempt, backend, state)
+            is_written = last_part.write_with_bodies(attempt, backend, state)
         except AwaError as problem:
             log.warning("the outcome of a task is stored only after its hooks: %s", problem)
             attempt.effects = attempt.effects.postponed()
             return
-        if failed_chords is None:  # the job was cancelled, and what its hooks publish is dropped
-            return
-        written = attempt.effects
-        attempt.note_written(state)
-        if failed_chords:  # unless they get reported, the attempt's end adds jobs for them
-            attempt.effects.parts |= written.parts
-            attempt.effects.bodies |= written.bodies
-    last_part.report_failures(attempt, backend, failed_chords)
+        if is_written:  # otherwise the job was cancelled, and what its hooks publish is dropped
+            attempt.note_written(state)

@@ -24,6 +24,7 @@ _due: Final[list[type[BaseException]]] = []
 
 class _Task:
     is_running = False
+    ignores_soft_limit = False
 
 
 def interrupt(problem: type[BaseException]) -> None:
@@ -35,8 +36,11 @@ def interrupt(problem: type[BaseException]) -> None:
 def handle_signal(*_: object) -> None:
     """Handle SIGUSR1, which has no effect outside of a task."""
     if _Task.is_running:
-        raise _due.pop() if _due else SoftTimeLimitExceeded  # which that signal means in Celery
-    _due.clear()
+        problem = _due.pop() if _due else SoftTimeLimitExceeded  # which that signal means in Celery
+        if not (problem is SoftTimeLimitExceeded and _Task.ignores_soft_limit):
+            raise problem
+    else:
+        _due.clear()
 
 
 @contextmanager
@@ -47,6 +51,18 @@ def uninterrupted() -> Iterator[None]:
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+@contextmanager
+def without_soft_limit() -> Iterator[None]:
+    """Inside `uninterrupted`, discard the soft time limit and let other interruptions through."""
+    try:
+        _Task.ignores_soft_limit = True
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGUSR1])
+        yield
+    finally:
+        _Task.ignores_soft_limit = False
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
 
 
 @contextmanager

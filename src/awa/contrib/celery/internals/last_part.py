@@ -1,25 +1,25 @@
-"""Join a chord in the thread of its last part, as Celery does on Redis.
+"""Pass the context of a chord's last part to its body and its errbacks.
 
 Libraries restore a tenant or a request ID before a task runs, and add it to the tasks that are
-published meanwhile. Only that thread can therefore give the body and the errbacks their headers.
+published meanwhile. The last part therefore publishes the body, as it does on Redis. Errbacks would
+share its open transaction and its time limits, so a job calls them, with the part's headers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from celery import Celery, signals
+from celery import Celery, _state, signals, states, uuid
 from celery.app.task import Context
 from celery.app.trace import task_has_custom
 
 from awa.contrib.celery import effects
 from awa.contrib.celery.effects import CompleteChord, Effects, Running
-from awa.contrib.celery.internals.interrupts import uninterrupted
+from awa.contrib.celery.internals.interrupts import TimedOut, without_soft_limit
 from awa.contrib.celery.messages import DEFAULT_HEADERS
-from awa.core.db.run import Connection
-from awa.core.errors import AwaError
 from awa.core.logs import Log
 
 log = Log("awa.celery")
@@ -46,41 +46,48 @@ def custom_headers(meta: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in meta.items() if name not in others}
 
 
-def write_with_bodies(attempt: Running, backend: Any, state: str) -> list[CompleteChord] | None:
+@contextmanager
+def restored(app: Any, inherited: Mapping[str, Any], delivery: Mapping[str, Any]) -> Iterator[None]:
+    """Run a block between `task_prerun` and `task_postrun` of a task with a part's headers.
+
+    The sender is the task that joins chords on Celery's database backend. With the part as the
+    sender, receivers would count that part or release its locks twice.
+    """
+    task = app.tasks["celery.chord_unlock"]
+    task_id = uuid()
+    own = {"id": task_id, "task": task.name, "args": (), "kwargs": {}, "called_directly": False}
+    call = {"sender": task, "task": task, "task_id": task_id, "args": (), "kwargs": {}}
+    task.push_request({**inherited["headers"], **inherited, **delivery, **own})
+    _state.push_current_task(task)
+    state = states.FAILURE
+    try:
+        signals.task_prerun.send(**call)
+        yield
+        state = states.SUCCESS
+    finally:
+        signals.task_postrun.send(**call, retval=None, state=state)
+        _state.pop_current_task()
+        task.pop_request()
+
+
+def write_with_bodies(attempt: Running, backend: Any, state: str) -> bool:
     """Write an attempt's effects, together with the bodies of the chords that it completes.
 
-    Returns the chords whose failure it has to report, or None if it has lost its job.
+    Returns False if it has lost its job.
     """
     write = partial(attempt.write_effects, state=state)
     chords: list[CompleteChord] = []
     if attempt.database.call(partial(write, unjoined=None if attempt.headers is None else chords)):
-        return chords
+        return True
     # These chords still lack this part, so no other worker joins them meanwhile.
     for chord in chords:
-        if chord.failed_id is None and (join := _join(attempt, backend, chord)):
+        if join := _join(attempt, backend, chord):
             attempt.effects.joins[chord.group_id] = join
-    return [] if chords and attempt.database.call(write) else None
-
-
-def report_failures(attempt: Running, backend: Any, chords: Sequence[CompleteChord]) -> None:
-    """Call the errbacks of failed chords, whose last part is committed."""
-    for chord in chords:
-        if (join := _join(attempt, backend, chord)) is None:
-            continue
-        # The attempt's end repeats the write, in case it fails or a failover loses it.
-        attempt.effects.failed_joins[chord.group_id] = join
-        attempt.effects.parts = {
-            ids: part for ids, part in attempt.effects.parts.items() if ids[0] != chord.group_id
-        }
-        with uninterrupted():
-            try:
-                attempt.database.call(partial(_commit_failure, chord.group_id, join))
-            except AwaError as problem:
-                log.warning("the failure of a chord is stored only after the hooks: %s", problem)
+    return bool(chords) and attempt.database.call(write)
 
 
 def _join(attempt: Running, backend: Any, chord: CompleteChord) -> Effects | None:
-    """Return the effects of joining a chord, or None if a job has to try again."""
+    """Return the effects of publishing a chord's body, or None if a job has to try again."""
     assert attempt.job_id is not None
     # A retry of the part's job drops that job's failures, so the chord's have another owner.
     owner_id = -attempt.job_id
@@ -89,16 +96,11 @@ def _join(attempt: Running, backend: Any, chord: CompleteChord) -> Effects | Non
     joining = Running(attempt.database, join, owner_id, headers=attempt.headers)
     joining.publishes_elsewhere = attempt.publishes_elsewhere
     try:
-        with effects.running(joining):
-            if backend.join_chord(*chord):
-                join.joined = chord.group_id
-    except Exception:
+        with effects.running(joining), without_soft_limit():
+            backend.join_chord(chord.group_id, None, chord.body, chord.parts)
+    except (Exception, TimedOut):  # the part has succeeded within its time limit
         log.exception("joining the chord %s failed, so a job tries again", chord.group_id)
         return None
+    join.joined = chord.group_id
     join.results = {key: result for key, result in join.results.items() if key not in unwritten}
     return join
-
-
-async def _commit_failure(group_id: str, join: Effects, conn: Connection) -> None:
-    async with conn.transaction():
-        await effects.write_failed_join(conn, group_id, join)

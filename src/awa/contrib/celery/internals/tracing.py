@@ -326,13 +326,13 @@ class Tracer:
         headers = headers_of(call.kind, call.meta)
         headers.pop("expires_s", None)
         for name in headers.keys() - DEFAULT_HEADERS.keys() | {"stamps"}:
-            headers[name] = _decoded(headers[name])
+            headers[name] = decoded_header(headers[name])
         return headers | reprs_of(self.app, args, kwargs, call.meta.get("_call", {}))
 
     def _delivery(self, call: Call) -> dict[str, Any]:
         properties = {"correlation_id": call.meta["id"], "reply_to": ""}
         for name, value in call.meta.get("_call", {}).get("properties", {}).items():
-            properties[name] = _decoded(value)
+            properties[name] = decoded_header(value)
         return {
             "properties": properties,
             "correlation_id": properties["correlation_id"],
@@ -400,7 +400,7 @@ class Tracer:
             return trace.build_tracer(task.name, task, self.app.loader, self.hostname, app=self.app)
 
 
-def _decoded(value: Any) -> Any:
+def decoded_header(value: Any) -> Any:
     """Return a header or property with the dates, UUIDs and the like that kombu has marked."""
     is_nested = value and isinstance(value, dict | list)
     return kombu_json.loads(orjson.dumps(value)) if is_nested else value

@@ -337,10 +337,10 @@ BEGIN
     WITH tasks AS (DELETE FROM awa.celery_jobs j WHERE j.job_id = ANY (p_ids) RETURNING j.task_id)
     DELETE FROM awa.celery_results r WHERE r.task_id = ANY (ARRAY(SELECT * FROM tasks));
     DELETE FROM awa.celery_results r WHERE r.job_id = ANY (p_ids);
-    -- A chord's failure quotes a part's error. If the last part reported it, its owner is negative.
+    -- A chord's failure quotes a part's error.
     DELETE FROM awa.celery_results r WHERE r.job_id = ANY (ARRAY(
            SELECT c.error_job_id FROM awa.celery_parts p
              JOIN awa.celery_chords c ON c.group_id = p.group_id
-            WHERE p.job_id = ANY (p_ids) AND c.error_job_id < 0));
+            WHERE p.job_id = ANY (p_ids) AND c.error_job_id <> 0));
     UPDATE awa.celery_parts p SET state = 'REVOKED', value = NULL WHERE p.job_id = ANY (p_ids);
 END $$;
