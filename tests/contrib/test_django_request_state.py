@@ -84,8 +84,10 @@ async def test_concurrent_jobs_and_other_code_share_no_backend(worker):
 
 
 async def test_synchronous_jobs_reuse_a_backend_that_is_closed_between_them(worker):
-    @worker.task
+    @worker.task(max_attempts=1)
     def use() -> tuple[str, int]:
+        assert cache.key_prefix == ""
+        cache.key_prefix = "tenant"
         return read(), caches["default"].closes
 
     first, second = await results(worker, [await use.enqueue(), await use.enqueue()], 1)

@@ -52,23 +52,37 @@ def _own_backends() -> AbstractContextManager[None]:
     return VariableScope(caches._connections._awa_scope, threading.local())
 
 
+def _settings_of(backend: object) -> dict[str, object]:
+    return {name: getattr(backend, name) for name in _SETTINGS if hasattr(backend, name)}
+
+
+def _reset(backend: Any, settings: dict[str, object]) -> None:
+    """Undo a job's changes to a backend's settings, such as a tenant's prefix, and call `close`.
+
+    Django does the latter between requests. Redis keeps its connections. Memcached reconnects, and
+    so never uses a lost socket.
+    """
+    backend.close()
+    for name, value in settings.items():
+        if getattr(backend, name) is not value:
+            setattr(backend, name, value)
+
+
 class _ThreadBackends(threading.local):
     """The backends of a thread that has no event loop."""
 
     def __init__(self) -> None:
-        self._backends = SimpleNamespace()
+        self.backends = SimpleNamespace()
+        self.settings: dict[str, dict[str, object]] = {}  # by alias, when the backend was opened
         self._scope: ref[object] | None = None
 
     def used_by(self, scope: object) -> SimpleNamespace:
-        """Return the backends. Call their `close` between jobs, as Django does between requests.
-
-        Redis keeps its connections. Memcached reconnects, and so never uses a lost socket.
-        """
+        """Return the backends, which are reset if another job has used them last."""
         if self._scope is None or self._scope() is not scope:
             self._scope = ref(scope)
-            for backend in list(vars(self._backends).values()):
-                backend.close()
-        return self._backends
+            for alias, backend in list(vars(self.backends).items()):
+                _reset(backend, self.settings[alias])
+        return self.backends
 
 
 class _PooledBackend:
@@ -78,9 +92,7 @@ class _PooledBackend:
         self.alias = alias
         self.backend = backend
         self._loop = running_loop()
-        self._settings = {
-            name: getattr(backend, name) for name in _SETTINGS if hasattr(backend, name)
-        }
+        self.settings = _settings_of(backend)
         self._unshared = object()
 
     def is_reusable(self) -> bool:
@@ -94,13 +106,6 @@ class _PooledBackend:
             and self._loop is running_loop()
         )
 
-    def reset(self) -> None:
-        """Call `close`, and undo a job's changes to the settings, such as a tenant's prefix."""
-        self.backend.close()
-        for name, value in self._settings.items():
-            if getattr(self.backend, name) is not value:
-                setattr(self.backend, name, value)
-
 
 class _LoopPool(threading.local):
     """The newest backends of a thread that has an event loop, whether in use or not."""
@@ -113,7 +118,7 @@ class _LoopPool(threading.local):
         """Return an unused backend, or raise AttributeError so that Django opens one."""
         for pooled in self._pooled:
             if pooled.alias == alias and pooled.is_reusable():
-                pooled.reset()
+                _reset(pooled.backend, pooled.settings)
                 return pooled.backend
         self._missing_alias = alias
         raise AttributeError(alias)
@@ -148,7 +153,10 @@ class _Storage:
         return getattr(backends, alias)
 
     def __setattr__(self, alias: str, backend: object) -> None:
-        setattr(self._awa_backends(), alias, backend)
+        backends = self._awa_backends()
+        setattr(backends, alias, backend)
+        if backends is self._awa_thread.backends:
+            self._awa_thread.settings[alias] = _settings_of(backend)
         self._awa_pool.offer(alias, backend)
 
     def __delattr__(self, alias: str) -> None:
