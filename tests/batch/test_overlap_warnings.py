@@ -116,6 +116,21 @@ async def test_jobs_that_the_retry_will_skip_cause_no_warning(conn, runner):
     assert not naming(retry, await preview(conn, *CANCEL))
 
 
+@pytest.mark.parametrize("restart", ["undo", "retry"])
+async def test_restart_of_such_jobs_names_the_retry_that_it_waits_for(conn, runner, restart):
+    await add_retryable(conn, 1)
+    retry = await stalled(conn, runner, *RETRY, state="running")
+    cancel = await finish(conn, runner, await confirmed(conn, *CANCEL))
+    if restart == "undo":
+        summary = await preview_undo(conn, cancel["id"])
+        later = await undo(conn, cancel["id"])
+    else:
+        summary = await preview(conn, *RETRY)
+        later = await confirmed(conn, *RETRY)
+    assert await awaited_by(conn, runner, later) == str(retry["id"])
+    assert naming(retry, summary)
+
+
 async def test_advice_for_a_retry_spares_the_jobs_of_a_running_cancellation(conn, runner):
     fraud, _ = await add_retryable(conn, 2)
     cancel = await stalled(conn, runner, "cancel", {"ids": [fraud]}, {}, state="running")

@@ -16,8 +16,8 @@ from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 
 _HOLD_DECIDES: Final = (
-    "With a hold, this cancellation goes first. Without one, it waits, and then skips the jobs "
-    "that have moved out of its search."
+    "With a hold (--hold-jobs), this cancellation goes first. Without one, as in a script by "
+    "default, it waits and skips the jobs that have moved out of its search, which may be all."
 )
 
 
@@ -41,7 +41,7 @@ class Overlap:
         elif self._waits_only_without_hold:
             outcome = f"{_HOLD_DECIDES} To go first in any case, pause the other one: "
             outcome += str(self._command("pause"))
-        elif self._waits:
+        elif self.waits:
             outcome = self._waiting()
         elif self.own.stops_jobs:
             outcome = self._stopping_first()
@@ -72,12 +72,12 @@ class Overlap:
 
     def _with_stop(self) -> str:
         """Advise against starting the jobs that the other operation is to stop."""
-        if self._waits and self.own.restarts_cancelled:
+        if self.waits and self.own.restarts_cancelled:
             return (
                 "This operation waits for it, and can then restart the jobs that it has cancelled. "
                 f"To leave them out, add -operation:{self.other.id} to the search."
             )
-        if self._waits:
+        if self.waits:
             return f"This operation waits for it. To follow it, run: {self._command('watch')}"
         if not self._order_matters:
             return "This operation goes first, and doesn't keep it from stopping the jobs."
@@ -126,7 +126,8 @@ class Overlap:
         )
 
     @property
-    def _waits(self) -> bool:
+    def waits(self) -> bool:
+        """True if the previewed change waits for the other operation."""
         if self._is_paused or self.is_scheduled or self.other.priority > PRIORITY_DEFAULT:
             return False
         if self._is_requested and self.own.stops_jobs:
@@ -136,7 +137,7 @@ class Overlap:
     @property
     def _waits_only_without_hold(self) -> bool:
         with_hold = replace(self, own=replace(self.own, holds_jobs=True))
-        return self._waits and not with_hold._waits
+        return self.waits and not with_hold.waits
 
     @property
     def _order_matters(self) -> bool:

@@ -62,7 +62,7 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[s
         try:
             if left_out and footprint.revives_jobs and await left_out.are_awaited_by(other):
                 texts.append(overlap.about_left_out_jobs())
-            elif await selected.are_awaited_by(other):
+            elif await selected.are_awaited_by(other, with_skipped=overlap.waits):
                 texts.append(overlap.about_shared_jobs())
         except TooSlow:
             texts.append(overlap.about_timeout())
@@ -85,8 +85,11 @@ class _JobIds:
         self._until_s = until_s
         self._ids: str | None = None  # a multirange
 
-    async def are_awaited_by(self, other: BatchOperation) -> bool:
-        """Return whether an operation has yet to change one of the jobs. Raises `TooSlow`."""
+    async def are_awaited_by(self, other: BatchOperation, *, with_skipped: bool = False) -> bool:
+        """Return whether an operation has yet to change one of the jobs. Raises `TooSlow`.
+
+        `with_skipped` includes the jobs that it will skip, for which later operations still wait.
+        """
         if self._ids is None:
             self._ids = await self._read_ids(self._jobs)
         ids = self._ids
@@ -103,7 +106,13 @@ class _JobIds:
             ids = await self._read_ids(matching(parsed.spec, parsed.filter).only(ids))
             shared = "previewing/shared_matches"
         statement = run.statement("previewing/changes_any").format(shared=run.statement(shared))
-        params = {"id": other.id, "undo_of": other.undo_of, "ids": ids, "limit": EXAMINED_MAX_JOBS}
+        params = {
+            "id": other.id,
+            "undo_of": other.undo_of,
+            "ids": ids,
+            "limit": EXAMINED_MAX_JOBS,
+            "with_skipped": with_skipped,
+        }
         async with self._in_time(replace(self._jobs, by_hash_join=False)):
             await run.row(self._conn, "running/by_index")
             (row,) = await run.rows_of(self._conn, statement, params)

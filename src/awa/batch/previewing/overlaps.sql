@@ -29,9 +29,11 @@ SELECT coalesce(range_agg(int8range(j.id, j.id + 1)), int8multirange())::text AS
 -- Returns whether an operation would change one of the {shared} jobs, instead of skipping all.
 -- index: the indexes of {shared} and awa.overruled_jobs
 -- bound: `limit` jobs, and the caller's time limit
--- params: id (operation), limit, and the parameters of {shared}
+-- params: id (operation), limit, with_skipped (whether skipped jobs count too), and the
+--         parameters of {shared}
 WITH shared AS MATERIALIZED (SELECT ARRAY({shared} LIMIT %(limit)s) AS ids)
 SELECT cardinality(s.ids) = %(limit)s
+       OR (%(with_skipped)s AND cardinality(s.ids) > 0)
        OR cardinality(s.ids) > (SELECT count(*) FROM awa.overruled_jobs(%(id)s, s.ids))
            AS changes_any
   FROM shared s
