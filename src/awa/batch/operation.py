@@ -118,7 +118,7 @@ def _transition_hint(before: OperationState, after: OperationState) -> str:
     if not possible:
         return _ENDED
     if before is after is OperationState.PAUSED:
-        return "it is already paused; resume or cancel it"
+        return "it is already paused; resume or stop it"
     if before in _CANCELLED and after in _CANCELLED:
         return "it is already being cancelled and ends after its current chunk"
     return "from here it can become " + " or ".join(sorted(possible))

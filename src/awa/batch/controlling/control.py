@@ -73,7 +73,7 @@ async def pause(conn: Connection, operation_id: UUID | str, **author: Unpack[Aut
         if operation.approval.get("state") == "requested":
             raise Conflict(
                 "an operation that waits for an approval can't be paused",
-                hint="it changes nothing until it is approved; reject or cancel it to end it",
+                hint="it changes nothing until it is approved; reject or stop it to end it",
                 details={"state": operation.state.value},
             )
         _refuse_if_completing(operation, OperationState.PAUSED)

@@ -63,7 +63,7 @@ def check_undoable(operation: Operation, undos: Sequence[UndoSummary]) -> None:
         raise _refused(
             operation,
             f"an operation that is {state} can't be undone",
-            "wait until it has ended, or cancel it, then undo it",
+            "wait until it has ended, or stop it, then undo it",
         )
     _check_kept(operation)
     active = [undo for undo in undos if undo["state"] in ACTIVE_OPERATION_STATES]

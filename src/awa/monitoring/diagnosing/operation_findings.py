@@ -116,7 +116,7 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
                 Severity.WARNING,
                 f"An operation was paused during its trial: {row['op_kind']}",
                 batch.trial_in_words(row["trial"]),
-                "Cancel or resume it.",
+                "Stop or resume it.",
                 f"awa bulk show {row['id']}",
                 page="operations",
                 subject=str(row["id"]),
@@ -129,7 +129,7 @@ def _gates(operations: list[Row]) -> Iterator[Finding]:
                 f"The trial of an operation {'has failed' if has_failed else 'has no result'}: "
                 f"{row['op_kind']}",
                 batch.trial_in_words(row["trial"]),
-                "Cancel or resume it." if has_failed else "Get its jobs to run, or cancel it.",
+                "Stop or resume it." if has_failed else "Get its jobs to run, or stop it.",
                 f"awa bulk show {row['id']}",
                 page="operations",
                 subject=str(row["id"]),
