@@ -4,13 +4,12 @@ from unittest.mock import Mock
 
 import pytest
 from django.db import transaction
-from flask import Flask
-from flask_sqlalchemy import SQLAlchemy
+from flask import current_app
 from sqlalchemy import event
 from sqlalchemy.orm import Session, scoped_session
 
 import awa
-from tests.bridge.libraries import ASYNC, BLOCKING, alchemy_url
+from tests.bridge.libraries import ASYNC, BLOCKING
 from tests.contrib import django_site
 
 UNUSED = "the connection of a draft"
@@ -103,11 +102,9 @@ def test_drafts_are_stored_after_their_atomic_block(
             assert jobs_and_warnings() == (4, 3)
 
 
-def test_drafts_of_unusable_sessions_are_stored(
-    database_url, producer, draft_on, jobs_and_warnings
-):
-    app = Flask(__name__)
-    app.config["SQLALCHEMY_DATABASE_URI"] = alchemy_url(database_url, "psycopg")
-    for session in (SQLAlchemy(app).session, Mock(spec=scoped_session), Session()):
+def test_drafts_of_unusable_sessions_are_stored(producer, draft_on, jobs_and_warnings):
+    # Like the session of Flask-SQLAlchemy, it raises an error outside an application context.
+    of_flask = scoped_session(Session, scopefunc=lambda: current_app.name)
+    for session in (of_flask, Mock(spec=scoped_session), Session()):
         producer.insert(draft_on(session))
     assert jobs_and_warnings() == (3, 3)
