@@ -46,8 +46,8 @@ MUTATIONS = (
     ),
     _judging(
         "a worker that shuts down has no culprit",
-        "WHEN NOT r.stopping AND (",
-        "WHEN (",
+        "NOT r.stopping AND r.runs_alone",
+        "r.runs_alone",
         races.test_worker_that_is_killed_during_its_shutdown_casts_no_suspicion,
     ),
     _judging(

@@ -36,7 +36,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a duplicate must still have the value of its kept job",
-        (duplicates("awa.compared_value(p_per, j.tags, j.args) = k.value", "true"),),
+        (duplicates("awa.compared_value(p_per, j.tags, j.args, j.metadata) = k.value", "true"),),
         races.test_jobs_that_differ_since_the_listing_are_no_duplicates,
     ),
     Mutation(
