@@ -37,4 +37,4 @@ def test_no_other_module_assigns_to_an_attempt():
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store)
         if node.attr in Attempt.__slots__ and ast.unparse(node.value).endswith("attempt")
     }
-    assert writers == {("attempts", "attempt.py")}
+    assert writers == {("attempts", "ledger.py")}  # which owns its `cell`

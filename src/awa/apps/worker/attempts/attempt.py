@@ -174,7 +174,7 @@ class Attempt:
         self.row: ClaimedJob = row
         self.ledger: HeldAttempts = ledger
         self.claimed_s: float = claimed_s  # monotonic clock, when the claim returned
-        self.cell: int = 0  # in the StartPage, once it has started
+        self.cell: int = 0  # in the StartPage, once it has started; set by the ledger
         self.state: State = CLAIMED
         self.why: StopReason | None = None  # it was asked to stop
         self.saw_stop: bool = False  # should_stop() or is_cancelled() has returned True
