@@ -449,7 +449,7 @@ class ChecksConnections(Protocol):
 
 
 class TaskClient(JobMethods):
-    """What a function task needs of its client."""
+    """The part of a client that function tasks enqueue through."""
 
     _places_jobs = False  # true for a fleet
     _eager: Eager | None = None

@@ -1,4 +1,4 @@
-"""What a preview has found in one database."""
+"""The counts and warnings of a preview in one database."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -31,7 +31,7 @@ class _Selection:
     filter: JobFilter
     """The filter, whose list of values may have been replaced by the IDs of their jobs."""
     unchecked: int
-    """How many jobs have arguments that the filter can't evaluate."""
+    """The number of jobs whose arguments the filter can't evaluate."""
     unmatched: Unmatched | None = None
     warnings: Sequence[str] = ()
 

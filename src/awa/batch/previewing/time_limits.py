@@ -1,4 +1,4 @@
-"""How long the statements of a preview may take."""
+"""The time limits of a preview's statements."""
 
 from collections.abc import Awaitable, Callable
 from typing import Final

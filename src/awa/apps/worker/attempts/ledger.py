@@ -16,7 +16,7 @@ CLAIM_MAX_S: Final = 60.0
 
 
 class Entry(Protocol):
-    """What the ledger needs of an attempt."""
+    """The fields of an attempt that the ledger uses."""
 
     row: ClaimedJob
     cell: int

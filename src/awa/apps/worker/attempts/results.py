@@ -1,4 +1,4 @@
-"""How an attempt has ended, in the form in which the worker reports it."""
+"""The result of an attempt, as the worker reports it to the database."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What to hide in errors and remarks, which end up in logs even if their reader may see all."""
+"""The mask for errors and remarks, which end up in logs even if their reader may see all."""
 
 import os
 
