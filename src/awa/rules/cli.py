@@ -293,7 +293,10 @@ def end(
 
     async def work(session: Session) -> None:
         session.if_interrupted = "Interrupted. The rule may still be in force."
-        row = await service.end(session.databases, rule_id, spread_seconds=period, reason=reason)
+        async with activity(session.out, "Ending the rule"):
+            row = await service.end(
+                session.databases, rule_id, spread_seconds=period, reason=reason
+            )
         _report(session, row, f"Ended: {row['description']}.\n{render.aftermath(row)}")
 
     run(context, work)

@@ -65,6 +65,18 @@ WITH old AS MATERIALIZED (
 SELECT EXISTS (SELECT FROM old) AS found
 
 
+-- name: continue_sweep
+-- Runs a step of the sweep, and returns whether there is more. Returns no row unless the rule is
+-- active and can hold jobs. The lock waits for the leader's step, during which the sweep would
+-- report that nothing is left.
+-- params: id, limit
+SELECT awa.sweep_rules(%(limit)s) >= %(limit)s AS has_more
+  FROM (SELECT FROM awa.rule_sweep
+         WHERE EXISTS (SELECT FROM awa.active_rules rule JOIN awa.rule_actions traits USING (action)
+                        WHERE rule.id = %(id)s AND NOT traits.changes_jobs)
+           FOR UPDATE) locked
+
+
 -- name: end
 -- Ends a rule, if this database has it. The hold of an operation only ends with the operation.
 -- params: id, spread_s, reason, actor

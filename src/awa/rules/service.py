@@ -20,7 +20,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.confirm import confirm_rule, unconfirmed_warning
 from awa.core.errors import Conflict, NotFound, invalid_field
-from awa.core.fleet.gather import Databases, Gathered, as_only, gather, is_fleet, only
+from awa.core.fleet.gather import Databases, Gathered, as_only, for_each, gather, is_fleet, only
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.advising import remarks
@@ -38,6 +38,7 @@ from awa.rules.defining.actions import (
 )
 from awa.rules.defining.definitions import DEFINITIONS
 from awa.rules.fleet import merged
+from awa.rules.maintenance_tasks import STEP_MAX_JOBS
 from awa.rules.reading import read, values
 from awa.rules.reading.read import StoredRule
 from awa.toolkit import merge
@@ -329,7 +330,7 @@ async def end(
         "retention_s": (settings or Settings.from_env()).batch_op_retention_days * 86_400,
         "limit": RELEASE_AT_ONCE_JOBS,
     }
-    ended = await _each(databases, lambda conn: run.count(conn, "rules/end", params))
+    ended = (await for_each(databases, lambda name: _end_in(databases, name, params))).check()
     reached = only(databases, ended.results)
     # Later transactions, so that the rule has ended even if these are interrupted.
     await _each(reached, lambda conn: run.rows(conn, "awa.close_rule", params))
@@ -345,6 +346,21 @@ async def end(
             "The rule hadn't gone through the whole backlog. Use a bulk operation for the rest."
         )
     return remarks.added(row, gaps)
+
+
+async def _end_in(databases: Databases, name: str, params: Mapping[str, Any]) -> None:
+    """End a rule in one database.
+
+    A spread paces only the jobs that are set aside, and the others would all start at once. So the
+    sweep is finished first, in short transactions. The rule stays in force if that fails.
+    """
+    database = only(databases, [name])
+    step = {"id": params["id"], "limit": STEP_MAX_JOBS}
+    needs_sweep = bool(params["spread_s"])
+    while needs_sweep:
+        swept = await _each(database, lambda conn: run.value(conn, "rules/continue_sweep", step))
+        needs_sweep = bool(swept.results[name])
+    await _each(database, lambda conn: run.count(conn, "rules/end", params))
 
 
 async def _resolve(databases: Databases, rule_id: UUID | str) -> UUID:
