@@ -12,6 +12,10 @@ from awa.rules.maintenance_tasks import STEP_MAX_JOBS
 from tests.rules.kit import create, end, get, serve, take_ids
 
 MONTH_S = 30 * 86_400
+NO_LEADER = (
+    "No maintenance leader is running, so the remaining jobs stay held. "
+    "Start a worker, or run: awa maintenance run"
+)
 
 
 @pytest.mark.parametrize("arrive_later", [False, True])
@@ -32,6 +36,41 @@ async def test_spread_covers_the_backlog_of_a_limit(world):
     assert await world.claim_ids(1) == jobs[:1]
     assert (await end(world, rule, spread_seconds=MONTH_S))["held"] == 48
     assert await take_ids(world) == jobs[1:2]
+
+
+async def test_spread_covers_jobs_that_an_overlapping_hold_is_releasing(world):
+    await world.enqueue(10, tags=["acme"])
+    await world.enqueue(3)
+    first = await create(world, "hold", kind="k")
+    await serve(world)
+    last = await create(world, "hold", tag="acme")
+    await serve(world)
+    await end(world, first, spread_seconds=MONTH_S)
+    assert (await end(world, last, spread_seconds=2 * MONTH_S))["held"] == 9
+    assert (await get(world, first))["held"] == 3
+    await world.audit()
+
+
+@pytest.mark.parametrize("spread_s", [MONTH_S, None])
+async def test_end_warns_if_no_leader_can_release_the_rest(world, monkeypatch, spread_s):
+    monkeypatch.setattr(service, "RELEASE_AT_ONCE_JOBS", 2)
+    await world.enqueue(3)
+    rule = await create(world, "hold", kind="k")
+    await serve(world)
+    assert (await end(world, rule, spread_seconds=spread_s))["warnings"] == [NO_LEADER]
+    finished = await end(world, rule, spread_seconds=0)
+    assert (finished["held"], finished.get("warnings")) == (0, None)
+
+
+async def test_end_does_not_warn_while_a_leader_runs(world):
+    await world.enqueue(3)
+    rule = await create(world, "hold", kind="k")
+    await world.conn.execute(
+        "INSERT INTO awa.leases (name, holder, acquired_at, expires_at) "
+        "VALUES ('maintenance', gen_random_uuid(), now(), now() + '1 hour')"
+    )
+    ended = await end(world, rule, spread_seconds=MONTH_S)
+    assert (ended["held"], ended.get("warnings")) == (2, None)
 
 
 async def test_spread_waits_for_the_leaders_step(world, database_url):
@@ -86,4 +125,7 @@ async def test_fleet_spreads_a_backlog_although_another_database_is_down(world):
     fleet = {"eu": lambda: nullcontext(world.conn), "us": refuse}
     ended = await service.end(fleet, rule, spread_seconds=MONTH_S)
     assert (ended["held"], list(ended["unreachable"])) == (2, ["us"])
-    assert ended["warnings"] == ["The rule is still in force in us: connection refused."]
+    assert ended["warnings"] == [
+        "The rule is still in force in us: connection refused.",
+        NO_LEADER.replace("running", "running in eu"),
+    ]

@@ -286,7 +286,8 @@ class RuleMethods(ClientBase):
         Args:
             rule_id: The rule's ID, or a unique prefix of at least four characters.
             spread_seconds: Release the jobs evenly over this period, in seconds or as a timedelta,
-                instead of all at once. Call again with another period to change the pace.
+                instead of all at once. Call again with another period to change the pace, or with
+                0 to release the rest now.
             reason: Why you make this change. The timeline shows this text.
 
         Returns:

@@ -166,6 +166,14 @@ SELECT c.job_id, c.at,
  ORDER BY c.job_id LIMIT %(limit)s
 
 
+-- name: lacks_leader
+-- Returns whether a rule holds jobs while there is no leader to release them.
+-- index: deferred_jobs_held
+-- params: id
+SELECT NOT EXISTS (SELECT FROM awa.leases lease WHERE lease.expires_at > clock_timestamp())
+       AND EXISTS (SELECT FROM awa.deferred_jobs held WHERE held.held_by = %(id)s) AS lacks_leader
+
+
 -- name: list
 -- Returns rules with the numbers of their jobs, newest first.
 -- index: rules (created_at, id), rule_jobs primary key, deferred_jobs_held
@@ -225,6 +233,20 @@ SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r
         WHERE d.held_by IS NULL AND w.id = %(id)s AND m.wins AND NOT m.has_turn
           AND EXISTS (SELECT FROM awa.active_rules) ORDER BY m.rank LIMIT 1) m ON true
   JOIN awa.rules r ON r.id = coalesce(d.held_by, m.rule_id)
+
+
+-- name: rewind_sweep
+-- Makes the sweep read the deferred jobs again, if this is an active hold and an ended rule is
+-- still releasing jobs. The hold then takes over those that it matches, ahead of the next pass.
+-- index: rules primary key, deferred_jobs_held
+-- bound: one probe for each ended rule
+-- params: id
+UPDATE awa.rule_sweep sweep SET positions = sweep.positions - 'deferred'
+ WHERE EXISTS (SELECT FROM awa.active_rules rule WHERE rule.id = %(id)s AND rule.action = 'hold')
+   AND EXISTS (SELECT FROM awa.rules ended
+                WHERE ended.id NOT IN (SELECT active.id FROM awa.active_rules active)
+                  AND EXISTS (SELECT FROM awa.deferred_jobs held
+                               WHERE held.held_by = ended.id OFFSET 0))
 
 
 -- name: running

@@ -339,6 +339,8 @@ async def end(
     gaps = [
         f"The rule is still in force in {name}: {error}." for name, error in ended.reasons.items()
     ]
+    if row["held"]:
+        gaps += await _stalled_release(reached, row["id"])
     if row["name"] is not None:
         gaps.append("The rule returns when the next worker that declares it starts.")
     if not holds_jobs(row["action"]) and row["swept_at"] is None:
@@ -357,10 +359,27 @@ async def _end_in(databases: Databases, name: str, params: Mapping[str, Any]) ->
     database = only(databases, [name])
     step = {"id": params["id"], "limit": STEP_MAX_JOBS}
     needs_sweep = bool(params["spread_s"])
+    if needs_sweep:
+        await _each(database, lambda conn: run.count(conn, "rules/rewind_sweep", step))
     while needs_sweep:
         swept = await _each(database, lambda conn: run.value(conn, "rules/continue_sweep", step))
         needs_sweep = bool(swept.results[name])
     await _each(database, lambda conn: run.count(conn, "rules/end", params))
+
+
+async def _stalled_release(databases: Databases, rule_id: UUID) -> list[str]:
+    """Return a warning if no leader can release the jobs that an ended rule still holds."""
+    params = {"id": rule_id}
+    gathered = await _each(databases, lambda conn: run.value(conn, "rules/lacks_leader", params))
+    names = [name for name, lacks_leader in gathered.results.items() if lacks_leader]
+    if not names:
+        return []
+    where = f" in {', '.join(names)}" if gathered.is_fleet else ""
+    warning = (
+        f"No maintenance leader is running{where}, so the remaining jobs stay held. "
+        "Start a worker, or run: awa maintenance run"
+    )
+    return [warning]
 
 
 async def _resolve(databases: Databases, rule_id: UUID | str) -> UUID:
