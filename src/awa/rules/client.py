@@ -16,6 +16,7 @@ from awa.toolkit.client import ClientBase
 if TYPE_CHECKING:
     from awa.core.query.advising import remarks
     from awa.core.query.filter import JobFilter
+    from awa.core.warning_codes import with_plain_warnings
     from awa.rules import service
     from awa.rules.defining.actions import Expiry
     from awa.rules.defining.declarations import Declaration
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from awa.rules.service import RuleJob, RulePreview
     from awa.toolkit import selection
 else:
+    with_plain_warnings = lazy.name("awa.core.warning_codes", "with_plain_warnings")
     selection = lazy.module("awa.toolkit.selection")
     remarks = lazy.module("awa.core.query.advising.remarks")
     JobFilter = lazy.hint("awa.core.query.filter", "JobFilter")
@@ -110,7 +112,7 @@ class RuleMethods(ClientBase):
         preview = await service.preview(
             self._databases, action, spec, jobs.filter, settings=self.settings
         )
-        return jobs.add_warnings(preview)
+        return with_plain_warnings(jobs.add_warnings(preview))
 
     async def create_rule(
         self,

@@ -27,6 +27,7 @@ from awa.core.query.advising import remarks
 from awa.core.query.sql import compile_filter
 from awa.core.rows import Result
 from awa.core.settings import Settings
+from awa.core.warning_codes import Code, without
 from awa.rules.defining.actions import (
     Expiry,
     Rule,
@@ -144,14 +145,14 @@ async def preview(
         "noop": bulk_preview["noop"] if has_noops else 0,
         "running": sum(rows[0]["jobs"] for rows in counted.results.values()),
         "requires_allow_all": rule.filter.is_empty(),
-        "warnings": _for_rule(rule, bulk_preview["warnings"]) + await _warnings(databases, rule),
+        "warnings": _for_rule(bulk_preview["warnings"]) + await _warnings(databases, rule),
     }
     return cast("RulePreview", row)
 
 
-def _for_rule(rule: Rule, warnings: list[str]) -> list[str]:
+def _for_rule(warnings: list[str]) -> list[str]:
     """Leave out what an operation does with large arguments. A rule has its own warning."""
-    return [text for text in warnings if text not in rule.filter.warnings()]
+    return without(warnings, Code.LARGE_ARGS, Code.EMPTY_ARGS)
 
 
 async def create(
@@ -200,7 +201,7 @@ async def create(
     # A name is unknown only if no database knows it.
     texts = list(unknown.results.values())
     common = [text for text in texts[0] if all(text in part for part in texts)]
-    row["warnings"] += _for_rule(rule, common)
+    row["warnings"] += _for_rule(common)
     row["warnings"] += await _warnings(only(databases, stored.results), rule, params["id"])
     moved = await _each(
         only(databases, stored.results),

@@ -176,7 +176,7 @@ def for_console(text: str, database: str | None = None) -> str:
     paths mean nothing. Values other than plain text, such as HTML, get no prefix either.
     """
     spelling = Spelling.inherited()
-    if spelling and type(text) is str:
+    if spelling and not hasattr(text, "__html__") and isinstance(text, str):
         return spelling.apply(text, DatabaseChoice(database))
     return for_database(text, database)
 

@@ -15,6 +15,7 @@ from awa.batch.selecting.plan import Count
 from awa.batch.submitting.drift import offer_remaining
 from awa.core.errors import NotConfirmed
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 from awa.toolkit.cli.output import Output, confirm
 
 
@@ -92,9 +93,10 @@ def within(planned: Count | None, preview: Preview) -> Preview:
     """Return a new preview with the totals of the plan, if more jobs match by now."""
     if planned is None or preview["total_matched"] <= planned.jobs:
         return preview
-    warning = (
+    warning = Coded(
+        Code.LATER_ARRIVALS,
         f"{preview['total_matched']:,} jobs match now, and are shown below. The plan leaves out "
-        "those that arrived after its preview, but not those that were running."
+        "those that arrived after its preview, but not those that were running.",
     )
     return preview | {
         "total_matched": planned.jobs,

@@ -18,8 +18,10 @@ if TYPE_CHECKING:
     from awa.batch.submitting import submit
     from awa.batch.undoing import undo
     from awa.core.query.filter import JobFilter
+    from awa.core.warning_codes import with_plain_warnings
     from awa.toolkit import selection
 else:
+    with_plain_warnings = lazy.name("awa.core.warning_codes", "with_plain_warnings")
     omissions = lazy.module("awa.batch.client.omissions")
     selection = lazy.module("awa.toolkit.selection")
     preview = lazy.module("awa.batch.previewing.preview")
@@ -62,6 +64,11 @@ class SubmittingMethods(ClientBase):
             >>> preview["total_matched"], preview["breakdown"]["kind"]
             (1, {'send_mail': 1})
         """
+        return with_plain_warnings(await self._preview_with_codes(op_kind, spec, filter))
+
+    async def _preview_with_codes(
+        self, op_kind: str, spec: Mapping[str, Any], filter: Filter
+    ) -> Preview:
         jobs = await selection.for_change(self._databases, filter)
         result = await preview.preview(
             self._databases, op_kind, jobs.filter, spec, plan_limits=self.settings.plan_limits
@@ -360,9 +367,10 @@ class SubmittingMethods(ClientBase):
             AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
         limits = self.settings.plan_limits
-        return await continuation.preview_continuation(
+        result = await continuation.preview_continuation(
             self._databases, operation_id, plan_limits=limits
         )
+        return with_plain_warnings(result)
 
     async def continue_batch_operation(
         self, operation_id: UUID | str, **options: Unpack[SubmitOptions]
@@ -435,6 +443,12 @@ class SubmittingMethods(ClientBase):
             Conflict: If the operation can't be undone. `undo_batch_operation` lists the reasons.
             AwaError: If counting the jobs takes more than a minute (code `too_slow`).
         """
+        result = await self._preview_undo_with_codes(operation_id, filter, also_ran=also_ran)
+        return with_plain_warnings(result)
+
+    async def _preview_undo_with_codes(
+        self, operation_id: UUID | str, filter: Filter, *, also_ran: bool
+    ) -> Preview:
         limits = self.settings.plan_limits
         jobs = await selection.for_change(self._databases, filter)
         result = await undo.preview_undo(

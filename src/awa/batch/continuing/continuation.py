@@ -35,6 +35,7 @@ from awa.core.errors import Conflict
 from awa.core.fleet.gather import as_databases, gather
 from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.states import JobState
+from awa.core.warning_codes import Code, Coded
 from awa.toolkit.fleet import Target
 
 
@@ -169,7 +170,7 @@ async def preview_continuation(
     description = wording.continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )
-    return preview | {"warnings": [description, *preview["warnings"]]}
+    return preview | {"warnings": [Coded(Code.CONTINUATION, description), *preview["warnings"]]}
 
 
 async def submit_continuation(

@@ -29,7 +29,6 @@ from awa.batch.pages.form import (
 )
 from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
-from awa.batch.previewing.running_jobs import about_running
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
@@ -40,6 +39,7 @@ from awa.core.db.run import Row
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import TooSlow, ValidationError
 from awa.core.states import JobState
+from awa.core.warning_codes import Code, having, without
 from awa.toolkit.console import pages as console
 from awa.toolkit.console.context import database_url
 from awa.toolkit.console.pages import go, go_to
@@ -81,14 +81,13 @@ class Check:
     @property
     def outline(self) -> Outline:
         """The preview in words. The page has a link in place of the advice about a flag."""
-        replaced = about_running(self.preview)
-        warnings = [text for text in self.preview["warnings"] if text not in replaced]
+        warnings = without(self.preview["warnings"], Code.MISSES_RUNNING)
         return outline(self.preview | {"warnings": warnings})
 
     @property
     def misses_running(self) -> bool:
         """True if the preview suggests cancelling the running jobs too."""
-        return bool(about_running(self.preview))
+        return bool(having(self.preview["warnings"], Code.MISSES_RUNNING))
 
     @property
     def result(self) -> str:

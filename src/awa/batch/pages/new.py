@@ -33,6 +33,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search_text, search_words
 from awa.core.states import JobState
 from awa.core.units.formatting import STATES, ZERO, Count, total
+from awa.core.warning_codes import Code, without
 from awa.toolkit.console.context import url_for
 from awa.toolkit.console.failures import example_error
 from awa.toolkit.console.pages import PageRoute, go, go_to
@@ -250,8 +251,7 @@ async def _check(request: Request, target: Target, spec: Kind, job_filter: JobFi
             )
 
     check = await pages.check(target, spec, count)
-    shown_apart = lists.summary(job_filter, check.preview.get("unmatched"))
-    warnings = [text for text in check.preview["warnings"] if text not in shown_apart]
+    warnings = without(check.preview["warnings"], Code.UNMATCHED_VALUES)  # the page lists them
     return replace(check, preview=check.preview | {"warnings": warnings})
 
 

@@ -16,6 +16,7 @@ from awa.batch.rows import Operation, Preview
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, having
 from awa.toolkit.console.context import operation_url, url_for, why_no_changes
 from awa.toolkit.http.context import actor_of
 from awa.toolkit.http.tokens import Role
@@ -94,20 +95,19 @@ def after_operation(
 
 def after_undo(
     request: Request, chain: OperationChain, undone: UUID, preview: Preview
-) -> dict[str, list[NextStep]]:
-    """Return the steps that replace each warning of an undo's preview that suggests a command."""
+) -> dict[Code, list[NextStep]]:
+    """Return the steps that replace the warnings with commands in an undo's preview, by code."""
     scope = UndoScope.of(preview)
-    about_parts = chain.before_undo(undone, scope, is_whole=True)
-    steps: dict[str, list[NextStep]] = {warning: [] for warning in about_parts}
-    if about_parts:  # they are summed up in the place of the first one
-        steps[about_parts[0]] = [
+    steps: dict[Code, list[NextStep]] = {}
+    if having(preview["warnings"], Code.OTHER_STEPS):
+        steps[Code.OTHER_STEPS] = [
             *_order_of_parts(request, chain, undone, preview),
             *_active_parts(request, chain, undone, scope),
         ]
     for advice in scope.move_back_advice(preview["spec"], preview["ineligible"], is_whole=True):
         # With `also_ran`, the button would lead to the same preview.
         step = NextStep(advice.fact) if scope.also_ran else next_step(request, advice)
-        steps[str(advice)] = [step]
+        steps[Code.NOT_MOVED_BACK] = [step]
     return steps
 
 

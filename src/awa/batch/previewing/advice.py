@@ -18,6 +18,7 @@ from awa.core.fleet.gather import Databases, gather, only
 from awa.core.query.advising import remarks
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, coded
 
 
 def about_ineligible(
@@ -30,10 +31,11 @@ def about_ineligible(
     if own_advice := spec.advice_for(ineligible):
         warnings.append(own_advice)
     elif ineligible and not (summary["total_matched"] or is_rule or repeats_a_step):
-        warnings.append(other_states.warning(summary["op_kind"], shown_filter, ineligible))
+        text = other_states.warning(summary["op_kind"], shown_filter, ineligible)
+        warnings.append(Coded(Code.ONLY_OTHER_STATES, text))
     if isinstance(spec, Cancel) and JobState.FAILED in ineligible:
         warnings.append(left_out.FAILED_CAN_RESTART)
-    return warnings
+    return coded(Code.INELIGIBLE_JOBS, warnings)
 
 
 async def about_freeze(conn: Connection) -> list[str]:
@@ -43,13 +45,14 @@ async def about_freeze(conn: Connection) -> list[str]:
         return []
     reason = f" (“{freeze['reason']}”)" if freeze["reason"] else ""
     fact = f"{freeze['held_by']} froze all operations{reason}."
-    return [f"{fact} This one will wait until they are unfrozen."]
+    return [Coded(Code.FREEZE, f"{fact} This one will wait until they are unfrozen.")]
 
 
 async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
     """Return why jobs that are put into these queues would wait there."""
     names = list(dict.fromkeys(filter(None, queues)))[: moves.WARNINGS_MAX_COUNT]
-    return [text for name in names for text in await remarks.about_target(conn, name)]
+    texts = [text for name in names for text in await remarks.about_target(conn, name)]
+    return coded(Code.TARGET_QUEUE, texts)
 
 
 async def about_ticks(conn: Connection, change: Change, jobs: Candidates) -> list[str]:
@@ -70,7 +73,7 @@ async def about_ticks(conn: Connection, change: Change, jobs: Candidates) -> lis
     is_continuation = change.filter is not None and jobs.among is not None
     if not is_continuation:
         text += " If only the latest tick is needed, narrow the search with age:, such as age:<1d."
-    return [text]
+    return [Coded(Code.SEVERAL_TICKS, text)]
 
 
 async def about_unlisted_databases(databases: Databases, summary: Preview) -> list[str]:
@@ -78,7 +81,8 @@ async def about_unlisted_databases(databases: Databases, summary: Preview) -> li
     gathered = await gather(
         only(databases, summary["databases"]), lambda _, conn: controls.read(conn)
     )
-    return [
+    texts = [
         f"The database {name} belongs to the fleet but isn't listed, so its jobs are left out."
         for name in controls.dropped(gathered.results, databases)
     ]
+    return coded(Code.UNLISTED_DATABASE, texts)

@@ -5,6 +5,7 @@ from awa.batch.previewing.part import Part
 from awa.batch.rows import Preview
 from awa.core.fleet.gather import Gathered, as_databases
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 from awa.toolkit.fleet import Target
 
 
@@ -39,4 +40,6 @@ async def policy_reason(target: Target, summary: Preview) -> str | None:
 
 def warnings(why: str | None) -> list[str]:
     """Return the warning that gives this reason for an approval, if there is one."""
-    return [f"Somebody else must approve this operation, because {why}."] if why else []
+    if not why:
+        return []
+    return [Coded(Code.APPROVAL, f"Somebody else must approve this operation, because {why}.")]

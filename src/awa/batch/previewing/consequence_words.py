@@ -10,6 +10,7 @@ from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.consequence_counts import Counted
 from awa.batch.rows import Consequence, Preview
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, coded
 
 _SAMPLED: Final = "There are so many jobs that their rules and keys were checked in a sample."
 
@@ -18,9 +19,9 @@ def added_to(preview: Preview, change: Change, counted: Iterable[Counted]) -> Pr
     """Return a preview with the consequences of its jobs, which may be in several databases."""
     cases = _added_up(counted)
     consequences = [_consequence(change, case) for case in cases if case.jobs]
-    warnings = [as_warning(consequence) for consequence in consequences]
+    warnings = as_warnings(consequences)
     if any(case.is_estimate for case in cases):
-        warnings.append(_SAMPLED)
+        warnings.append(Coded(Code.SAMPLED, _SAMPLED))
     return preview | {"consequences": consequences, "warnings": warnings + preview["warnings"]}
 
 
@@ -75,8 +76,12 @@ def text(counted: Counted) -> str:
     return words[0].upper() + words[1:]
 
 
-def as_warning(consequence: Consequence) -> str:
-    """Return a consequence with its search term, for programs that read only the warnings."""
+def as_warnings(consequences: Iterable[Consequence]) -> list[str]:
+    """Return consequences with their search terms, for programs that read only the warnings."""
+    return coded(Code.CONSEQUENCE, map(_with_term, consequences))
+
+
+def _with_term(consequence: Consequence) -> str:
     text = consequence["text"]
     if consequence["only"]:
         return f"{text} (To change such jobs anyway, add {consequence['only']} to the search.)"

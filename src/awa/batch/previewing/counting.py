@@ -31,6 +31,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.redaction.stored_filters import masked_spec
 from awa.core.settings import PlanLimits
+from awa.core.warning_codes import Code, coded
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +84,7 @@ async def preview_candidates(
         first_jobs = await sample.read(conn, change, to_sample, has_skips=tally.count.skipped > 0)
         duration = await estimate(conn, subject.op_kind, tally.count.changing)
 
-        warnings = await findings() if findings else []
+        warnings = coded(Code.EFFECT_OF_KIND, await findings()) if findings else []
         warnings += await advice.about_ticks(conn, change, jobs)
         warnings += await older_leader.warnings(conn, change, jobs)
         reasons = await ineligible(tally.grouped.ineligible)
@@ -92,7 +93,7 @@ async def preview_candidates(
         )
     if not change.is_rule:
         warnings += await advice.about_freeze(conn)
-    warnings = await overlaps.warnings(conn, change, jobs) + warnings
+    warnings = coded(Code.OVERLAP, await overlaps.warnings(conn, change, jobs)) + warnings
     warnings += running_jobs.warnings(change, jobs, tally.grouped, reasons)
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     of_queues = await advice.about_queues(conn, new_queues)

@@ -13,6 +13,7 @@ from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import Databases, gather, only
+from awa.core.warning_codes import Code, Coded
 
 
 def shares(max_jobs: int | None, jobs: Mapping[str, int]) -> Mapping[str, int | None]:
@@ -31,7 +32,7 @@ def with_limit(summary: Preview, max_jobs: int | None) -> Preview:
     if max_jobs is None or max_jobs >= summary["total_matched"]:
         return summary
     allowed = f"only {max_jobs:,}" if max_jobs > 0 else "none"
-    warning = f"The operation's limit allows {allowed} of these jobs to change."
+    warning = Coded(Code.LIMIT, f"The operation's limit allows {allowed} of these jobs to change.")
     return summary | {"warnings": [warning, *summary["warnings"]]}
 
 

@@ -20,6 +20,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import MASKED, hidden_from_filters
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, coded
 from awa.toolkit.fleet import Target
 
 REASONS: Final[dict[Literal["no_job", "not_eligible", "unchecked"], str]] = {
@@ -50,7 +51,7 @@ async def previewed(
             await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
         else:
             near_matches.refuse(job_filter, report.get("similar", {}))
-    return result | {"warnings": settled.remarks + result["warnings"]}
+    return result | {"warnings": coded(Code.LIST, settled.remarks) + result["warnings"]}
 
 
 def _has_unchecked_similar(report: Unmatched) -> bool:
@@ -161,9 +162,10 @@ def warnings(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
     """Return the `summary` of a report, and the similar values that jobs have."""
     if report is None:
         return []
-    return summary(job_filter, report) + near_matches.remarks(
+    similar = near_matches.remarks(
         job_filter, report.get("similar", {}), is_complete=not _has_unchecked_similar(report)
     )
+    return coded(Code.UNMATCHED_VALUES, summary(job_filter, report)) + coded(Code.LIST, similar)
 
 
 def summary(job_filter: JobFilter, report: Unmatched | None) -> list[str]:

@@ -15,6 +15,7 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import quantity, rate_words
+from awa.core.warning_codes import Code, coded
 
 WARNINGS_MAX_COUNT: Final = 10
 KINDS_MAX_COUNT: Final = 3
@@ -188,7 +189,7 @@ def warnings(moves: Iterable[Move]) -> list[str]:
     texts = [text for move in moves for text in _lifted(move)]
     if more := texts[WARNINGS_MAX_COUNT:]:
         texts[WARNINGS_MAX_COUNT:] = [f"Other pauses and limits that jobs leave: {len(more):,}."]
-    return texts
+    return coded(Code.LIFTED_SETTING, texts)
 
 
 def _lifted(move: Move) -> Iterator[str]:

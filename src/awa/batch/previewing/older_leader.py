@@ -9,6 +9,7 @@ from awa.batch.selecting.candidates import Candidates
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
+from awa.core.warning_codes import Code, Coded
 
 _LAST_UNORDERED_RELEASE: Final = (0, 8, 0)
 _LAST_RELEASE_WITHOUT_RETRY_MOVES: Final = (0, 10, 0)
@@ -25,7 +26,7 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[s
             f"The maintenance leader runs Awa {version}, which refuses a retry with a new queue or "
             "priority. Finish the upgrade before you submit this operation."
         )
-        return [warning]
+        return [Coded(Code.OLDER_LEADER, warning)]
     ignores_order = _is_at_most(version, _LAST_UNORDERED_RELEASE)
     if not ignores_order or not await jobs.read(conn, "previewing/sequential_job"):
         return []
@@ -34,7 +35,7 @@ async def warnings(conn: Connection, change: Change, jobs: Candidates) -> list[s
         f"The maintenance leader runs Awa {version}, so --trial and --max-jobs may not take the "
         "oldest jobs of a sequential key. Finish the upgrade before you use them on these jobs."
     )
-    return [warning]
+    return [Coded(Code.OLDER_LEADER, warning)]
 
 
 def _is_at_most(version: str, last_release: tuple[int, int, int]) -> bool:

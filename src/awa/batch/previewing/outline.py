@@ -2,8 +2,8 @@
 
 The console and the terminal show the same outline, for operations, undos and rules.
 
-For programs, a preview's `warnings` repeat some of its other fields in words. The outline builds
-these sentences from the same fields with the same functions, so that it can show each only once.
+For programs, a preview's `warnings` repeat some of its other fields in words. The outline
+recognizes these warnings by their codes, and shows each fact only once.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,15 +14,21 @@ from awa.batch import wording
 from awa.batch.kinds import other_states
 from awa.batch.kinds.base import KINDS, UNDO
 from awa.batch.previewing import facts
-from awa.batch.previewing.consequence_words import as_warning
+from awa.batch.previewing.consequence_words import as_warnings
 from awa.batch.previewing.facts import Fact
-from awa.batch.previewing.left_out import warning as uncounted_warning
 from awa.batch.rows import Consequence, Preview
-from awa.batch.selecting import unchecked
-from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
+from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, code_of, having, without
 
 _DEAD_LETTER: Final = "dead letter"
+_SHOWN_APART: Final = (
+    Code.CONSEQUENCE,
+    Code.LARGE_ARGS,
+    Code.ONLY_OTHER_STATES,
+    Code.UNCHECKED_JOBS,
+    Code.UNCOUNTED_STATES,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +38,11 @@ class Note:
     text: str
     term: str | None = None
     """The search term that leaves out the jobs of a warning, or selects those that are left out."""
+
+    @property
+    def code(self) -> Code | None:
+        """The code of the warning, if the sentence is one."""
+        return code_of(self.text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,29 +62,18 @@ class Outline:
 def outline(preview: Mapping[str, Any]) -> Outline:
     """Return the outline of an operation's, an undo's or a rule's preview."""
     consequences = sorted(preview.get("consequences", ()), key=lambda tied: -tied["jobs"])
-    not_evaluated = [
-        text for text in unchecked.warnings(preview["unchecked"]) if text in preview["warnings"]
-    ]
-    uncounted_states = preview.get("uncounted_states")
-    not_counted = [uncounted_warning(uncounted_states)] if uncounted_states else []
-    unchanged = list(_unchanged(preview))
-    shown_apart = {
-        *map(as_warning, consequences),
-        *not_evaluated,
-        *unchanged,
-        *not_counted,
-        LARGE_ARGS_WARNING,
-    }
+    not_evaluated = having(preview["warnings"], Code.UNCHECKED_JOBS)
+    not_counted = having(preview["warnings"], Code.UNCOUNTED_STATES)
     warnings = [
         Note(tied["text"], tied["without"]) for tied in consequences if not tied["skip_reason"]
     ]
-    warnings += [Note(text) for text in preview["warnings"] if text not in shown_apart]
+    warnings += map(Note, without(preview["warnings"], *_SHOWN_APART))
     warnings += [
         Note(f"{name} can't be reached, so its jobs aren't counted.{_for_later(preview)}")
         for name in preview.get("unreachable", ())
     ]
     left_out = [Note(tied["text"], tied["only"]) for tied in consequences if tied["skip_reason"]]
-    left_out += map(Note, [*not_evaluated, *unchanged, *not_counted])
+    left_out += map(Note, [*not_evaluated, *_unchanged(preview), *not_counted])
     if preview.get("op_kind") == UNDO:
         warnings = _without_terms(warnings)
         left_out = _without_terms(left_out)
@@ -86,7 +86,7 @@ def outline(preview: Mapping[str, Any]) -> Outline:
         facts.compared(labelled),
         ({"database": databases} if databases else {}) | facts.breakdown(labelled),
         facts.sample(labelled),
-        has_uncounted=bool(uncounted_states),
+        has_uncounted=bool(preview.get("uncounted_states")),
     )
 
 
@@ -97,13 +97,15 @@ def jobs_to_change(preview: Mapping[str, Any]) -> int:
 
 def with_fixed_search(preview: Preview) -> Preview:
     """Return the preview without search terms, for an operation whose filter can't change."""
-    consequences = []
-    new_warnings = {}
-    for consequence in preview["consequences"]:
-        fixed = consequence | {"without": None, "only": None, "needs_consent": False}
-        consequences.append(fixed)
-        new_warnings[as_warning(consequence)] = as_warning(fixed)
-    warnings = [new_warnings.get(text, text) for text in preview["warnings"]]
+    consequences: list[Consequence] = [
+        consequence | {"without": None, "only": None, "needs_consent": False}
+        for consequence in preview["consequences"]
+    ]
+    fixed = iter(as_warnings(consequences))
+    warnings = [
+        next(fixed) if code_of(warning) is Code.CONSEQUENCE else warning
+        for warning in preview["warnings"]
+    ]
     return preview | {"consequences": consequences, "warnings": warnings}
 
 
@@ -152,12 +154,9 @@ def _unchanged(preview: Mapping[str, Any]) -> Iterator[str]:
 
 def _in_other_states(preview: Mapping[str, Any]) -> str:
     """Describe the jobs in other states, with the commands for them if the preview suggests any."""
-    jobs = preview["ineligible"]
-    if "op_kind" in preview and not preview["total_matched"]:
-        with_commands = other_states.warning(preview["op_kind"], preview["filter"], jobs)
-        if with_commands in preview["warnings"]:
-            return with_commands
-    return f"Jobs in other states: {other_states.in_words(jobs)}."
+    if with_commands := having(preview["warnings"], Code.ONLY_OTHER_STATES):
+        return with_commands[0]
+    return f"Jobs in other states: {other_states.in_words(preview['ineligible'])}."
 
 
 def _without_terms(notes: list[Note]) -> list[Note]:

@@ -23,7 +23,8 @@ from awa.batch.selecting import missing_step, unchecked
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet, named_errors
 from awa.core.query.advising import remarks
-from awa.core.query.filter import LARGE_ARGS_WARNING, JobFilter
+from awa.core.query.filter import JobFilter
+from awa.core.warning_codes import Code, coded, without
 from awa.toolkit.fleet import Target
 
 
@@ -64,7 +65,7 @@ async def preview_jobs(
         refuse_old_ids(databases, operation.filter)
         parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
         if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
-            warnings += await missing_step.check(databases, operation)
+            warnings += coded(Code.SEARCH, await missing_step.check(databases, operation))
         search = operation.filter if masked_filter is None else None
         summary = await whole_preview(
             databases, parts, search, is_subset=is_subset, max_jobs=max_jobs
@@ -100,12 +101,12 @@ async def whole_preview(
         parts.update(await limit.limited_parts(databases, parts, max_jobs))
     summary = added_up(gathered)
     queue_warnings = remarks.by_database({name: part.of_queues for name, part in parts.items()})
-    warnings = queue_warnings + name_check.remarks
+    warnings = queue_warnings + coded(Code.SEARCH, name_check.remarks)
     if is_fleet(databases) and not is_subset:
         warnings = await advice.about_unlisted_databases(databases, summary) + warnings
     # An undo doesn't count the jobs that are too large for its search.
     if search and not summary["unchecked"] and not summary.get("undo_of"):
-        warnings = [text for text in warnings if text != LARGE_ARGS_WARNING]
+        warnings = without(warnings, Code.LARGE_ARGS)
     are_held = any(part.change.spec.name == "hold" for part in parts.values())
     warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
     warnings += dict.fromkeys(part.of_workers for part in parts.values() if part.of_workers)

@@ -9,6 +9,7 @@ from awa.batch.selecting.plan import PlanSubject
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, coded
 
 _NOUNS: Final = {"workflows": "workflow", "on_cancel": "job", "expired": "descendant"}
 _UNCOUNTED: Final = "The children of the workflows among these jobs could not be counted in time."
@@ -43,10 +44,11 @@ async def warnings(
     if not sentences or not await run.value(conn, "previewing/any_workflows"):
         return []
     if (rows := await count()) is None:
-        return [_UNCOUNTED]
+        return [Coded(Code.RELATIVES, _UNCOUNTED)]
     counts = rows[0]
     words = {name: _in_words(name, number) for name, number in counts.items()}
-    return [text.format_map(words) for name, text in sentences.items() if counts[name]]
+    texts = [text.format_map(words) for name, text in sentences.items() if counts[name]]
+    return coded(Code.RELATIVES, texts)
 
 
 def _in_words(name: str, number: int) -> str:

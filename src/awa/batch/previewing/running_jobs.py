@@ -8,20 +8,21 @@ from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing import groups
 from awa.batch.previewing.time_limits import rows_if_quick
-from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates, Counts, count_of, matching
 from awa.core.db.run import Connection
-from awa.core.fleet.gather import as_only
-from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
-_RUNNING_STAY: Final = (
+_RUNNING_STAY: Final = Coded(
+    Code.RUNNING_STAY,
     "Some of the matching jobs are running or between attempts. A job that is running isn't "
-    "cancelled, and keeps retrying if it fails."
+    "cancelled, and keeps retrying if it fails.",
 )
-MISSES_RUNNING: Final = f"{_RUNNING_STAY} To cancel such jobs too, add --running."
+MISSES_RUNNING: Final = Coded(
+    Code.MISSES_RUNNING, f"{_RUNNING_STAY} To cancel such jobs too, add --running."
+)
 
 
 def warnings(
@@ -71,10 +72,3 @@ async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) ->
     if missed_states & spec.states:
         text += f" To select such jobs too, replace it with {terms}."
     return [] if count == 0 else [text]
-
-
-def about_running(summary: Preview) -> list[str]:
-    """Return the preview's advice to add `--running`, after the databases that it applies to."""
-    parts = summary.get("databases") or as_only(summary)
-    affected = [name for name, part in parts.items() if MISSES_RUNNING in part["warnings"]]
-    return remarks.by_database({name: [MISSES_RUNNING] for name in affected})

@@ -20,6 +20,7 @@ from awa.core.query.filter import JobFilter
 from awa.core.query.finding import causes
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
+from awa.core.warning_codes import Code, coded, reworded
 from awa.toolkit.hints import for_database
 
 
@@ -49,7 +50,7 @@ async def preview_part(
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     spec = operation.spec
     predicate = compile_filter(operation.filter)
-    cause_warnings = await causes.merged_errors(conn, operation.filter)
+    cause_warnings = coded(Code.SEARCH, await causes.merged_errors(conn, operation.filter))
     selection = await _select(conn, operation, among, max_ms)
     read = partial(selection.jobs.read, conn)
 
@@ -77,10 +78,10 @@ async def preview_part(
         findings += await _near_misses(
             conn, spec, selection.filter, max_ms, is_rule=rule is not None
         )
-    warnings = list(selection.warnings)
+    warnings = coded(Code.LIST, selection.warnings)
     if is_member(database):
         # A suggested command may be wrong for the jobs of the other databases.
-        findings = [for_database(text, database) for text in findings]
+        findings = [reworded(text, for_database(text, database)) for text in findings]
         if spec.fleet_warning:
             warnings.append(spec.fleet_warning)
 
@@ -92,7 +93,7 @@ async def preview_part(
         cost=predicate.cost,
         costs=costs,
         requires_allow_all=operation.filter.is_empty(),
-        warnings=warnings + spec.warnings(),
+        warnings=coded(Code.EFFECT_OF_KIND, warnings + spec.warnings()),
     )
 
 
@@ -136,4 +137,5 @@ async def _near_misses(
     """Warn about the jobs that the operator may mean, but that need a wider search."""
     warnings = [] if is_rule else await running_jobs.between_states(conn, spec, job_filter)
     warnings += await not_waiting.warnings(conn, spec, job_filter, max_ms)
-    return warnings + await still_open.warnings(conn, spec, job_filter, max_ms)
+    warnings += await still_open.warnings(conn, spec, job_filter, max_ms)
+    return coded(Code.NEAR_MISSES, warnings)

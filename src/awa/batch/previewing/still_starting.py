@@ -14,12 +14,16 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
+from awa.core.warning_codes import Code, Coded, code_of, reworded, without
 
 FACT: Final = "Workers keep starting these jobs until the operation reaches them."
-ADVISES_HOLD: Final = (
-    f"{FACT} To prevent that, submit it with {holds.OPTION} (hold_jobs in Python and HTTP)."
+ADVISES_HOLD: Final = Coded(
+    Code.ADVISES_HOLD,
+    f"{FACT} To prevent that, submit it with {holds.OPTION} (hold_jobs in Python and HTTP).",
 )
-ADVISES_PAUSE: Final = f"{FACT} It can't hold them, so pause their queues first if none may start."
+ADVISES_PAUSE: Final = Coded(
+    Code.ADVISES_PAUSE, f"{FACT} It can't hold them, so pause their queues first if none may start."
+)
 
 # A job that starts before one of these values is corrected does the wrong work.
 _REPAIRED_VALUES: Final = frozenset({"args", "kind", "concurrency_limit"})
@@ -57,7 +61,10 @@ def _must_not_start(change: Change, group: Row) -> bool:
 def for_choice(preview: Preview, *, is_held: bool, advice: str = ADVISES_HOLD) -> Preview:
     """Return a preview without the warning if a hold is chosen, and otherwise with this advice."""
     if is_held:
-        warnings = [text for text in preview["warnings"] if text != ADVISES_HOLD]
+        warnings = without(preview["warnings"], Code.ADVISES_HOLD)
     else:
-        warnings = [advice if text == ADVISES_HOLD else text for text in preview["warnings"]]
+        warnings = [
+            reworded(warning, advice) if code_of(warning) is Code.ADVISES_HOLD else warning
+            for warning in preview["warnings"]
+        ]
     return preview | {"warnings": warnings}

@@ -15,6 +15,7 @@ from awa.batch.selecting import plan
 from awa.core.db.run import Row
 from awa.core.fleet.gather import Gathered, as_only, is_fleet
 from awa.core.query.advising import remarks
+from awa.core.warning_codes import Code, Coded
 from awa.toolkit.merge import values
 
 LARGE_MIN_JOBS: Final = 100_000
@@ -42,9 +43,9 @@ def _in_words(summary: Preview, parts: Mapping[str, Part]) -> Preview:
     counted = [case for part in parts.values() for case in part.counted]
     change = next(iter(parts.values())).change
     if summary["total_matched"] >= LARGE_MIN_JOBS and not change.is_rule:
-        findings.append(record_size(summary["total_matched"]))
+        findings.append(Coded(Code.RECORD_SIZE, record_size(summary["total_matched"])))
     if uncounted := summary["uncounted_states"]:
-        findings.append(left_out.warning(uncounted))
+        findings.append(Coded(Code.UNCOUNTED_STATES, left_out.warning(uncounted)))
     warnings = moves.warnings(summary["moves"]) + summary["warnings"] + findings
     return words.added_to(summary | {"warnings": warnings}, change, counted)
 

@@ -12,6 +12,7 @@ from awa.core.db.run import Connection
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
 from awa.core.query.sql import Predicate, compile_filter
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded
 
 
 def condition(job_filter: JobFilter, *, ids: bool = True) -> Predicate:
@@ -76,4 +77,4 @@ def warnings(jobs: int | None, *, are_held: bool = False) -> list[str]:
         "aren't stored as plain JSON, or have a value of another type than the filter compares. "
         "Select these jobs by tag, by id or with anywhere:VALUE."
     )
-    return [warning]
+    return [Coded(Code.UNCHECKED_JOBS_HELD if are_held else Code.UNCHECKED_JOBS, warning)]

@@ -50,7 +50,7 @@ from awa.core.fleet.gather import (
     sole,
 )
 from awa.core.query.advising import remarks
-from awa.core.query.filter import LARGE_ARGS_WARNING
+from awa.core.warning_codes import Code, without
 from awa.toolkit.fleet import Target, each
 
 Prepare: TypeAlias = Callable[[Connection], Awaitable[Submission]]
@@ -94,7 +94,7 @@ def _not_counted(warnings: list[str], options: Options) -> list[str]:
     """Drop the general warning about large arguments if a preview has counted such jobs."""
     if options.get("plan_token") is None:
         return warnings
-    return [text for text in warnings if text != LARGE_ARGS_WARNING]
+    return without(warnings, Code.LARGE_ARGS)
 
 
 async def submit_to(

@@ -52,6 +52,7 @@ from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.settings import PlanLimits
+from awa.core.warning_codes import Code, coded, reworded
 from awa.toolkit.fleet import Target
 from awa.toolkit.hints import for_database
 
@@ -276,7 +277,7 @@ async def preview_undo(
     """
     filter, list_warnings = await lists.to_submit(target, filter, {})
     preview = await preview_restored(target, id_or_prefix, filter, **limits)
-    return preview | {"warnings": list_warnings + preview["warnings"]}
+    return preview | {"warnings": coded(Code.LIST, list_warnings) + preview["warnings"]}
 
 
 async def preview_restored(
@@ -310,7 +311,11 @@ async def preview_restored(
     is_whole = max_jobs is None
     skip_warnings = scope.not_moved_back(preview["spec"], preview["ineligible"], is_whole=is_whole)
     chain_warnings = chain.before_undo(operation_id, scope, is_whole=is_whole)
-    preview["warnings"] = chain_warnings + preview["warnings"] + skip_warnings
+    preview["warnings"] = [
+        *coded(Code.OTHER_STEPS, chain_warnings),
+        *preview["warnings"],
+        *coded(Code.NOT_MOVED_BACK, skip_warnings),
+    ]
     return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
 
@@ -348,8 +353,10 @@ async def _preview_part(
         warnings = [f"{warnings[0]} Newer jobs with the same ordering key may run before them."]
     findings = [*part.findings, *family_warnings, *await _of_same_effect(conn, spec, jobs, max_ms)]
     if is_member(database):
-        findings = [for_database(text, database) for text in findings]
-    return replace(part, findings=findings).having(undo_of=operation["id"], warnings=warnings)
+        findings = [reworded(text, for_database(text, database)) for text in findings]
+    return replace(part, findings=findings).having(
+        undo_of=operation["id"], warnings=coded(Code.EFFECT_OF_KIND, warnings)
+    )
 
 
 async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms: int) -> list[str]:
@@ -369,7 +376,7 @@ async def _of_same_effect(conn: Connection, undo: Undo, jobs: Candidates, max_ms
             count = partial(rows_if_quick, conn, partial(read, "previewing/relatives"))
             warnings += spec.warnings() + await spec.findings(read)
             warnings += await relatives.warnings(conn, spec.relatives, count)
-    return list(dict.fromkeys(warnings))
+    return coded(Code.EFFECT_OF_KIND, dict.fromkeys(warnings))
 
 
 async def _target(

@@ -40,6 +40,7 @@ from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 from awa.core.units.times import InvalidTime, read_time
+from awa.core.warning_codes import Code, Coded
 
 NAMES_MAX_COUNT: Final = 1_000
 ERROR_CONTAINS_MAX_CHARS: Final = 1_000
@@ -50,9 +51,10 @@ ATTEMPT_MAX: Final = 32_767
 EXCLUSIONS_MAX_COUNT: Final = 20
 COMPARING_FIELDS: Final = ("args_contains", "args_match", "args_in")
 """The fields that can't be evaluated for some arguments."""
-LARGE_ARGS_WARNING: Final = (
+LARGE_ARGS_WARNING: Final = Coded(
+    Code.LARGE_ARGS,
     "If any jobs have arguments above 1 MiB (256 KiB compressed), they are left out. To check "
-    'them, add large:include to the search, or "large_args": "include" to the filter.'
+    'them, add large:include to the search, or "large_args": "include" to the filter.',
 )
 REVERSED_BOUNDS: Final = "the bounds are reversed: {low} must be below {high}"
 NOT_IN_EXCLUSIONS: Final = {
@@ -440,7 +442,9 @@ class JobFilter(BaseModel):
         """Return what a preview or a submission should point out about this filter."""
         if self.large_args or not self.compares_args:
             return []
-        empty = "args_contains is empty, so it doesn't narrow the selection."
+        empty = Coded(
+            Code.EMPTY_ARGS, "args_contains is empty, so it doesn't narrow the selection."
+        )
         return [
             *([empty] if self.args_contains == {} else []),
             LARGE_ARGS_WARNING,

@@ -24,6 +24,7 @@ from awa.core.errors import (
 from awa.core.pydantic_errors import unknown_field
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.warning_codes import with_plain_warnings
 
 if TYPE_CHECKING:
     from awa.batch.cli.preview import preview_text
@@ -278,9 +279,7 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
                     operation_id, filter, also_ran=also_ran, **options
                 )
             return _with_summary(
-                await self._client.preview_undo_batch_operation(
-                    operation_id, filter, also_ran=also_ran
-                )
+                await self._client._preview_undo_with_codes(operation_id, filter, also_ran=also_ran)
             )
 
         return cast("OperationResult | PreviewResult", self._run(call()))
@@ -303,7 +302,7 @@ class BulkBase(Generic[OperationResult, PreviewResult]):
                 return await self._client.submit_batch_operation(
                     op_kind, spec, filter, **_with_reason(options, spec)
                 )
-            return _with_summary(await self._client.preview_batch_operation(op_kind, spec, filter))
+            return _with_summary(await self._client._preview_with_codes(op_kind, spec, filter))
 
         return cast("OperationResult | PreviewResult", self._run(call()))
 
@@ -402,7 +401,7 @@ def _with_reason(options: Mapping[str, Any], spec: Mapping[str, Any]) -> dict[st
 
 
 def _with_summary(preview: Preview) -> BulkPreview:
-    return {"summary": preview_text(preview), **preview}
+    return {"summary": preview_text(preview), **with_plain_warnings(preview)}
 
 
 def _refuse_unknown(options: Mapping[str, Any], spec: Mapping[str, Any]) -> None:

@@ -23,6 +23,7 @@ from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 from awa.core.units.formatting import quantity
+from awa.core.warning_codes import reworded, with_plain_warnings
 
 KNOWN_MAX_ROWS: Final = 5_000
 NAMES_MAX_MS: Final = 2_000
@@ -315,9 +316,9 @@ def log(remarks: Iterable[str]) -> None:
 
 
 def logged(row: R) -> R:
-    """Log the `warnings` of a result, and return it."""
+    """Log the `warnings` of a result, and return it for the user's code."""
     log(row.get("warnings", ()))
-    return row
+    return with_plain_warnings(row)
 
 
 def in_all(rows: Collection[Mapping[str, Any]]) -> list[str]:
@@ -336,7 +337,7 @@ def by_database(remarks: Mapping[str, Iterable[str]]) -> list[str]:
     for name, texts in remarks.items():
         for text in texts:
             places.setdefault(text, []).append(name)
-    return [database_label(names, "each") + text for text, names in places.items()]
+    return [reworded(text, database_label(names, "each") + text) for text, names in places.items()]
 
 
 def database_label(names: Iterable[str], numbers: Literal["each", "in total"]) -> str:
