@@ -678,6 +678,14 @@ CREATE TABLE awa.rule_failures (
     took_s double precision
 );
 ALTER TABLE ONLY awa.rule_failures REPLICA IDENTITY FULL;
+CREATE TABLE awa.job_changes (
+    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    job_id bigint NOT NULL,
+    change text NOT NULL,
+    actor text NOT NULL,
+    login text DEFAULT SESSION_USER NOT NULL,
+    set_fields text[]
+);
 CREATE TABLE awa.attempts (
     lane_seq bigint NOT NULL,
     claim_no bigint NOT NULL,
@@ -1388,13 +1396,6 @@ CREATE TABLE awa.http_sessions (
     expires_at timestamp with time zone NOT NULL,
     CONSTRAINT http_sessions_api_token_hmac_check CHECK ((octet_length(api_token_hmac) = 32)),
     CONSTRAINT http_sessions_digest_check CHECK ((octet_length(digest) = 32))
-);
-CREATE TABLE awa.job_changes (
-    at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    job_id bigint NOT NULL,
-    change text NOT NULL,
-    actor text NOT NULL,
-    login text DEFAULT SESSION_USER NOT NULL
 );
 CREATE VIEW awa.job_places AS
  SELECT lane_places.id,

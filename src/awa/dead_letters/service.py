@@ -330,7 +330,7 @@ async def retry_one(
             raise Conflict(
                 f"job {job_id} is {job.state}, not a dead letter", details={"state": str(job.state)}
             )
-        await record_change(conn, job_id, "retried", actor)
+        await record_change(conn, job_id, "retried", actor, sets=spec)
     warn(warnings)
     return job
 

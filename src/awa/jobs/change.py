@@ -131,6 +131,7 @@ async def cancel_job(
             RecordedChange("cancelled"),
             actor,
             waiting,
+            sets={},
             claimed=claimed,
             ended=ended,
             reason=reason,
@@ -157,9 +158,10 @@ async def set_job_priority(
     async def waiting(locked: list[engine.Waiting]) -> bool:
         return _relocated(await engine.relocate(conn, locked, priority=priority))
 
-    async with _warning(conn, job_id, "set_priority", {"priority": priority}, warn):
+    spec = {"priority": priority}
+    async with _warning(conn, job_id, "set_priority", spec, warn):
         change = RecordedChange("given", f"priority {priority}")
-        return await _change(conn, job_id, change, actor, waiting)
+        return await _change(conn, job_id, change, actor, waiting, sets=spec)
 
 
 async def move_job(
@@ -184,8 +186,9 @@ async def move_job(
     with_priority = f" with priority {priority}" if priority else ""
     change = RecordedChange("moved", f"to {queue}{with_priority}")
     warnings = await remarks.about_target(conn, queue)
-    async with _warning(conn, job_id, "move_queue", {"queue": queue, "priority": priority}, warn):
-        job = await _change(conn, job_id, change, actor, waiting)
+    spec = {"queue": queue, "priority": priority}
+    async with _warning(conn, job_id, "move_queue", spec, warn):
+        job = await _change(conn, job_id, change, actor, waiting, sets=spec)
     warn(warnings)
     return job
 
@@ -205,8 +208,9 @@ async def reschedule_job(
         return _relocated(await engine.reschedule(conn, locked, due))
 
     change = RecordedChange("rescheduled", f"to {due:%Y-%m-%d %H:%M} UTC")
-    async with _warning(conn, job_id, "reschedule", {"run_at": due}, warn):
-        return await _change(conn, job_id, change, actor, waiting)
+    spec = {"run_at": due}
+    async with _warning(conn, job_id, "reschedule", spec, warn):
+        return await _change(conn, job_id, change, actor, waiting, sets=spec)
 
 
 async def retry_job(
@@ -221,7 +225,7 @@ async def retry_job(
         check_retried(job_id, retried)
         if not retried:
             raise _conflict(job, "retried")
-        await engine.record_change(conn, job_id, "retried", actor)
+        await engine.record_change(conn, job_id, "retried", actor, sets={})
     return job
 
 
@@ -242,6 +246,7 @@ async def _change(
     actor: str | None,
     waiting: Callable[[list[engine.Waiting]], Awaitable[bool]],
     *,
+    sets: Mapping[str, object],
     claimed: Callable[[], Awaitable[bool]] | None = None,
     ended: Callable[[], Awaitable[bool]] | None = None,
     reason: str | None = None,
@@ -251,7 +256,7 @@ async def _change(
     async def record() -> None:
         if reason is not None:
             await run.value(conn, "awa.set_reason", {"reason": reason})
-        await engine.record_change(conn, job_id, change.encode(), actor)
+        await engine.record_change(conn, job_id, change.encode(), actor, sets=sets)
 
     check_job_id(job_id)
     began_s = monotonic()

@@ -40,7 +40,7 @@ async def edit_job_args(
             edited = await run.row(conn, "jobs/edit_args", params) or {"outcome": "locked"}
             if edited["outcome"] == "moved":
                 recorded = RecordedChange(EDITED, spec.target())
-                await record_change(conn, job_id, recorded.encode(), actor)
+                await record_change(conn, job_id, recorded.encode(), actor, sets={"args": edits})
         job = await get_job(conn, job_id)
         if edited["outcome"] in ("moved", "noop"):
             warn(preview["warnings"])

@@ -35,8 +35,7 @@ async def send_as_operator(
         signal_id = await send_signal(
             conn, job_id, name, payload, by=actor, idempotency_key=idempotency_key
         )
-        change = {"job_id": job_id, "change": f"signalled {_quoted(conn, name)}", "actor": actor}
-        await run.rows(conn, "awa.record_change", change)
+        await engine.record_change(conn, job_id, f"signalled {_quoted(conn, name)}", actor, sets={})
     warnings = []
     if wait is None or name not in wait["signals"]:
         now = f" It is {wait['description'][0].lower()}{wait['description'][1:]}." if wait else ""

@@ -175,13 +175,13 @@ BEGIN
      WHERE rule.created_at > p_since AND rule.spec ?| fields AND rule.spec ? key
        AND ruled.outcome = 'changed'
     UNION ALL
-    -- A single call, in the stored form of core/query/recorded_changes.py.
-    SELECT single.job_id, form.key, NULL
-      FROM (SELECT * FROM awa.job_changes entry WHERE entry.job_id = ANY (p_ids) OFFSET 0) single
-      JOIN (VALUES ('queue', 'moved %'), ('priority', 'moved % with priority _'),
-                   ('priority', 'given priority _')) form(key, pattern)
-        ON single.change LIKE form.pattern
-     WHERE single.at > p_since AND (SELECT max(entry.at) FROM awa.job_changes entry) > p_since;
+    -- A call for a single job.
+    SELECT single.job_id, key, NULL
+      FROM (SELECT entry.job_id, entry.at, awa.fields_set_by(entry) AS set_fields
+              FROM awa.job_changes entry WHERE entry.job_id = ANY (p_ids) OFFSET 0) single,
+           unnest(fields) key
+     WHERE key = ANY (single.set_fields)
+       AND single.at > p_since AND (SELECT max(entry.at) FROM awa.job_changes entry) > p_since;
 END $$;
 
 -- Returns the given jobs in which a move would overwrite a value from a decision after p_since.

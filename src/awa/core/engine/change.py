@@ -5,7 +5,7 @@ Call `lock_waiting` first, then `relocate` or `cancel_waiting` in the same trans
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
@@ -193,6 +193,14 @@ def check_job_id(job_id: object, *, field: str = "id") -> int:
     return check_whole_number(job_id, field, 1, JOB_ID_MAX)
 
 
-async def record_change(conn: Connection, job_id: int, change: str, actor: str | None) -> None:
-    """Add a change, such as "retried", to a job's history. Call it in the change's transaction."""
-    await run.value(conn, "awa.record_change", {"job_id": job_id, "change": change, "actor": actor})
+async def record_change(
+    conn: Connection, job_id: int, change: str, actor: str | None, *, sets: Mapping[str, object]
+) -> None:
+    """Add a change, such as "retried", to a job's history. Call it in the change's transaction.
+
+    `sets` has the new values of the job's fields, with None for those that the caller left open.
+    Only the names are stored. An earlier operation doesn't overwrite such a queue or priority.
+    """
+    fields = [name for name, value in sets.items() if value is not None]
+    params = {"job_id": job_id, "change": change, "actor": actor, "set_fields": fields}
+    await run.value(conn, "awa.record_change", params)

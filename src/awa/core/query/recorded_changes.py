@@ -2,8 +2,7 @@
 
 `awa.job_changes.change` is a code, optionally followed by a space and details: "moved to slow".
 The trigger `awa.add_job_event` derives the action of a timeline event from the code. Rows of all
-releases share the table, so the details may be reworded, but a code never changes. Nor does
-the ending "priority 1", by which `awa.routes_set_since` recognizes a new priority.
+releases share the table, so the details may be reworded, but a code never changes.
 """
 
 from dataclasses import dataclass

@@ -267,7 +267,7 @@ BEGIN
     IF p_terminate AND ids <> '{}' THEN
         stopped := ARRAY(SELECT c.job_id FROM awa.cancel_running(ids, 'terminated') c);
     END IF;
-    PERFORM awa.record_change(id, 'cancelled with revoke()', NULL)
+    PERFORM awa.record_change(id, 'cancelled with revoke()', NULL, '{}')
        FROM unnest(cancelled || stopped) id;
     -- Workers discard the other tasks later, so their jobs can't name who has revoked them.
     PERFORM awa.add_event('task.revoked', 'celery', NULL, jsonb_build_object('keys', count(*)),

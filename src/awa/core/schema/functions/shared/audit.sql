@@ -157,12 +157,27 @@ CREATE OR REPLACE TRIGGER purge_events AFTER DELETE ON awa.batch_operations
 
 -- Records who changed a job (null: awa.actor), and deletes some old entries.
 -- index: job_changes (at) and primary key
-CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text)
+-- params: the job; the change in words; the actor; the fields for which the caller has chosen a
+--         value (null: the caller is an older release)
+DROP FUNCTION IF EXISTS awa.record_change(bigint, text, text);
+CREATE OR REPLACE FUNCTION awa.record_change(p_job_id bigint, p_change text, p_actor text,
+                                             p_set_fields text[] DEFAULT NULL)
 RETURNS void
 LANGUAGE sql VOLATILE AS $$
     DELETE FROM awa.job_changes c WHERE (c.job_id, c.at) IN (
         SELECT o.job_id, o.at FROM awa.job_changes o WHERE o.at < awa.audit_horizon()
          ORDER BY o.at LIMIT 10 FOR UPDATE SKIP LOCKED);
-    INSERT INTO awa.job_changes (job_id, change, actor)
-    VALUES (p_job_id, p_change, coalesce(p_actor, awa.actor()));
+    INSERT INTO awa.job_changes (job_id, change, actor, set_fields)
+    VALUES (p_job_id, p_change, coalesce(p_actor, awa.actor()), p_set_fields);
 $$;
+
+-- Returns the fields that a change of a single job has set.
+-- Releases up to 1.0.0 store only words, and the trail can't be updated. These patterns are
+-- what those releases write, so they never change.
+CREATE OR REPLACE FUNCTION awa.fields_set_by(p_entry awa.job_changes) RETURNS text[]
+LANGUAGE sql IMMUTABLE RETURN CASE
+    WHEN p_entry.set_fields IS NOT NULL THEN p_entry.set_fields
+    WHEN p_entry.change LIKE 'moved % with priority _' THEN '{queue,priority}'
+    WHEN p_entry.change LIKE 'moved %' THEN '{queue}'
+    WHEN p_entry.change LIKE 'given priority _' THEN '{priority}'
+    ELSE '{}' END;
