@@ -33,9 +33,9 @@ def browser(*permissions: str) -> Any:
     return Client(staff=Staff(permissions))
 
 
-def confirm(web: Any, page: Any) -> Any:
+def confirm(web: Any, page: Any, **more: str) -> Any:
     shown = page.context_data
-    fields = {"plan_token": shown["preview"]["plan_token"], "key": shown["key"]}
+    fields = {"plan_token": shown["preview"]["plan_token"], "key": shown["key"], **more}
     return web.post(page.wsgi_request.get_full_path(), fields, follow=True)
 
 
@@ -78,6 +78,32 @@ def test_action_on_all_matching_jobs_submits_one_operation(client: awa.Client) -
     client.start(roles=["maintenance"])
     client.wait_batch_operation(operation["id"], timeout=120)
     assert [job.priority for job in client.list_jobs(queue="slow", limit=100)] == [4] * 60
+
+
+@pytest.mark.parametrize(
+    ("query", "checkbox"),
+    [
+        ("action=cancel&q=queue:email", "checked"),
+        ("action=move_queue&q=queue:email&preview=1&queue=slow", "unchecked"),
+        ("action=cancel&q=queue:email -parent:7", None),
+    ],
+)
+def test_hold_is_offered_as_in_the_console(
+    client: awa.Client, query: str, checkbox: str | None
+) -> None:
+    page = browser("change_job").get(f"{JOBS}operation/?{query}")
+    assert ('name="hold_jobs"' in page.text) == (checkbox is not None)
+    assert ('name="hold_jobs" value="1" checked' in page.text) == (checkbox == "checked")
+
+
+@pytest.mark.parametrize("fields", [{"hold_jobs": "1"}, {}])
+def test_operation_holds_its_jobs_if_the_checkbox_is_sent(
+    client: awa.Client, fields: dict[str, str]
+) -> None:
+    web = browser("change_job")
+    listed = confirm(web, web.get(f"{JOBS}operation/?action=cancel&q=queue:email"), **fields)
+    (operation,) = client.list_batch_operations()
+    assert operation["hold_jobs"] == bool(fields) == ("holds its jobs" in listed.text)
 
 
 def test_action_applies_only_to_selected_jobs(client: awa.Client) -> None:

@@ -23,7 +23,9 @@ from django.template.response import TemplateResponse
 from django.urls import path, reverse
 from django.utils.timezone import get_current_timezone
 
-from awa.batch import headline, kinds, preview_outline
+from awa.batch import headline, holds, kinds, preview_outline
+from awa.batch.fleet import may_hold
+from awa.batch.previewing import still_starting
 from awa.batch.previewing.preview import preview
 from awa.batch.records.read import operations_page
 from awa.batch.submitting.submit import submit
@@ -34,6 +36,7 @@ from awa.core.checks import check_queue
 from awa.core.db.commits import take_unreplicated_error
 from awa.core.db.errors import mapped_errors
 from awa.core.db.pool import connect
+from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, Conflict, Forbidden, NotFound, ValidationError
 from awa.core.json import to_text
 from awa.core.query.redaction.masking import Mask, masking
@@ -51,6 +54,9 @@ T = TypeVar("T")
 
 OPERATIONS_MAX_ROWS: Final = 5
 _STATES: Final = ("available", "scheduled", "retryable", "running", "failed")
+_ADVISES_CHECKBOX: Final = (
+    f"{still_starting.FACT} To prevent that, select “Keep the jobs from starting” below."
+)
 
 
 class _Pages(admin.ModelAdmin):
@@ -161,6 +167,10 @@ class JobAdmin(_Pages):
             if request.method == "POST" and _try_submit(request, *operation):
                 return self._redirect("job_changelist")
             plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
+            can_hold = _can_hold(form.spec, plan["filter"])
+            is_held = can_hold and _wants_hold(request, kind)
+            plan = still_starting.for_choice(plan, is_held=is_held, advice=_ADVISES_CHECKBOX)
+            page |= {"can_hold": can_hold, "is_held": is_held}
             command = form.spec.command(plan["total_matched"])
             idempotency_key = uuid4()  # sending the form twice submits one operation
             page |= {"preview": plan, "command": command, "key": idempotency_key}
@@ -262,6 +272,16 @@ def _may_submit(request: Any, kind: type[kinds.Kind]) -> bool:
     return bool(request.user.has_perm(right))
 
 
+def _can_hold(spec: kinds.Kind, job_filter: Mapping[str, Any]) -> bool:
+    suits_kind = spec.can_hold and JobState.AVAILABLE in spec.eligible
+    return suits_kind and _run(may_hold) and _run(holds.is_possible, job_filter)
+
+
+def _wants_hold(request: Any, kind: type[kinds.Kind]) -> bool:
+    """Return the state of the checkbox: as it was sent, or else the console's default."""
+    return "hold_jobs" in request.POST if request.method == "POST" else kind.holds_by_default
+
+
 def _try_submit(request: Any, *operation: Any) -> bool:
     """Submit the previewed kind, filter and spec. Returns False if it needs a new preview."""
     try:
@@ -274,11 +294,14 @@ def _try_submit(request: Any, *operation: Any) -> bool:
             plan_token=request.POST.get("plan_token", ""),
             idempotency_key=request.POST.get("key"),
             reason=request.POST.get("reason") or None,
+            hold_jobs="hold_jobs" in request.POST,
         )
     except (Conflict, ValidationError) as error:
         messages.error(request, error.message)
         return False
     messages.success(request, f"Submitted operation {row['id']}.")
+    for warning in unconfirmed_warning(row.get("unconfirmed", [])):
+        messages.warning(request, warning)
     return True
 
 
