@@ -201,7 +201,7 @@ async def test_retry_shows_when_its_jobs_ended(conn, client):
     assert facts(seen) == {"ended": ("2 (11 h to 2 d ago)", None), "due": ("none", "2 now")}
 
 
-async def test_cancel_suggests_including_jobs_that_run_or_retry(conn, world, console):
+async def test_cancel_suggests_including_running_jobs_only_while_some_run(conn, world, console):
     async def is_suggested(jobs, spec):
         return MISSES_RUNNING in (await preview(conn, "cancel", jobs, spec))["warnings"]
 
@@ -209,12 +209,12 @@ async def test_cancel_suggests_including_jobs_that_run_or_retry(conn, world, con
     assert not await is_suggested(MAIL, {})
     running = await world.claim(1, "mail")
     assert await is_suggested(MAIL, {})
-    await world.finish(running, "retried", delay_s=5, error={"error": "no"})
-    assert await is_suggested(MAIL, {})
     assert not await is_suggested(MAIL, {"running": True})
     assert not await is_suggested(MAIL | {"state": "retryable"}, {})
     page = await console.get("/operations/new?q=queue:mail&op_kind=cancel&check=1")
     assert "Include the running jobs" in page.one(id="check").text
+    await world.finish(running, "retried", delay_s=5, error={"error": "no"})
+    assert not await is_suggested(MAIL, {})
 
 
 def test_terminal_shows_no_boilerplate(awa):

@@ -17,8 +17,8 @@ from awa.core.warning_codes import Code, Coded
 
 _RUNNING_STAY: Final = Coded(
     Code.RUNNING_STAY,
-    "Some of the matching jobs are running or between attempts. A job that is running isn't "
-    "cancelled, and keeps retrying if it fails.",
+    "Some of the matching jobs are running. A job that is running isn't cancelled, and "
+    "keeps retrying if it fails.",
 )
 MISSES_RUNNING: Final = Coded(
     Code.MISSES_RUNNING, f"{_RUNNING_STAY} To cancel such jobs too, add --running."
@@ -26,25 +26,23 @@ MISSES_RUNNING: Final = Coded(
 
 
 def warnings(
-    change: Change, jobs: Candidates, grouped: groups.Groups, ineligible: Counts | None
+    change: Change, jobs: Candidates, _: groups.Groups, ineligible: Counts | None
 ) -> list[str]:
     """Warn if a cancellation lacks the option `running`, which a continuation can't add."""
-    if not _misses_running(change, grouped, ineligible):
+    if not _misses_running(change, ineligible):
         return []
     return [MISSES_RUNNING if jobs.among is None else _RUNNING_STAY]
 
 
-def _misses_running(change: Change, grouped: groups.Groups, ineligible: Counts | None) -> bool:
-    """Return whether the option `running` would catch jobs that run now or are between attempts."""
+def _misses_running(change: Change, ineligible: Counts | None) -> bool:
+    """Return whether the option `running` would catch jobs that run now."""
     job_filter = change.filter
     spec = change.spec
     if job_filter is None or change.is_rule or JobState.RUNNING not in spec.eligible - spec.states:
         return False
     if job_filter.state or (job_filter.states and JobState.RUNNING not in job_filter.states):
         return False
-    return JobState.RUNNING in (ineligible or ()) or any(
-        group["has_run"] and group["timing"] != "waiting" for group in grouped.changing
-    )
+    return JobState.RUNNING in (ineligible or ())
 
 
 async def between_states(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[str]:
