@@ -14,12 +14,12 @@ from awa.batch import kinds
 from awa.batch.erasing import remains
 from awa.batch.kinds.base import Kind, number_of_jobs
 from awa.batch.kinds.effects import Effect
-from awa.batch.operation import FINAL_OPERATION_STATES, changes_in_words
+from awa.batch.operation import FINAL_OPERATION_STATES, OperationState, changes_in_words
 from awa.batch.rows import Operation
 from awa.core.errors import ValidationError
 from awa.core.query.searching import search_text
 from awa.core.states import JobState
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import format_span, quantity
 
 _REASONS: Final = {
     "claimed": "already running",
@@ -81,8 +81,9 @@ def headline(operation: Operation) -> str:
     total = operation["total_matched"]
     changed = operation["processed"]
     if operation["state"] in FINAL_OPERATION_STATES:
-        jobs = number_of_jobs(total or 0)
-        count = jobs if changed == (total or 0) else f"{changed:,} of {jobs}"
+        meant = total or operation.get("left_before_scan") or 0
+        jobs = number_of_jobs(meant)
+        count = jobs if changed == meant else f"{changed:,} of {jobs}"
         return f"{count} {result(operation['op_kind'], operation['spec'])}"
     try:
         spec = kinds.parse(operation["op_kind"], operation["spec"])
@@ -106,6 +107,9 @@ def report(operation: Operation) -> str:
         spec = kinds.parse(operation["op_kind"], operation["spec"])
     except ValidationError:
         return f"{headline(operation)}."
+    if missed := missed_all(operation):
+        jobs = "its only job" if missed == 1 else f"its {number_of_jobs(missed)}"
+        return f"Nothing was {spec.result()}: the operation ended without changing {jobs}."
     jobs = number_of_jobs(changed)
     if operation["pending"]:
         jobs = f"{changed:,} of {number_of_jobs(operation['total_matched'])}"
@@ -119,6 +123,15 @@ def report(operation: Operation) -> str:
         # After words such as "to run again", "in 2 s" would read as the jobs' due time.
         return f"{sentence}. It took {duration}."
     return f"{sentence} in {duration}."
+
+
+def missed_all(operation: Operation) -> int:
+    """Return the jobs that a completed operation was to change, if it has changed none. Else 0."""
+    if operation["state"] != OperationState.COMPLETED or operation["processed"]:
+        return 0
+    needed_no_change = operation.get("totals", {}).get("skipped", {}).get("noop", 0)
+    meant = (operation.get("total_matched") or 0) + (operation.get("left_before_scan") or 0)
+    return meant - needed_no_change
 
 
 def not_changed(operation: Operation) -> list[str]:
@@ -305,23 +318,47 @@ def _unparsed(op_kind: str, spec: Any) -> str:
     return f"{op_kind} {json.dumps(spec, ensure_ascii=False, default=str)}"
 
 
-def left_out(operation: Operation) -> list[str]:
-    """Return sentences about the jobs and values that an operation leaves, if there are any."""
-    if not (jobs := operation.get("arrived_later")):
+def left_out(operation: Operation, arrivals: int = 0) -> list[str]:
+    """Return sentences about the jobs and values that an operation leaves, if there are any.
+
+    `arrivals` is a newer count than the operation's `arrived_later`.
+    """
+    if not (jobs := arrivals or operation.get("arrived_later")):
         return remains.sentences(operation)
     verb, them = ("is", "it") if jobs == 1 else ("are", "them")
     # A job that was running at the submission isn't confirmed either.
     arrived = "arrived or began to wait again" if operation.get("remaining") else "arrived"
-    fact = f"{number_of_jobs(jobs)} {arrived} after the preview and {verb} left out."
-    if not operation.get("remaining"):  # which has its own offer
+    since = "the preview" if operation.get("previewed_at") else "the operation began"
+    if operation.get("continues"):
+        since = "the first operation selected its jobs"
+    fact = f"{number_of_jobs(jobs)} {arrived} after {since} and {verb} left out."
+    if operation.get("remaining"):  # for which the report offers a continuation
+        fact += f" Only a new operation changes {them}, not a continuation."
+    else:
         fact += f" To change {them} too, preview and submit the operation again."
     return [fact, *remains.sentences(operation)]
+
+
+def not_continued(arrivals: int | None) -> str:
+    """Warn that a continuation leaves out later arrivals. None: they couldn't be counted."""
+    if arrivals is None:
+        return (
+            "A continuation leaves out any matching jobs that have arrived since. To see them, "
+            "preview a new operation with the same search."
+        )
+    have, them = ("has", "it") if arrivals == 1 else ("have", "them")
+    return (
+        f"{quantity(arrivals, 'matching job')} {have} arrived since, and a continuation leaves "
+        f"{them} out. To change {them}, submit a new operation with the same search."
+    )
 
 
 TEMPLATE_FUNCTIONS: Final[dict[str, Any]] = {
     "headline": headline,
     "selection": selection,
     "left_out": left_out,
+    "missed_all": missed_all,
+    "not_changed": not_changed,
     "json_text": json_text,
     "old_value": old_value,
     "outcome_in_words": outcome_in_words,

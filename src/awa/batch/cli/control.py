@@ -12,6 +12,7 @@ from awa.batch import service, wording
 from awa.batch.cli.flags import Reason
 from awa.batch.cli.wait_reasons import held_words
 from awa.batch.operation import Rate, operation_changes
+from awa.batch.records import held_jobs
 from awa.core.command import Command
 from awa.core.options import UNCHANGED
 from awa.toolkit.cli.session import Session, in_session, run
@@ -36,10 +37,11 @@ OperationId = Annotated[
 
 @in_session
 async def pause(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
-    """Pause an operation after its current chunk."""
+    """Pause an operation after its current chunk. If it holds its jobs, they stay held."""
     row = await session.call(service.pause, operation_id, reason=reason)
     command = Command.of("bulk", "resume", operation_id)
-    session.out.result(row, f"Operation {operation_id} is paused. To resume it: {command}")
+    lines = [f"Operation {operation_id} is paused.", held_jobs.can_start(row)]
+    session.out.result(row, "\n".join([*lines, f"To resume it: {command}"]))
 
 
 @in_session
@@ -77,11 +79,15 @@ def change(
 async def stop(session: Session, operation_id: OperationId, reason: Reason = None) -> None:
     """Stop an operation permanently, after its current chunk.
 
-    Its state becomes cancelled. Changed jobs stay changed, unless you undo it.
+    Its state becomes cancelled. Changed jobs stay changed, unless you undo it. If it holds its
+    jobs, the stop releases them.
     """
     days = session.client.settings.batch_op_retention_days
     row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
-    session.out.result(row, f"Operation {operation_id} is {row['state']}.")
+    if session.out.as_json:
+        session.out.json(row)
+    session.out.say(f"Operation {operation_id} is {row['state']}.")
+    session.out.say(held_jobs.can_start(row), style="yellow" if row["hold_jobs"] else None)
 
 
 @in_session

@@ -1,6 +1,6 @@
 """The commands that continue and undo an operation."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, Final
@@ -22,6 +22,7 @@ from awa.batch.cli.submit import (
 )
 from awa.batch.continuing.continuation import preview_continuation, submit_continuation
 from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.previewing import estimate
 from awa.batch.previewing.outline import jobs_to_change, with_fixed_search
 from awa.batch.records import chains
 from awa.batch.records.parts import has_nothing_to_undo
@@ -32,12 +33,16 @@ from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.undoing import undo as undos
 from awa.core.command import Command
 from awa.core.errors import Conflict, NotConfirmed
+from awa.core.warning_codes import Code, having
 from awa.toolkit.cli.flags import OnlyPreview, with_flags
 from awa.toolkit.cli.search import SearchWords
 from awa.toolkit.cli.session import Session, run
 
 _NOTHING: Final = "There is nothing to change, so nothing was submitted."
+_ONLY_ARRIVALS: Final = "Nothing was submitted. Jobs that have arrived since need a new operation."
 _NOT_REPEATED: Final = ("--preview", "--plan", "--yes", "--filter")
+
+_Previewer = Callable[[], Awaitable[Preview]]
 
 FilterJson = Annotated[
     str | None,
@@ -120,7 +125,7 @@ def undo(
     selection = {"filter": search, "also_ran": also_ran or is_move_back}
 
     async def undo_one(session: Session, undone: UUID | str) -> None:
-        preview = bound(session, undos.preview_undo, undone, **selection, max_jobs=flags.max_jobs)
+        preview: _Previewer = partial(_preview_undo, session, undone, selection, flags)
         submit = bound(session, undos.undo, undone, **selection, **options)
         if search.given() or is_move_back:  # a search may be mistyped
             preview = partial(_unless_empty, session, preview)
@@ -128,8 +133,8 @@ def undo(
 
     async def work(session: Session) -> None:
         if only_preview:
-            preview = bound(session, undos.preview_undo, operation_id, **selection)
-            show_preview(session.out, await preview(max_jobs=flags.max_jobs), again, flags.max_jobs)
+            preview = await _preview_undo(session, operation_id, selection, flags)
+            show_preview(session.out, preview, again, flags.max_jobs)
             return
         is_alone = flags.yes or flags.plan or flags.max_jobs
         scope = UndoScope(search.to_json(), also_ran or is_move_back)
@@ -158,6 +163,13 @@ def undo(
     run(context, work)
 
 
+async def _preview_undo(
+    session: Session, undone: UUID | str, selection: Mapping[str, Any], flags: Flags
+) -> Preview:
+    count = bound(session, undos.preview_undo, undone, **selection, max_jobs=flags.max_jobs)
+    return estimate.within_limits(await count(), flags.options())
+
+
 async def _other_steps(
     session: Session, operation_id: str, scope: UndoScope
 ) -> tuple[list[UUID], list[UUID]]:
@@ -172,12 +184,17 @@ async def _other_steps(
     return earlier, [step.id for step in steps if step.id not in (*earlier, undone_id)]
 
 
-async def _unless_empty(session: Session, preview: Callable[[], Awaitable[Preview]]) -> Preview:
+async def _unless_empty(session: Session, preview: _Previewer) -> Preview:
     """Return a preview, or end the command if it has no job to change, even with --yes."""
     summary = await preview()
     if jobs_to_change(summary) or summary.get("unreachable"):
         return summary
     if not session.out.as_json:
         session.out.show(preview_page(with_fixed_search(summary)))
-    session.out.result({}, _NOTHING)
+    if not (about_arrivals := having(summary["warnings"], Code.LATER_ARRIVALS)):
+        session.out.result({}, _NOTHING)
+    elif session.out.as_json:
+        session.out.json({"warnings": about_arrivals})
+    else:
+        session.out.say(_ONLY_ARRIVALS)
     raise NothingToChange

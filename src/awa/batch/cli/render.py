@@ -20,7 +20,7 @@ from awa.batch.operation import (
     OperationState,
     changes_in_words,
 )
-from awa.batch.records import chains
+from awa.batch.records import arrivals, chains, held_jobs
 from awa.batch.records.later_outcomes import Since
 from awa.batch.records.parts import as_known, parts_of, stopped
 from awa.batch.records.short_ids import short
@@ -143,8 +143,9 @@ def _known_state(row: Operation) -> str:
         return f"{operation['state']} ({', '.join(operation['unknown'])} unknown)"
     if approval.is_requested(row.get("approval")):
         return f"{row['state']} (approval)"
-    missing = ", ".join(row.get("missing", ()))
-    return f"{row['state']} (without {missing})" if missing else str(row["state"])
+    if missing := ", ".join(row.get("missing", ())):
+        return f"{row['state']} (without {missing})"
+    return f"{row['state']} (0 changed)" if wording.missed_all(row) else str(row["state"])
 
 
 def operation_page(
@@ -166,7 +167,7 @@ def operation_page(
         "paused": _paused(row),
         "approval": approval.in_words(row.get("approval")),
         "trial": trial.of_operation(row),
-        "holds jobs": "until it has reached them or has ended" if row.get("hold_jobs") else None,
+        "holds jobs": _hold(row),
         "reason": row.get("reason"),
         "pace": wording.pace(row),
         "not before": row.get("not_before"),
@@ -182,7 +183,7 @@ def operation_page(
         fields_table(present_facts),
         counts_table(row),
         *_missed(row, missed),
-        *(Text(sentence, "yellow") for sentence in wording.left_out(row)),
+        *([Text(wording.report(row), "bold yellow")] if wording.missed_all(row) else []),
         *_fates(fates),
         *_parts(row),
         *_history(events),
@@ -197,12 +198,9 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
     gates = approval.in_words(row.get("approval")), trial.of_operation(row)
     details = (shares and f"By database: {shares}.", *gates, undone)
     return Group(
-        Text(wording.report(row), "bold"),
+        Text(wording.report(row), "bold yellow" if wording.missed_all(row) else "bold"),
         *(Text(sentence) for sentence in details if sentence),
-        *(
-            Text(sentence, "yellow")
-            for sentence in wording.not_changed(row) + wording.left_out(row)
-        ),
+        *(Text(sentence, "yellow") for sentence in wording.not_changed(row)),
         *_missed(row, missed),
         *_fates(fates),
         *missing_lines(row),
@@ -210,12 +208,22 @@ def result_page(row: Operation, fates: Since | None, missed: Sequence[str]) -> R
 
 
 async def show_remaining(session: Session, row: Operation) -> None:
-    """Show the other steps of an operation's chain, what is left, and the commands for it."""
+    """Show an operation's chain and hold, the jobs that it leaves, and the commands for them."""
     out = session.out
     chain = await session.call(chains.of, row)
     if not row["undo_of"] and (summary := chain.summary()):
         out.say(summary)
+    if stop := chain.stop_of(row["id"]):
+        out.stored(str(stop), style="yellow")
     out.warn(chain.left(row))
+    if row["state"] == OperationState.PAUSED:
+        out.say(held_jobs.can_start(row))
+    elif hold := held_jobs.of_hold(row):
+        out.say(hold)
+    arrived = await session.call(arrivals.for_report, row)
+    out.warn(wording.left_out(row, arrived))
+    if arrived and (rule := arrivals.suggested_rule(row)):
+        out.say(str(rule))
     if title := chain.offer(row):
         keeps_running = {"running", "retryable"} & set(row["remaining"] or ())
         command = Command.of("bulk", "continue", short(row["id"]))
@@ -311,6 +319,12 @@ def counts_table(row: Operation) -> RenderableType:
     if row.get("pending"):
         table.add_row("pending", cell(row["pending"]), "")
     return table
+
+
+def _hold(row: Operation) -> str | None:
+    if not row["hold_jobs"]:
+        return None
+    return "no longer" if row["finalized_at"] else "yes"
 
 
 def _paused(row: Operation) -> str | None:

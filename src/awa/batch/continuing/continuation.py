@@ -15,12 +15,12 @@ from awa.batch.gates import approval
 from awa.batch.kinds import KINDS
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.operation import operation_from_row
-from awa.batch.previewing import still_starting
+from awa.batch.previewing import estimate, still_starting
 from awa.batch.previewing.approvals import with_approval
 from awa.batch.previewing.part import Part
 from awa.batch.previewing.preview import whole_preview
 from awa.batch.previewing.searching import preview_part
-from awa.batch.records import parts, read, remaining
+from awa.batch.records import arrivals, chains, parts, read, remaining
 from awa.batch.records.short_ids import resolve
 from awa.batch.records.undo_advice import UndoScope
 from awa.batch.rows import Operation, Preview
@@ -33,9 +33,10 @@ from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.errors import Conflict
 from awa.core.fleet.gather import as_databases, gather
+from awa.core.query.advising import remarks
 from awa.core.query.redaction.stored_filters import mask_filters
 from awa.core.states import JobState
-from awa.core.warning_codes import Code, Coded
+from awa.core.warning_codes import Code, Coded, coded
 from awa.toolkit.fleet import Target
 
 
@@ -111,6 +112,17 @@ class Continuation:
         )
         return await with_approval(target, preview, gathered, with_policy=not is_subset)
 
+    async def warnings(self, target: Target) -> list[str]:
+        """Say who has stopped the change and why, and which matching jobs it leaves out."""
+        operation = self.operation
+        chain = await chains.of(target, operation)
+        warnings = [str(stop) for stop in chain.stops_to_overrule(operation["id"])]
+        if (arrived := await arrivals.waiting(target, operation)) != 0:
+            warnings.append(Coded(Code.LATER_ARRIVALS, wording.not_continued(arrived)))
+        if arrived and (rule := arrivals.suggested_rule(operation)):
+            warnings.append(str(rule))
+        return warnings
+
     async def submission(self, conn: Connection, options: Options) -> Submission:
         """Check the request, and lock the first operation until the transaction ends."""
         await run.row(conn, "records/hold", {"id": self.first_id})
@@ -170,7 +182,9 @@ async def preview_continuation(
     description = wording.continuation(
         continuation.operation["id"], options, in_fleet="databases" in preview
     )
-    return preview | {"warnings": [Coded(Code.CONTINUATION, description), *preview["warnings"]]}
+    preview = estimate.within_limits(preview, options)
+    warnings = coded(Code.CONTINUATION, [description, *await continuation.warnings(target)])
+    return preview | {"warnings": [*warnings, *preview["warnings"]]}
 
 
 async def submit_continuation(
@@ -183,5 +197,8 @@ async def submit_continuation(
     continuation = await Continuation.of(target, id_or_prefix)
     options = continuation.kept | options
     prepare = partial(continuation.submission, options=options)
+    # A caller with a plan token has seen them in the preview.
+    warnings = [] if options.get("plan_token") else await continuation.warnings(target)
     async with located(target, continuation.first_id) as (_, databases):
-        return await submit_to(target, databases, prepare, options)
+        submitted = await submit_to(target, databases, prepare, options)
+    return remarks.added(submitted, [*submitted.get("warnings", ()), *map(str, warnings)])

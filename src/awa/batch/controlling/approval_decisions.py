@@ -7,7 +7,7 @@ from awa.batch.controlling.control import Author, checked_author
 from awa.batch.gates.approval import is_requested
 from awa.batch.operation import BatchOperation
 from awa.batch.previewing.time_limits import PREVIEW_MAX_MS
-from awa.batch.records import read
+from awa.batch.records import held_jobs, read
 from awa.batch.rows import Operation
 from awa.batch.selecting.candidates import Candidates, candidates, count_of
 from awa.batch.selecting.plan import ParsedOperation, PlanSubject
@@ -77,7 +77,9 @@ async def reject(
     params = {"id": operation_id, "retention_days": retention_days, **checked_author(**author)}
     await _check_role(conn)
     async with conn.transaction():
-        await read.hold(conn, operation_id)
+        operation = await read.locked(conn, operation_id)
+        if is_requested(operation.approval):
+            await held_jobs.store_count(conn, operation)
         await run.value(conn, "awa.reject_batch_operation", params)
     return await read.get(conn, operation_id)
 

@@ -19,7 +19,7 @@ from awa.batch.operation import (
     check_operation_move,
     check_resumable,
 )
-from awa.batch.records import read, remaining
+from awa.batch.records import held_jobs, read, remaining
 from awa.batch.records.read import as_uuid, set_state
 from awa.batch.rows import Hold, Operation
 from awa.core.checks import check_actor, check_reason
@@ -59,6 +59,8 @@ async def cancel(
         at_once = operation.state in _IDLE_STATES
         after = OperationState.CANCELLED if at_once else OperationState.CANCELLING
         _refuse_if_completing(operation, after)
+        check_operation_move(operation.state, after)  # before the count, which takes time
+        await held_jobs.store_count(conn, operation)
         await set_state(
             conn, operation, after, **attribution, retention_days=retention_days, now=now
         )

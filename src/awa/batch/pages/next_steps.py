@@ -9,10 +9,12 @@ from awa.batch.kinds.base import KINDS
 from awa.batch.kinds.undo import undo_spec
 from awa.batch.operation import ACTIVE_OPERATION_STATES
 from awa.batch.previewing.outline import jobs_to_change
+from awa.batch.records import arrivals
 from awa.batch.records.chains import ChainStep, OperationChain
 from awa.batch.records.short_ids import short
 from awa.batch.records.undo_advice import Advice, UndoScope
 from awa.batch.rows import Operation, Preview
+from awa.batch.selecting.filter_arguments import search_for
 from awa.core.query.listed import with_named_ids
 from awa.core.query.searching import search_text
 from awa.core.units.formatting import quantity
@@ -91,6 +93,17 @@ def after_operation(
             steps.append(NextStep(text, f"Undo part {number}…", href, kind="primary"))
         steps += _active_parts(request, chain, undone, scope)
     return steps
+
+
+def rule_for_arrivals(request: Request, operation: Operation) -> NextStep | None:
+    """Return the step that leads to a rule for the jobs that an operation has left out."""
+    rule = arrivals.suggested_rule(operation)
+    if rule is None:
+        return None
+    fields = {f"{rule.action}.{name}": value for name, value in rule.spec.items()}
+    search = search_for(operation["filter"])  # the form explains what a rule doesn't accept
+    href = url_for(request, "/rules/new", q=search, action=rule.action, **fields)
+    return NextStep(f"{rule.advice}.", "Create a rule…", href)
 
 
 def after_undo(

@@ -19,8 +19,8 @@ from awa.batch.gates import approval, trial
 from awa.batch.kinds.base import KINDS, Kind
 from awa.batch.pages.check import Snippet, continuation_commands, submit_commands, undo_commands
 from awa.batch.pages.form import read_pace
-from awa.batch.pages.next_steps import after_operation, why_not_continue
-from awa.batch.records import chains
+from awa.batch.pages.next_steps import after_operation, rule_for_arrivals, why_not_continue
+from awa.batch.records import arrivals, chains, held_jobs
 from awa.batch.records.parts import as_known
 from awa.batch.rows import Hold, Item, Operation
 from awa.batch.undoing.undo import why_not_undoable
@@ -66,7 +66,10 @@ async def operations(
                 target, state=state or None, limit=page_rows(request, PAGE_ROWS), cursor=cursor
             )
     active_ids = {row["id"] for row, _ in active}
-    functions: dict[str, Any] = wording.TEMPLATE_FUNCTIONS | {"headline": approval.title}
+    functions: dict[str, Any] = wording.TEMPLATE_FUNCTIONS | {
+        "headline": approval.title,
+        "about_hold": held_jobs.of_hold,
+    }
     return render(
         request,
         "batch/operations.html" if part is None else "batch/operation/active.html",
@@ -146,8 +149,15 @@ async def _live(request: Request, target: Target, operation_id: str) -> dict[str
     (status,) = await statuses.read(target, [operation], freeze, served(request).settings)
     events = await service.events(target, operation)
     chain = await chains.of(target, operation)
+    arrived = await arrivals.for_report(target, operation)
     return {
         "operation": operation,
+        "about_hold": held_jobs.of_hold,
+        "can_start": held_jobs.can_start(operation),
+        "before_stop": held_jobs.before_stop(operation),
+        "stop": chain.stop_of(operation["id"]),
+        "arrived": arrived,
+        "rule_step": rule_for_arrivals(request, operation) if arrived else None,
         "hold": freeze,
         "op_status": status,
         "events": events,
@@ -216,7 +226,6 @@ async def _description(request: Request, operation: Operation, items: list[Item]
     }
 
 
-_PAUSED: Final = "The operation is paused."
 _RESUMED: Final = {
     "pending": "The operation is resumed and waits for its turn.",
     "scanning": "The operation is resumed and continues the scan.",
@@ -244,8 +253,9 @@ async def release(request: Request) -> Response:
 @needs(Right.CHANGE)
 async def pause(request: Request, operation_id: str) -> Response:
     """Pause the operation after its current chunk."""
-    await _change(request, operation_id, state="paused")
-    return go(request, "/operations/{}", operation_id, notice=_PAUSED)
+    after = await _change(request, operation_id, state="paused")
+    notice = f"The operation is paused.\n{held_jobs.can_start(after)}"
+    return go(request, "/operations/{}", operation_id, notice=notice)
 
 
 @router.post("/operations/{operation_id}/resume")
@@ -282,7 +292,8 @@ async def cancel(request: Request, operation_id: str) -> Response:
     after = await _change(request, operation_id, state="cancelling")
     at_once = after["state"] == "cancelled"
     end = "was stopped" if at_once else "will end after its current chunk"
-    return go(request, "/operations/{}", operation_id, notice=f"The operation {end}.")
+    notice = f"The operation {end}.\n{held_jobs.can_start(after)}"
+    return go(request, "/operations/{}", operation_id, notice=notice)
 
 
 async def _change(request: Request, operation_id: str, **changes: Any) -> Operation:

@@ -1,8 +1,8 @@
 """Operation chains: an operation with its continuations, and the changes not yet undone."""
 
 from dataclasses import dataclass
-from datetime import datetime
-from itertools import takewhile
+from datetime import UTC, datetime
+from itertools import dropwhile, takewhile
 from uuid import UUID
 
 from awa.batch.operation import ACTIVE_OPERATION_STATES
@@ -37,6 +37,21 @@ class StepPart:
 
 
 @dataclass(frozen=True, slots=True)
+class Stop:
+    """Who has stopped an operation, when and why."""
+
+    operation_id: UUID
+    actor: str
+    at: datetime
+    reason: str | None
+
+    def __str__(self) -> str:
+        at = f"{self.at.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+        why = f": “{self.reason}”" if self.reason else ", without a reason."
+        return f"Operation {short(self.operation_id)} was stopped by {self.actor} at {at}{why}"
+
+
+@dataclass(frozen=True, slots=True)
 class ChainStep:
     """An operation of a chain, with the jobs that it has changed and that undos have restored."""
 
@@ -46,6 +61,7 @@ class ChainStep:
     processed: int
     restored: int
     parts: list[StepPart]
+    stop: Stop | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +81,15 @@ class OperationChain:
     def offer(self, operation: Operation) -> str | None:
         """Return the title of a continuation, unless the operation has one or was undone."""
         return remaining.offer(operation) if self._ends_with(operation) else None
+
+    def stop_of(self, operation_id: UUID) -> Stop | None:
+        """Return the stop of a step, if it was stopped."""
+        return next((step.stop for step in self.steps if step.id == operation_id), None)
+
+    def stops_to_overrule(self, continued: UUID) -> list[Stop]:
+        """Return the stops that a continuation goes against: of that step, and of later ones."""
+        steps = dropwhile(lambda step: step.id != continued, self.steps)
+        return [step.stop for step in steps if step.stop]
 
     def left(self, operation: Operation) -> list[str]:
         """Return the `advice` as sentences with commands."""
@@ -192,7 +217,17 @@ def _step(rows: list[Row]) -> ChainStep:
         processed=parts.total(rows, "processed"),
         restored=parts.total(rows, "restored"),
         parts=[_step_part(row) for row in rows],
+        stop=_first_stop(rows),
     )
+
+
+def _first_stop(rows: list[Row]) -> Stop | None:
+    stops = [
+        Stop(row["id"], row["stopped_by"], row["stopped_at"], row["stop_reason"])
+        for row in rows
+        if row["stopped_at"]
+    ]
+    return min(stops, key=lambda stop: stop.at, default=None)
 
 
 def _step_part(row: Row) -> StepPart:

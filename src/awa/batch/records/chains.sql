@@ -1,8 +1,10 @@
 -- name: chain
 -- Returns an operation and its continuations, with the number of jobs that undos have restored.
 -- `whole_undos` has the filter and the spec of the undos that no limit, stop or error has cut short.
--- index: batch_operations primary key, (first_operation) and (undo_of)
--- bound: these operations and their undos
+-- The last columns are from the event of its stop, if it was stopped.
+-- index: batch_operations primary key, (first_operation) and (undo_of), batch_operation_events
+--        (operation_id, id)
+-- bound: these operations with their undos and events
 -- params: first (id)
 SELECT o.id, o.state, o.processed, o.submitted_at,
        (SELECT coalesce(sum(u.processed), 0)::bigint FROM awa.batch_operations u
@@ -11,6 +13,10 @@ SELECT o.id, o.state, o.processed, o.submitted_at,
                FROM awa.batch_operations u
               WHERE u.undo_of = o.id AND u.state IN ('pending', 'scanning', 'running', 'completed')
                 AND (u.max_jobs IS NULL OR u.state = 'completed' AND u.total_matched < u.max_jobs))
-           AS whole_undos
+           AS whole_undos,
+       stop.at AS stopped_at, stop.actor AS stopped_by, stop.reason AS stop_reason
   FROM awa.batch_operations o
+  LEFT JOIN LATERAL (SELECT * FROM awa.batch_operation_events e
+                      WHERE e.operation_id = o.id AND e.to_state IN ('cancelling', 'cancelled')
+                      ORDER BY e.id LIMIT 1) stop ON true
  WHERE o.id = %(first)s OR o.first_operation = %(first)s

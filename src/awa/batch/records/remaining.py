@@ -118,7 +118,7 @@ async def _store_left_out(
             holes,
             id=operation.id,
             bound=operation.scan_bound,
-            selected_states=sorted(parsed.spec.states & _named_states(job_filter)),
+            selected_states=sorted(parsed.spec.states & named_states(job_filter)),
             ids_max=LOOKED_UP_MAX_JOBS,
         )
         counts = {
@@ -194,7 +194,7 @@ def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     if jobs.before_comparison:
         return jobs
     if parsed.follows_attempts:
-        named = _named_states(job_filter)
+        named = named_states(job_filter)
         wide = _in_any_attempt(parsed)
         jobs = replace(
             wide,
@@ -205,7 +205,7 @@ def _meant(parsed: ParsedOperation, jobs: Candidates) -> Candidates:
     return replace(jobs, where=unless_skipped(Change(spec, job_filter), jobs.where))
 
 
-def _named_states(job_filter: JobFilter) -> set[JobState]:
+def named_states(job_filter: JobFilter) -> set[JobState]:
     """Return the states that a filter allows."""
     states = set(job_filter.states or JobState)
     return states & {job_filter.state} if job_filter.state else states

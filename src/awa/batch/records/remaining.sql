@@ -54,7 +54,11 @@ SELECT coalesce(jsonb_object_agg(k.state, k.jobs), jsonb_build_object()) AS by_s
 WITH deleted AS (
     DELETE FROM awa.announced_skips s WHERE s.operation_id = %(id)s
 )
-UPDATE awa.batch_operations o SET remaining = %(remaining)s, remaining_detail = %(detail)s
+UPDATE awa.batch_operations o
+   SET remaining = %(remaining)s,
+       -- The detail of a stopped operation may already have the number of released jobs.
+       remaining_detail = coalesce(o.remaining_detail || %(detail)s::jsonb, %(detail)s::jsonb,
+                                   o.remaining_detail)
  WHERE o.id = %(id)s
 
 

@@ -20,6 +20,7 @@ from awa.batch.operation import (
     throttle_in_words,
 )
 from awa.batch.records import read
+from awa.batch.records.parts import parts_of
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Event, Hold, Operation
 from awa.core.errors import NotFound
@@ -87,8 +88,16 @@ async def read_progress(
     samples = with_sample(before.samples if before else (), (now_s, accounted), RATE_WINDOW_S)
     is_held = operation["held"] or _is_held_by_guard(operation)
     is_moving = operation["state"] == OperationState.RUNNING and not is_held
-    rate = per_second(*samples) if is_moving else None
+    rate = _within_limit(per_second(*samples), operation) if is_moving else None
     return Progress(operation, events, rate and round(rate, 1), samples)
+
+
+def _within_limit(rate: float | None, operation: Operation) -> float | None:
+    """Return a measured rate, or the limit if that is lower, as it is just after a change."""
+    limit = operation["max_rows_per_second"]
+    if rate is None or limit is None:
+        return rate
+    return min(rate, limit * len(parts_of(operation)))
 
 
 SILENT_AFTER_S: Final = 10.0
@@ -140,6 +149,7 @@ def operation_status(
     if state in FINAL_OPERATION_STATES:
         return OperationStatus(False, _whole_rate(operation), None, None)
     rate = _present_rate(operation, now) if state is OperationState.RUNNING else None
+    rate = _within_limit(rate, operation)
     pending = operation.get("pending")
     if (hold is not None and hold["held"]) or _is_held_by_guard(operation):
         rate = None  # the past rate says nothing about the future
@@ -236,7 +246,9 @@ def _held(
         text = f"{throttle_in_words(throttle)} The operation returns to full speed by itself."
         return _Wait(f"{throttle['action']} by the guard", text)
     wait_until = operation.get("wait_until")
-    if wait_until is not None and wait_until > now:
+    # The last chunk sets the wait for another pass too, although no job is left for one.
+    is_finishing = state is OperationState.RUNNING and not operation.get("pending")
+    if wait_until is not None and wait_until > now and not is_finishing:
         return _Wait("waiting for the database", _waits(operation))
     limit = operation.get("max_rows_per_second")
     paced_until = operation.get("paced_until")
