@@ -1017,6 +1017,10 @@ UNION ALL
     finished_places.enqueue_shard,
     finished_places.progress
    FROM awa.finished_places;
+CREATE TABLE awa.overtaken_operations (
+    operation_id uuid NOT NULL,
+    overtaken_id uuid NOT NULL
+);
 CREATE TABLE awa.confirmed_jobs (
     operation_id uuid NOT NULL,
     block bigint NOT NULL,
@@ -2939,6 +2943,8 @@ ALTER TABLE ONLY awa.older_debounced_jobs
     ADD CONSTRAINT older_debounced_jobs_pkey PRIMARY KEY (job_id);
 ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_pkey PRIMARY KEY (operation_id);
+ALTER TABLE ONLY awa.overtaken_operations
+    ADD CONSTRAINT overtaken_operations_pkey PRIMARY KEY (operation_id, overtaken_id);
 ALTER TABLE ONLY awa.owed_follow_ups
     ADD CONSTRAINT owed_follow_ups_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY awa.past_runtimes
@@ -3256,6 +3262,8 @@ ALTER TABLE ONLY awa.metered_operations
     ADD CONSTRAINT metered_operations_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.operation_notices
     ADD CONSTRAINT operation_notices_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
+ALTER TABLE ONLY awa.overtaken_operations
+    ADD CONSTRAINT overtaken_operations_operation_id_fkey FOREIGN KEY (operation_id) REFERENCES awa.batch_operations(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.rule_totals
     ADD CONSTRAINT rule_totals_rule_id_fkey FOREIGN KEY (rule_id) REFERENCES awa.rules(id) ON DELETE CASCADE;
 ALTER TABLE ONLY awa.unchecked_jobs

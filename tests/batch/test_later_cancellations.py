@@ -279,7 +279,9 @@ async def test_retry_in_a_row_rescues_jobs_from_a_cancellation(
 async def test_retry_rescues_no_job_that_a_cancellation_holds(conn, runner, shop, spec, search):
     retry = await stalled(conn, runner, "retry", WORK, spec, state="running")
     warnings = (await preview(conn, "cancel", search, {}))["warnings"]
-    assert any("With a hold" in text and f"pause {retry['id']}" in text for text in warnings)
+    assert any(
+        "hold the jobs" in text and f"pause {retry['id'].hex[:8]}" in text for text in warnings
+    )
     cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
     assert await awaited_by(conn, runner, cancel) is None
     await finish(conn, runner, retry)

@@ -84,7 +84,9 @@ async def test_waiting_stop_says_that_its_jobs_can_start(conn, runner, caplog, h
     later = await submit(conn, "cancel", QUEUE, {}, hold_jobs=holds)
     await run_to_end(runner)
     for text in ((await now(conn, later))["waits_for"].get("warning", ""), caplog.text):
-        assert ("hold_jobs" in text and "priority" in text) is not holds
+        assert ("hold_jobs" in text) is not holds
+        assert "hold doesn't cover" in text
+        assert "priority" in text
 
 
 @STATES

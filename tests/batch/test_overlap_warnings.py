@@ -11,6 +11,8 @@ from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import preview_undo, undo
 from awa.batch.watching.progress import operation_status
+from awa.core.db import run
+from awa.core.warning_codes import mentions_of
 from awa.jobs.change import cancel_job
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end
@@ -28,7 +30,11 @@ REQUESTS = [MOVE, CANCEL, RETRY, LIMIT, ("cancel", {"queue": "default"}, {})]
 
 
 def naming(operation, summary):
-    return [text for text in summary["warnings"] if str(operation["id"]) in text]
+    return [
+        text
+        for text in summary["warnings"]
+        if operation["id"] in [named.id for named in mentions_of(text)]
+    ]
 
 
 async def add_retryable(conn, count, **more):
@@ -63,7 +69,7 @@ async def test_operation_waits_exactly_if_its_preview_says_so(
     other = await stalled(conn, runner, *other_request, state="running")
     (warning,) = naming(other, await preview(conn, *own_request))
     awaited = await awaited_by(conn, runner, await confirmed(conn, *own_request))
-    assert ("waits for it" in warning) == (awaited is not None)
+    assert ("waits for" in warning) == (awaited is not None)
 
 
 async def test_preview_of_an_undo_names_the_other_operation(conn, runner):
@@ -135,9 +141,11 @@ async def test_advice_for_a_retry_spares_the_jobs_of_a_running_cancellation(conn
     fraud, _ = await add_retryable(conn, 2)
     cancel = await stalled(conn, runner, "cancel", {"ids": [fraud]}, {}, state="running")
     (warning,) = naming(cancel, await preview(conn, *RETRY))
-    term = f"-operation:{cancel['id']}"
+    term = f"-operation:{str(cancel['id'])[:8]}"
     assert term in warning
-    await confirmed(conn, "retry", WORK | {"exclude": [{"operation_id": str(cancel["id"])}]}, {})
+    await confirmed(
+        conn, "retry", WORK | {"exclude": [{"operation_id": str(cancel["id"])[:8]}]}, {}
+    )
     await run_to_end(runner)
     await finish(conn, runner, cancel)
     assert await jobs_by(conn, "state") == {"cancelled": 1, "available": 1}
@@ -146,7 +154,7 @@ async def test_advice_for_a_retry_spares_the_jobs_of_a_running_cancellation(conn
 async def test_slow_comparison_is_reported_and_spares_the_preview(conn, runner, monkeypatch):
     await add_jobs(conn, 2)
     other = await stalled(conn, runner, *MOVE, state="running")
-    rows_of = overlaps.run.rows_of
+    rows_of = run.rows_of
 
     async def slow(own, statement, params=None):
         if params and params.get("id") == other["id"]:
@@ -154,7 +162,7 @@ async def test_slow_comparison_is_reported_and_spares_the_preview(conn, runner, 
         return await rows_of(own, statement, params)
 
     monkeypatch.setattr(overlaps, "COMPARISON_MAX_S", 0.05)
-    monkeypatch.setattr(overlaps.run, "rows_of", slow)
+    monkeypatch.setattr(run, "rows_of", slow)
     summary = await preview(conn, *CANCEL)
     assert summary["total_matched"] == 2
     assert "couldn't check" in naming(other, summary)[0]
@@ -179,7 +187,7 @@ async def test_cancellation_says_that_an_earlier_move_takes_its_jobs_away(conn):
     await add_jobs(conn, 1)
     move = await submit(conn, *MOVE)
     (warning,) = naming(move, await preview(conn, "cancel", {"queue": "default"}, {}))
-    assert "no longer match" in warning
+    assert "hold doesn't cover" in warning
 
 
 async def test_waiting_retry_is_not_advised_to_pass_a_cancellation(conn, runner):

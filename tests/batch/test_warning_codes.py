@@ -12,7 +12,7 @@ from awa.batch.previewing.outline import outline
 from awa.batch.previewing.preview import preview
 from awa.batch.undoing.undo import preview_undo
 from awa.core.query.advising import remarks
-from awa.core.warning_codes import Code, Coded, code_of, reworded
+from awa.core.warning_codes import Code, Coded, Mention, code_of, reworded
 from tests.batch.kinds.states import fail
 from tests.batch.kit import WORK, add_jobs, operate
 
@@ -34,9 +34,9 @@ def types_of_warnings(result):
     ],
 )
 def test_warning_keeps_its_code_and_operation(change):
-    warning = Coded(Code.OVERLAP, "To see it: awa bulk list", uuid4())
+    warning = Coded(Code.OVERLAP, "To see it: awa bulk list", (Mention(uuid4(), "the move", 2),))
     changed = change(warning)
-    assert (changed.code, changed.operation_id) == (warning.code, warning.operation_id)
+    assert (changed.code, changed.mentions) == (warning.code, warning.mentions)
 
 
 async def test_every_warning_of_a_preview_has_a_code(conn, client, runner):

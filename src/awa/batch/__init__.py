@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from awa.batch.operation import throttle_in_words
     from awa.batch.previewing.outline import outline as preview_outline
     from awa.batch.previewing.preview import preview_jobs as preview_operation
+    from awa.batch.previewing.taken_jobs import from_queue as jobs_taken_from_queue
+    from awa.batch.previewing.taken_jobs import from_rule as jobs_taken_from_rule
     from awa.batch.previewing.unpreviewed import of_job as consequences_of_job
     from awa.batch.previewing.unpreviewed import of_rule as consequences_of_rule
     from awa.batch.records.short_ids import complete as complete_id
@@ -40,6 +42,10 @@ else:
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
             "awa.batch.previewing.preview": ["preview_jobs as preview_operation"],
+            "awa.batch.previewing.taken_jobs": [
+                "from_queue as jobs_taken_from_queue",
+                "from_rule as jobs_taken_from_rule",
+            ],
             "awa.batch.previewing.unpreviewed": [
                 "of_job as consequences_of_job",
                 "of_rule as consequences_of_rule",
@@ -68,6 +74,8 @@ __all__ = [
     "consequences_of_job",
     "consequences_of_rule",
     "headline",
+    "jobs_taken_from_queue",
+    "jobs_taken_from_rule",
     "outline_lines",
     "preview_operation",
     "preview_outline",

@@ -131,7 +131,8 @@ class OperationSummary(Result):
     ]
     waits_for: Annotated[
         dict[str, str] | None,
-        "the `id`, `op_kind` and `state` of an operation that must go first, and any `warning`",
+        "the `id`, `op_kind` and `state` of an operation that must go first, and any `warning`. "
+        "`reason` is went_first if that operation is newer, and holds some of the jobs",
     ]
     trial: Annotated[Trial | None, "its `state`, the ids of the `sample`, and their results"]
     approval: Annotated[
@@ -184,7 +185,7 @@ class Operation(OperationSummary):
         paused_reason: Why it was paused.
         paused_from: The state in which it will resume.
         throttle: Why and since when it is slowed or held automatically, if it is.
-        waits_for: An earlier operation that must finish first.
+        waits_for: Another operation that must finish first.
         trial: The `state` and the results of its canary run.
         approval: Under an approval policy, the request and its answer.
         undo_of: The ID of the operation that it undoes.

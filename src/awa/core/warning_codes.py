@@ -6,7 +6,7 @@ client's methods return plain strings.
 
 from collections.abc import Iterable, Mapping
 from enum import Enum, auto
-from typing import Any, Self, TypeVar, cast
+from typing import Any, NamedTuple, Self, TypeVar, cast
 from uuid import UUID
 
 R = TypeVar("R", bound=Mapping[str, Any])
@@ -32,6 +32,7 @@ class Code(Enum):
     UNCOUNTED_STATES = auto()
     MISSES_RUNNING = auto()
     RUNNING_STAY = auto()
+    ALREADY_CANCELLED = auto()
     LIMIT = auto()
     LATER_ARRIVALS = auto()
 
@@ -49,6 +50,9 @@ class Code(Enum):
     ADVISES_HOLD = auto()
     ADVISES_PAUSE = auto()
     OVERLAP = auto()
+    JOBS_TAKEN = auto()
+    TURN_TO_CHOOSE = auto()
+    HOLD_DECIDES_TURN = auto()
     FREEZE = auto()
     APPROVAL = auto()
     OLDER_LEADER = auto()
@@ -59,26 +63,39 @@ class Code(Enum):
     CONTINUATION = auto()
 
 
+class Mention(NamedTuple):
+    """An operation that a warning names."""
+
+    id: UUID
+    name: str
+    priority: int
+
+
 class Coded(str):
-    """The text of a warning, with its code and the other operation that it is about, if any."""
+    """The text of a warning, with its code and the operations that it names."""
 
-    __slots__ = ("code", "operation_id")
+    __slots__ = ("code", "mentions")
     code: Code
-    operation_id: UUID | None
+    mentions: tuple[Mention, ...]
 
-    def __new__(cls, code: Code, text: str, operation_id: UUID | None = None) -> Self:
+    def __new__(cls, code: Code, text: str, mentions: tuple[Mention, ...] = ()) -> Self:
         warning = super().__new__(cls, text)
         warning.code = code
-        warning.operation_id = operation_id
+        warning.mentions = mentions
         return warning
 
-    def __reduce__(self) -> tuple[type[Self], tuple[Code, str, UUID | None]]:
-        return type(self), (self.code, str(self), self.operation_id)
+    def __reduce__(self) -> tuple[type[Self], tuple[Code, str, tuple[Mention, ...]]]:
+        return type(self), (self.code, str(self), self.mentions)
 
 
 def code_of(warning: str) -> Code | None:
     """Return the code of a warning, if it has one."""
     return warning.code if isinstance(warning, Coded) else None
+
+
+def mentions_of(warning: str) -> tuple[Mention, ...]:
+    """Return the operations that a warning names."""
+    return warning.mentions if isinstance(warning, Coded) else ()
 
 
 def coded(code: Code, warnings: Iterable[str]) -> list[str]:
@@ -88,7 +105,7 @@ def coded(code: Code, warnings: Iterable[str]) -> list[str]:
 
 def reworded(warning: str, text: str) -> str:
     """Return another text for a warning, with the same code."""
-    return Coded(warning.code, text, warning.operation_id) if isinstance(warning, Coded) else text
+    return Coded(warning.code, text, warning.mentions) if isinstance(warning, Coded) else text
 
 
 def having(warnings: Iterable[str], *codes: Code) -> list[str]:

@@ -235,6 +235,7 @@ async def _drain(session: Session, queue: str, reason: str | None, *, yes: bool)
     async with session.connection() as conn:
         await service.require(conn, queue)
         asked_at = None if yes else await statements.value(conn, "db/now")
+        session.out.warn(await batch.jobs_taken_from_queue(conn, queue, "cancellation"))
     if not yes:
         confirm(session.out, f"Cancel all waiting jobs of the queue {queue}?")
     session.if_interrupted = (

@@ -18,6 +18,7 @@ from awa.core.states import WAITING_STATES
 from awa.core.units import formatting
 from awa.core.units.formatting import Count, limit_words, rate_words, total
 from awa.core.units.rates import read_rate
+from awa.core.warning_codes import Code, without
 from awa.queues import fleet, read, service
 from awa.queues.api import drain as drain_queue
 from awa.queues.composition import composition
@@ -59,7 +60,7 @@ async def pause(request: Request) -> Response:
     actor = actor_of(request).name
     queue = await service.pause(target, name, actor, form.get("reason"))
     notice = f"The queue {name} is paused. Running jobs finish."
-    return _return_to_page(request, name, "\n".join([notice, *queue.get("warnings", ())]))
+    return _return_to_page(request, name, "\n".join([notice, *_for_notice(queue)]))
 
 
 @router.post("/queue/resume")
@@ -114,6 +115,7 @@ async def queue_page(request: Request, name: str) -> Response:
         in_force = await rules.in_force(conn, queue=name)
         shares = await composition(conn, name)
         breaker_fits = await rules.breaker_fits(conn, name)
+        taken_jobs = await service.taken_jobs(conn, queue)
     history = await history_card(request, timeline.marks, queue=name)
     due = queue["depth"]["available"]
     # A new job passes those that wait for their concurrency key, and those that rules hold.
@@ -124,6 +126,7 @@ async def queue_page(request: Request, name: str) -> Response:
         "queues/queue.html",
         rules=in_force,
         breaker_fits=breaker_fits,
+        taken_jobs=taken_jobs,
         composition=shares,
         ahead=ahead,
         new_job_waits_s=(queue["worked_off_in_s"] or 0) * ahead.jobs / max(due.jobs, 1),
@@ -149,10 +152,12 @@ async def _drain_page(
     async with reading(request) as conn:
         before = await clock(conn)
         queue = await read.detail(conn, name)
+        taken_jobs = await batch.jobs_taken_from_queue(conn, name, "cancellation")
     return render(
         request,
         "queues/queue_drain.html",
         before=before.isoformat(),
+        taken_jobs=taken_jobs,
         status=status,
         queue=queue,
         depth=queue["depth"],
@@ -170,6 +175,11 @@ async def _detail(request: Request, name: str) -> read.QueueDetail:
 
 def _waiting(queue: read.Queue) -> Count:
     return total(queue["depth"][state] for state in WAITING_STATES)
+
+
+def _for_notice(settings: service.QueueSettings) -> list[str]:
+    """Return the warnings that the queue's page doesn't show by itself."""
+    return without(settings.get("warnings", ()), Code.JOBS_TAKEN, Code.OVERLAP)
 
 
 def _return_to_page(request: Request, name: str, notice: str) -> Response:
@@ -206,7 +216,7 @@ async def set_limits(request: Request) -> Response:
         return await _page(request, name, status=422, form=form, problems=problems)
     async with changing(request) as conn:
         limits = await service.set_limits(conn, name, changes)
-    lines = [f"The queue {name} {limit_words(limits)}.", *limits.get("warnings", ())]
+    lines = [f"The queue {name} {limit_words(limits)}.", *_for_notice(limits)]
     return go_to(request, queue_url(request, name), notice="\n".join(lines))
 
 

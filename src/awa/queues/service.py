@@ -141,7 +141,8 @@ async def pause(
     """Pause a queue. Pausing it again keeps the first actor and reason."""
     by = None if paused_by is None else check_actor(paused_by, field="paused_by")
     params = {"paused_by": by, "reason": check_reason(reason)}
-    return await _configure(conn, "queues/pause_queue", queue, params)
+    settings = await _configure(conn, "queues/pause_queue", queue, params)
+    return _with_warnings(settings, await taken_jobs(conn, settings))
 
 
 @takes_target(merge.row)
@@ -177,7 +178,20 @@ async def set_limits(
         **changes,
     }
     async with because(conn, reason):
-        return await _configure(conn, "queues/set_queue_limits", queue, params)
+        settings = await _configure(conn, "queues/set_queue_limits", queue, params)
+    return _with_warnings(settings, await taken_jobs(conn, settings))
+
+
+async def taken_jobs(conn: Connection, queue: QueueState) -> list[str]:
+    """Name the operations that take jobs away from the pause or the limits of a queue."""
+    if not queue["paused"] and queue["max_running"] is None and queue["rate_limit"] is None:
+        return []
+    restriction: Literal["pause", "limit"] = "pause" if queue["paused"] else "limit"
+    return await batch.jobs_taken_from_queue(conn, queue["queue"], restriction)
+
+
+def _with_warnings(settings: QueueSettings, warnings: list[str]) -> QueueSettings:
+    return remarks.added(settings, [*settings.get("warnings", ()), *warnings])
 
 
 async def _configure(conn: Connection, statement: str, queue: str, params: Row) -> QueueSettings:

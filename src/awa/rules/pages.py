@@ -8,14 +8,18 @@ from typing import Any, Final
 from fastapi import APIRouter, Request, Response
 
 from awa.batch import preview_outline
-from awa.core.errors import TooSlow, ValidationError, invalid_field
+from awa.core.errors import Forbidden, TooSlow, ValidationError, invalid_field
+from awa.core.fleet.gather import Databases
+from awa.core.query.filter import JobFilter
 from awa.core.query.searching import search, search_text
 from awa.core.units.formatting import rate_words
 from awa.core.units.rates import read_rate
 from awa.core.units.times import DURATION_EXAMPLES, duration
+from awa.core.warning_codes import Code, without
 from awa.rules import service
 from awa.rules.defining.actions import ACTIONS, NEVER, Rule, holds_jobs, is_adjustable
 from awa.rules.defining.definitions import DEFINITIONS
+from awa.rules.reading.read import StoredRule
 from awa.toolkit.console.pages import PageRoute, go
 from awa.toolkit.console.render import render
 from awa.toolkit.console.sorting import page_rows
@@ -92,8 +96,19 @@ async def create(request: Request) -> Response:
     except ValidationError as error:
         form.problems = _problems(error, "")
         return await _form_page(request, form, 422, **entered)
-    notice = "\n".join(["The rule is in force.", *rule["warnings"]])
+    warnings = without(rule["warnings"], Code.JOBS_TAKEN)  # the rule's page shows these
+    notice = "\n".join(["The rule is in force.", *warnings])
     return go(request, "/rules/{}", rule["id"], notice=notice)
+
+
+async def _taken_jobs(databases: Databases, rule: StoredRule) -> list[str]:
+    """Return the warnings about operations, unless the rule's search has a hidden value."""
+    if rule["state"] != "active":
+        return []
+    try:
+        return await service.taken_jobs(databases, rule["action"], JobFilter.parse(rule["filter"]))
+    except (ValidationError, Forbidden):
+        return []
 
 
 @router.get("/rules/{id}")
@@ -114,6 +129,7 @@ async def rule_page(request: Request, id: str, cursor: str | None = None) -> Res
         "rules/rule.html",
         rule=rule,
         search=text,
+        taken_jobs=await _taken_jobs(databases, rule),
         holds=holds_jobs(rule["action"]),
         fields=_changeable(rule["action"]),
         texts=spec | {"rate": rate or ""},

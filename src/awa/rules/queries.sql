@@ -125,12 +125,15 @@ SELECT ARRAY(SELECT r.action FROM awa.active_rules r WHERE r.guards_up_to IS NUL
 
 -- name: in_force
 -- Returns the active rules that may apply to a queue or a kind, and the jobs that each holds there.
--- The hold of an operation is included while it holds jobs.
--- index: the partial index of rules, deferred_jobs_held
+-- The hold of an operation is included while it holds jobs. If such an operation waits with a
+-- warning, an earlier one takes jobs away from it.
+-- index: the partial index of rules, deferred_jobs_held, batch_operations primary key
 -- bound: the active rules, and counted_max jobs of each
 -- params: queue and kind (null: any), counted_max
 SELECT r.id, r.action, r.spec, r.filter, r.reason, r.created_by, r.created_at, r.expires_at,
-       h.held, h.held < %(counted_max)s AS held_is_exact, r.guards_up_to IS NOT NULL AS is_operation
+       h.held, h.held < %(counted_max)s AS held_is_exact, r.guards_up_to IS NOT NULL AS is_operation,
+       EXISTS (SELECT FROM awa.batch_operations o
+                WHERE o.id = r.id AND o.waits_for ? 'warning') AS loses_jobs
   FROM awa.active_rules r
  CROSS JOIN LATERAL awa.rule_filter(r.filter) f
  CROSS JOIN LATERAL (

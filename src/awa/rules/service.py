@@ -24,6 +24,7 @@ from awa.core.fleet.gather import Databases, Gathered, as_only, for_each, gather
 from awa.core.paging import BY_JOB, BY_TIME
 from awa.core.query.access import refuse_hidden_fields
 from awa.core.query.advising import remarks
+from awa.core.query.filter import JobFilter
 from awa.core.query.sql import compile_filter
 from awa.core.rows import Result
 from awa.core.settings import Settings
@@ -37,7 +38,7 @@ from awa.rules.defining.actions import (
     parse_spec,
     read_expiry,
 )
-from awa.rules.defining.definitions import DEFINITIONS
+from awa.rules.defining.definitions import DEFINITIONS, Hold, Limit
 from awa.rules.fleet import merged
 from awa.rules.maintenance_tasks import STEP_MAX_JOBS
 from awa.rules.reading import read, values
@@ -440,7 +441,17 @@ async def _warnings(databases: Databases, rule: Rule, rule_id: UUID | None = Non
     ]
     if not all(row["has_leader"] for row in rows):
         warnings.append(f"No maintenance leader is running. {rule.without_leader}")
-    return warnings
+    return await taken_jobs(databases, rule.spec.name, rule.filter) + warnings
+
+
+async def taken_jobs(databases: Databases, action: str, job_filter: JobFilter) -> list[str]:
+    """Name the operations that take jobs away from a hold or a limit."""
+    if action not in (Hold.name, Limit.name):
+        return []
+    gathered = await _each(
+        databases, lambda conn: batch.jobs_taken_from_rule(conn, job_filter), partial_ok=True
+    )
+    return remarks.by_database(gathered.results)
 
 
 async def _each(

@@ -101,11 +101,8 @@ SELECT o.id,
   FROM active o
  WHERE o.state = 'cancelling'
     OR (o.is_early IS NOT TRUE
-        -- The next step ends all other waits for earlier operations, with running/end_waits.
-        AND NOT EXISTS (SELECT FROM active earlier
-                         WHERE earlier.id = (o.waits_for ->> 'id')::uuid
-                           AND earlier.state = o.waits_for ->> 'state'
-                           AND earlier.priority <= o.priority)
+        -- The next step ends all other waits for operations, with running/end_waits.
+        AND NOT awa.still_waits(o.id, o.priority, o.waits_for)
         -- A request for an approval waits until it expires.
         AND (o.approval ->> 'state' = 'requested' AND o.wait_until > now()) IS NOT TRUE
         -- A trial that has counted its sample learns nothing new until another job has run.

@@ -87,7 +87,7 @@ def row(outcome: Gathered[Row]) -> Row:
         totals |= {name: None for name in _FLAGS if totals.get(name)}
     shared = {name: value for name, value in rows[0].items() if name != "warnings"}
     combined = shared | totals | by_database(outcome)
-    return remarks.added(combined, remarks.in_all(rows))
+    return remarks.added(combined, remarks.of_setting(outcome.results))
 
 
 def rows_by(

@@ -17,7 +17,7 @@ from awa.batch.rows import Estimate, Preview
 from awa.core.units.formatting import format_span, quantity
 from awa.toolkit.cli.output import Output
 from awa.toolkit.cli.preview import breakdown_lines, sample_lines
-from awa.toolkit.hints import mentions_command
+from awa.toolkit.hints import mentions_command, split_command
 
 
 def preview_page(preview: Preview, max_jobs: int | None = None) -> RenderableType:
@@ -66,7 +66,11 @@ def _notes(title: str, notes: Sequence[Note], offer: str, style: str) -> list[Re
         return []
     lines: list[RenderableType] = [Text(title, style)]
     for note in notes:
-        lines.append(_item("  - ", Text(note.text, style)))
+        # A command must not be wrapped, so beside one, a long sentence couldn't be either.
+        sentence, command = split_command(note.text) if note.mentions else (note.text, "")
+        lines.append(_item("  - ", Text(sentence, style)))
+        if command:
+            lines.append(_item("    ", Text(command, style)))
         if note.term:
             term = Text.assemble(f"{offer}, add to the search: ", (note.term, "bold"))
             lines.append(_item("    ", term))

@@ -6,8 +6,9 @@ import typer
 from rich.console import Group
 
 from awa.batch import wording
-from awa.batch.cli.hold_choice import NOTICE, HoldChoice
+from awa.batch.cli.hold_choice import NOTICE, NOTICE_FOR_THE_REST, HoldChoice
 from awa.batch.cli.preview import outline_lines, preview_page
+from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.kinds.base import KINDS, Verb, get
 from awa.batch.previewing.outline import Outline, jobs_to_change, needing_consent, outline
 from awa.batch.rows import Consequence, Preview
@@ -29,10 +30,12 @@ def ask(
     planned: Count | None,
     max_jobs: int | None,
     hold: HoldChoice | None,
+    *,
+    turn: TurnChoice,
 ) -> str | None:
     """Show a preview, ask for confirmation, and return its plan token. Raises NotConfirmed."""
-    out.show(preview_page(preview, max_jobs))
-    _confirm(out, preview, planned, max_jobs, hold)
+    out.show(preview_page(turn.to_show(preview), max_jobs))
+    _confirm(out, preview, planned, max_jobs, hold, turn=turn)
     return preview["plan_token"]
 
 
@@ -41,6 +44,8 @@ async def ask_separately(
     preview: Callable[..., Awaitable[Preview]],
     max_jobs: int | None,
     hold: HoldChoice | None,
+    *,
+    turn: TurnChoice,
 ) -> tuple[str | None, list[Consequence]]:
     """As `ask`, with a second question about the jobs that need consent, if there are others too.
 
@@ -52,14 +57,15 @@ async def ask_separately(
     others = await preview(*consent_cases) if consent_cases else full_preview
     more = jobs_to_change(full_preview) - jobs_to_change(others)
     if more <= 0 or not jobs_to_change(others):
-        return ask(out, full_preview, None, max_jobs, hold), []
-    out.show(preview_page(others, max_jobs))
+        return ask(out, full_preview, None, max_jobs, hold, turn=turn), []
+    out.show(preview_page(turn.to_show(others), max_jobs))
     out.warn([f"The search also matches {quantity(more)} that you will be asked about next."])
-    _confirm(out, others, None, max_jobs, hold)
+    _confirm(out, others, None, max_jobs, hold, turn=turn)
     shown_warnings = outline(others).warnings
     warnings = [note for note in outline(full_preview).warnings if note not in shown_warnings]
     out.say(f"\nWith {quantity(more, 'more job')}:", style="yellow")
     out.show(Group(*outline_lines(Outline(more, warnings, []))))
+    turn.ask(out, full_preview)
     verb = Verb(*get(full_preview["op_kind"]).verb)
     try:
         confirm(out, f"{verb.imperative} {quantity(more, 'more job')}?")
@@ -75,6 +81,8 @@ def _confirm(
     planned: Count | None,
     max_jobs: int | None,
     hold: HoldChoice | None,
+    *,
+    turn: TurnChoice,
 ) -> None:
     jobs = jobs_to_change(preview)
     kind = KINDS.get(preview["op_kind"])
@@ -84,9 +92,11 @@ def _confirm(
     jobs = min(jobs, max_jobs or jobs)
     result = wording.prediction(preview["op_kind"], preview["spec"])
     question = (planned and offer_remaining(planned, jobs)) or "Submit"
-    if hold and hold.is_proposed:
-        out.say(NOTICE)
-    confirm(out, f"{quantity(jobs)} will be {result}. {question}?")
+    turn.ask(out, preview)
+    if hold and hold.is_proposed and turn.options().get("hold_jobs", True):
+        out.say(NOTICE_FOR_THE_REST if turn.leaves_jobs else NOTICE)
+    number = f"Up to {quantity(jobs)}" if turn.leaves_jobs else quantity(jobs)
+    confirm(out, f"{number} will be {result}. {question}?")
 
 
 def within(planned: Count | None, preview: Preview) -> Preview:

@@ -19,6 +19,7 @@ from awa.batch.cli.lists import save_unmatched
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.questions import ask, ask_separately, within
 from awa.batch.cli.render import missing_lines, watch
+from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
@@ -33,6 +34,7 @@ from awa.batch.submitting import delays
 from awa.batch.submitting import submit as submissions
 from awa.batch.submitting.drift import PlanDrifted
 from awa.batch.submitting.submission import empty_filter
+from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 from awa.core.engine.confirm import unconfirmed_warning
 from awa.core.errors import AwaError, NotConfirmed, TooSlow, ValidationError
@@ -102,7 +104,9 @@ async def show_operation(
     """Show the preview of an operation, and the command that submits it."""
     session.if_interrupted = "Interrupted. Nothing was changed."
     max_jobs = context.params.get("max_jobs")
-    summary = await bound(session, previews.preview, *arguments(operation), max_jobs=max_jobs)()
+    priority = context.params.get("priority", PRIORITY_DEFAULT)
+    count = bound(session, previews.preview, *arguments(operation))
+    summary = await count(max_jobs=max_jobs, priority=priority)
     save_unmatched(context, session.out, summary)
     hold = HoldChoice.of(operation.spec.name, context.params)
     await hold.review(session, summary)
@@ -188,7 +192,9 @@ async def submit_one(
     hold = HoldChoice.of(op_kind, context.params)
 
     async def preview(*declined: Consequence) -> Preview:
-        count = bound(session, previews.preview, op_kind, max_jobs=flags.max_jobs)
+        count = bound(
+            session, previews.preview, op_kind, max_jobs=flags.max_jobs, priority=flags.priority
+        )
         summary = await count(leaving_out(job_filter, declined), spec)
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
@@ -199,8 +205,9 @@ async def submit_one(
         await preview()  # only to write the file of --unmatched
     send = bound(session, submissions.submit, op_kind, allow_all=flags.all_, **flags.options())
 
-    async def submit(*declined: Consequence, **plan: str | None) -> Operation:
-        row = await send(leaving_out(job_filter, declined), spec, hold_jobs=hold.is_held, **plan)
+    async def submit(*declined: Consequence, **options: Any) -> Operation:
+        options = {"hold_jobs": hold.is_held} | options
+        row = await send(leaving_out(job_filter, declined), spec, **options)
         return cast("Operation", {**row, **list_read(context)})
 
     return await _submit_confirmed(
@@ -284,12 +291,13 @@ async def _submit_confirmed(
     so_far = f"Only operation {short(after['id'])}" if after else "Nothing"
     session.if_interrupted = before = f"Interrupted. {so_far} was submitted."
     declined: list[Consequence] = []
+    turn = TurnChoice(flags.priority, is_scheduled=flags.not_before is not None)
     if flags.max_rows_per_second and len(session.databases) > 1:
         out.warn([f"The limit of {flags.max_rows_per_second:,} a second applies in each database."])
 
     async def send(token: str | None) -> Operation:
         session.if_interrupted = _IN_DOUBT
-        return await submit(*declined, plan_token=token)
+        return await submit(*declined, plan_token=token, **turn.options())
 
     if flags.yes and plan is not None:
         if not out.as_json:
@@ -299,9 +307,9 @@ async def _submit_confirmed(
         row = await _send_previewed(out, preview, send, max_jobs)
     else:
         if plan is None:
-            token, declined = await ask_separately(out, preview, max_jobs, hold)
+            token, declined = await ask_separately(out, preview, max_jobs, hold, turn=turn)
         else:
-            token = ask(out, within(planned, await preview()), planned, max_jobs, hold)
+            token = ask(out, within(planned, await preview()), planned, max_jobs, hold, turn=turn)
         try:
             row = await send(plan or token)
         except PlanDrifted as refused:
@@ -311,7 +319,7 @@ async def _submit_confirmed(
                 raise
             out.say(f"The jobs have changed: {drift.sentence()}.")
             planned = None if session.is_fleet else drift.planned
-            row = await send(ask(out, await preview(*declined), planned, max_jobs, hold))
+            row = await send(ask(out, await preview(*declined), planned, max_jobs, hold, turn=turn))
     await _report(session, row, flags)
     return row
 

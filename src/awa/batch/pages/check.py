@@ -18,7 +18,7 @@ from awa.batch.api.operations import confirmed, options_of
 from awa.batch.cli.equivalent_command import bulk_words
 from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.kinds.base import Kind
-from awa.batch.pages import python_code
+from awa.batch.pages import python_code, turn_field
 from awa.batch.pages.form import (
     OTHER_JOBS_FIELD,
     PRIORITY_FIELD,
@@ -27,12 +27,15 @@ from awa.batch.pages.form import (
     read_pace,
     trial_option,
 )
+from awa.batch.pages.turn_field import TURN_FIELD
 from awa.batch.previewing import still_starting
 from awa.batch.previewing.outline import Outline, jobs_to_change, outline
 from awa.batch.rows import Operation, Preview
 from awa.batch.selecting.filter_arguments import search_words
 from awa.batch.selecting.plan import Count, Plan, PlanExpired, PlanSubject, tokens_in
+from awa.batch.submitting import turns
 from awa.batch.submitting.drift import Drift, PlanDrifted, drift_between, offer_remaining
+from awa.batch.submitting.turns import Rivals
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.command import Command
 from awa.core.db.run import Row
@@ -71,6 +74,8 @@ class Check:
     can_hold: bool = False
     is_held: bool = False
     """True if the checkbox of `hold_jobs` is selected."""
+    asks_turn: bool = False
+    """True if the page has the form that asks about the `rivals`."""
 
     def with_hold(self, is_wanted: bool) -> "Check":
         """Return the check with the checkbox in this state, and the warnings that follow."""
@@ -82,7 +87,13 @@ class Check:
     def outline(self) -> Outline:
         """The preview in words. The page has a link in place of the advice about a flag."""
         warnings = without(self.preview["warnings"], Code.MISSES_RUNNING)
-        return outline(self.preview | {"warnings": warnings})
+        preview = self.preview | {"warnings": warnings}
+        return outline(turns.beside_question(preview) if self.asks_turn else preview)
+
+    @property
+    def rivals(self) -> Rivals | None:
+        """The operations that the form asks about, because they take some of the jobs away."""
+        return Rivals.of(self.preview)
 
     @property
     def misses_running(self) -> bool:
@@ -133,7 +144,8 @@ async def check(target: Target, spec: Kind, preview: Callable[[], Awaitable[Prev
     jobs = jobs_to_change(summary)
     suits_kind = spec.can_hold and JobState.AVAILABLE in spec.eligible
     can_hold = suits_kind and await fleet.can_hold(target, summary["filter"])
-    return Check(summary, spec.command(jobs), spec, wording.effects(spec, jobs), can_hold)
+    effects = wording.effects(spec, jobs)
+    return Check(summary, spec.command(jobs), spec, effects, can_hold, asks_turn=True)
 
 
 async def submit_checked(
@@ -189,7 +201,9 @@ async def submit_checked(
             next_url += f"&{OTHER_JOBS_FIELD}={jobs}"
         submitted = f"Submitted as operation {str(operation['id'])[:8]}. The dead letters are next."
         return go_to(request, next_url, notice="\n".join([submitted, *unconfirmed_warning(late)]))
-    notice = "\n".join(["Submitted.", *unconfirmed_warning(late)])
+    # Unless the form has asked, the other operation is newer than the preview.
+    taken = [] if TURN_FIELD in form else having(operation.get("warnings", ()), Code.JOBS_TAKEN)
+    notice = "\n".join(["Submitted.", *unconfirmed_warning(late), *taken])
     return go(request, "/operations/{}", operation["id"], notice=notice)
 
 
@@ -214,6 +228,8 @@ def form_context(
             for name in (RATE_FIELD, PRIORITY_FIELD, *TRIAL_FIELDS)
         },
         "can_try": check is not None and check.preview["op_kind"] not in KINDS_WITHOUT_RUNS,
+        "turn": form.get(TURN_FIELD) if form else "",
+        "rivals_field": check and check.rivals and turn_field.write(check.rivals),
         "confirmed_all": form is not None and ALL_FIELD in form,
         "must_be_typed": check is not None and console.must_be_typed(check.jobs),
     }
@@ -227,6 +243,7 @@ def _options(form: Form, subject: PlanSubject, plan: Plan) -> tuple[Row, dict[st
         options |= read_pace(form)
         options[PRIORITY_FIELD] = options[PRIORITY_FIELD] or PRIORITY_DEFAULT
         options["trial"] = trial_option(form, subject.op_kind)
+        options |= turn_field.options(form, options[PRIORITY_FIELD])
     except ValidationError as error:
         problems |= {problem.field: problem.message for problem in error.fields}
     if not console.is_confirmed(form, plan.count.changing):

@@ -27,6 +27,7 @@ from awa.batch.rows import Preview
 from awa.batch.selecting import plan
 from awa.batch.selecting.candidates import Candidates, Counts
 from awa.batch.selecting.plan import Bound, PlanSubject
+from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.redaction.stored_filters import masked_spec
@@ -62,10 +63,12 @@ async def preview_candidates(
     max_ms: int,
     findings: Callable[[], Awaitable[list[str]]] | None = None,
     unchecked: int = 0,
+    priority: int = PRIORITY_DEFAULT,
 ) -> Part:
     """Preview an operation over these jobs.
 
     `ineligible` receives the reasons that the count has found already, and returns all of them.
+    `priority` is the operation's own.
     """
     async with jobs.reading(conn, max_ms, "nothing was changed"):
         tally = await _count(conn, change, jobs)
@@ -93,7 +96,7 @@ async def preview_candidates(
         )
     if not change.is_rule:
         warnings += await advice.about_freeze(conn)
-    warnings = coded(Code.OVERLAP, await overlaps.warnings(conn, change, jobs)) + warnings
+    warnings = await overlaps.warnings(conn, change, jobs, priority) + warnings
     warnings += running_jobs.warnings(change, jobs, tally.grouped, reasons)
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     of_queues = await advice.about_queues(conn, new_queues)

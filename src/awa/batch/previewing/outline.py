@@ -19,7 +19,7 @@ from awa.batch.previewing.facts import Fact
 from awa.batch.rows import Consequence, Preview
 from awa.core.query.filter import JobFilter
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import Code, code_of, having, without
+from awa.core.warning_codes import Code, Mention, code_of, having, mentions_of, without
 
 _DEAD_LETTER: Final = "dead letter"
 _SHOWN_APART: Final = (
@@ -43,6 +43,11 @@ class Note:
     def code(self) -> Code | None:
         """The code of the warning, if the sentence is one."""
         return code_of(self.text)
+
+    @property
+    def mentions(self) -> tuple[Mention, ...]:
+        """The operations that the sentence names."""
+        return mentions_of(self.text)
 
 
 @dataclass(frozen=True, slots=True)

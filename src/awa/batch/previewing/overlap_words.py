@@ -1,174 +1,199 @@
 """Say what follows if another operation has yet to change some of a preview's jobs.
 
-The prediction follows `running/order.py` and `sql/later_decisions.sql`. A preview doesn't know the
-priority of its submission, so it assumes the default.
+The prediction follows `running/order.py` and `sql/later_decisions.sql`. Each warning begins with
+the consequence, and ends with the way to avoid it.
 """
 
 from dataclasses import dataclass, replace
-from typing import Final
 
-from awa.batch.gates import approval
 from awa.batch.kinds import KINDS, Kind
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
-from awa.batch.operation import BatchOperation, OperationState
+from awa.batch.previewing.other_operations import OtherOperation
+from awa.batch.records.short_ids import short
 from awa.batch.selecting.footprint import Footprint
-from awa.core.checks import PRIORITY_DEFAULT
-from awa.core.command import Command
+from awa.core.checks import PRIORITY_FIRST
+from awa.core.states import JobState
+from awa.core.warning_codes import Code
 
-_HOLD_DECIDES: Final = (
-    "With a hold (--hold-jobs), this cancellation goes first. Without one, as in a script by "
-    "default, it waits and skips the jobs that have moved out of its search, which may be all."
-)
+
+def _not_covered(name: str) -> str:
+    """Return the sentence about the jobs that the named operation takes away from a hold."""
+    return f"A hold doesn't cover the jobs that {name} takes out of the search."
 
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """The footprint of a previewed change, and another operation with its footprint."""
+    """A change with its footprint and its priority, and another operation."""
 
+    spec: Kind
     own: Footprint
-    other: BatchOperation
-    footprint: Footprint
-    submitted_by: str | None
-    is_scheduled: bool
-    """True if the other operation waits for its `not_before`, and so counts as the later one."""
-    is_previewed: bool
-    """True if the other operation was submitted with a preview."""
+    priority: int
+    other: OtherOperation
+
+    @property
+    def waits(self) -> bool:
+        """True if the change waits for the other operation."""
+        other = self.other
+        if other.is_paused or other.is_scheduled or other.operation.priority > self.priority:
+            return False
+        if other.is_requested and self.own.stops_jobs:
+            return False
+        return self.own.must_follow(other.footprint)
+
+    @property
+    def may_lose_jobs(self) -> bool:
+        """True if the other operation may go first, and take jobs that a hold would have kept."""
+        can_hold = self.spec.can_hold and JobState.AVAILABLE in self.spec.eligible
+        takes_jobs = can_hold and self.other.footprint.can_take_from(self.own)
+        return takes_jobs and (self.waits or self._has_two_readings)
+
+    @property
+    def is_overwritten(self) -> bool:
+        """True if the other operation replaces a value that this one has set before it."""
+        other = self.other
+        only_moves = KINDS.get(other.operation.op_kind, Kind).effect == Effect.MOVES
+        is_undo = other.operation.undo_of is not None
+        skips_changed = is_undo or (only_moves and not other.is_scheduled)
+        return self.own.sets_same_column(other.footprint) and not skips_changed
+
+    def about_taken_jobs(self) -> str:
+        """Return the warning about the jobs that the other operation takes out of the search."""
+        other = self.other
+        code = Code.TURN_TO_CHOOSE if self._has_two_readings else Code.JOBS_TAKEN
+        if self._has_two_readings and self._goes_first_with_hold:
+            code = Code.HOLD_DECIDES_TURN
+        if not self.waits:
+            text = (
+                f"This also cancels the jobs that {other.name} is to take out of the search. To "
+                f"let it take them, submit with the operation priority {other.operation.priority}"
+            )
+            text += " and without a hold." if self._goes_first_with_hold else "."
+        elif self._goes_first_with_hold:
+            text = (
+                f"Without a hold, this waits for {other.name}, and skips the jobs that leave the "
+                f"search. To go first, hold the jobs, or pause it: {other.command('pause')}"
+            )
+        else:
+            text = f"{_not_covered(other.name)} This waits for it, and skips them. To go first, "
+            if other.operation.priority > PRIORITY_FIRST:
+                text += f"submit with the operation priority {PRIORITY_FIRST}, or "
+            text += f"pause it: {other.command('pause')}"
+        return other.warning(code, text)
+
+    def after_submission(self) -> str:
+        """Return that warning for a change that has been submitted, and `waits`."""
+        text = (
+            f"{_not_covered(self.other.name)} This operation waits for it, and skips them. To go "
+            f"first, pause it: {self.other.command('pause')}"
+        )
+        return self.other.warning(Code.JOBS_TAKEN, text)
 
     def about_shared_jobs(self) -> str:
         """Return the warning about jobs that both select."""
-        if self.footprint.stops_jobs and not self.own.stops_jobs:
-            outcome = self._with_stop()
-        elif self._waits_only_without_hold:
-            outcome = f"{_HOLD_DECIDES} To go first in any case, pause the other one: "
-            outcome += str(self._command("pause"))
+        if self.other.footprint.stops_jobs and not self.own.stops_jobs:
+            text = self._with_stop()
         elif self.waits:
-            outcome = self._waiting()
+            text = self._waiting()
         elif self.own.stops_jobs:
-            outcome = self._stopping_first()
+            text = self._stopping_first()
         else:
-            outcome = self._changing_first()
-        return f"The {self._name} has yet to change some of these jobs. {outcome}"
+            text = self._changing_first()
+        return self.other.warning(Code.OVERLAP, text)
 
     def about_left_out_jobs(self) -> str:
         """Return the warning about ended jobs that match a cancellation's search.
 
         Its advice also covers the shared jobs.
         """
-        order = "This cancellation goes first, but"
-        if self._waits_only_without_hold:
-            order = f"{_HOLD_DECIDES} In either case, it"
-        return (
-            f"{order} leaves out failed and cancelled jobs, and "
-            f"the {self._name} will restart some of them. To prevent that, first stop it: "
-            f"{self._command('stop')}"
+        text = (
+            f"This leaves out failed and cancelled jobs, and {self.other.name} will restart some "
+            f"of them. To prevent that, first stop it: {self.other.command('stop')}"
         )
+        return self.other.warning(Code.OVERLAP, text)
 
     def about_timeout(self) -> str:
-        """Return the warning about an operation whose jobs weren't compared."""
-        return (
-            f"Awa couldn't check in time whether the {self._name} changes the same jobs. To see "
-            f"its search, run: {self._command('show')}"
+        """Return the warning about an operation whose jobs weren't compared in time."""
+        text = (
+            f"Awa couldn't check in time whether {self.other.name} changes the same jobs. To see "
+            f"its search, run: {self.other.command('show')}"
         )
+        return self.other.warning(Code.OVERLAP, text)
+
+    def about_hidden_search(self) -> str:
+        """Return the warning about an operation whose jobs the reader may not compare."""
+        text = (
+            f"Some of these jobs may also be changed by {self.other.name}. Only admins can check "
+            "that, because it searches for a hidden value."
+        )
+        return self.other.warning(Code.OVERLAP, text)
 
     def _with_stop(self) -> str:
         """Advise against starting the jobs that the other operation is to stop."""
+        other = self.other
         if self.waits and self.own.restarts_cancelled:
             return (
-                "This operation waits for it, and can then restart the jobs that it has cancelled. "
-                f"To leave them out, add -operation:{self.other.id} to the search."
+                f"This waits for {other.name}, and can then restart the jobs that it cancels. "
+                f"To leave them out, add -operation:{short(other.operation.id)} to the search."
             )
         if self.waits:
-            return f"This operation waits for it. To follow it, run: {self._command('watch')}"
-        if not self._order_matters:
-            return "This operation goes first, and doesn't keep it from stopping the jobs."
+            return (
+                f"This waits for {other.name}, which stops some of these jobs. To follow it, run: "
+                f"{other.command('watch')}"
+            )
+        if not self.own.must_follow(other.footprint):
+            return f"Some of these jobs will still be stopped by {other.name}."
         return (
-            "This operation goes first, so the jobs can start before they are stopped. To prevent "
-            f"that, let it finish first: {self._command('resume' if self._is_paused else 'watch')}"
+            f"Some jobs can start before {other.name} stops them. To prevent that, let it finish "
+            f"first: {other.command('resume' if other.is_paused else 'watch')}"
         )
 
     def _waiting(self) -> str:
-        text = "At the default priority, this operation waits for it"
+        other = self.other
+        text = f"This waits for {other.name}"
+        if other.footprint.can_remove(self.own):
+            text += ", and then skips any jobs that no longer match its search"
         if self.own.prevents_runs:
-            text += ", and the jobs can start meanwhile unless you hold them"
-        if self.footprint.can_remove(self.own):
-            text += ". It then skips the jobs that no longer match its search, which may be all"
-        if self._is_overwritten:
+            text += ". The jobs can start meanwhile unless you hold them"
+        if self.is_overwritten:
             return (
-                f"{text}. If this one goes first, its change can be overwritten. To avoid both, "
-                f"stop the other one: {self._command('stop')}"
+                f"{text}. Going first wouldn't help, because the change can be overwritten. To "
+                f"avoid both, stop the other one: {other.command('stop')}"
             )
-        return f"{text}. To go first, pause the other one: {self._command('pause')}"
+        return f"{text}. To go first, pause the other one: {other.command('pause')}"
 
     def _stopping_first(self) -> str:
-        if self.other.undo_of is not None or not self.footprint.yields_to_cancel:
-            return "This operation goes first, and the jobs stay stopped."
-        if self.is_scheduled and not self.is_previewed and self.footprint.restarts_cancelled:
+        other = self.other
+        if other.operation.undo_of is not None or not other.footprint.yields_to_cancel:
+            return f"This goes ahead of {other.name}, which then skips the stopped jobs."
+        if other.is_scheduled and not other.is_previewed and other.footprint.restarts_cancelled:
             return self._overwritten()
-        text = "This operation goes first, and the retry then skips the cancelled jobs."
-        if self._is_paused or self._is_requested or self.is_scheduled:
+        text = f"This goes ahead of {other.name}, which then skips the cancelled jobs."
+        if not other.is_under_way:
             return text
-        return (
-            f"{text} To keep the retry from starting any in the meantime, pause it: "
-            f"{self._command('pause')}"
-        )
+        return f"{text} To keep it from starting any meanwhile, pause it: {other.command('pause')}"
 
     def _changing_first(self) -> str:
-        if self._is_overwritten:
+        if self.is_overwritten:
             return self._overwritten()
-        if self.own.can_disturb(self.footprint):
-            return "This operation goes first, so the other one may skip these jobs."
-        return "This operation goes first, and both changes apply."
+        if self.own.can_disturb(self.other.footprint):
+            return f"This goes ahead of {self.other.name}, which may then skip these jobs."
+        return f"Some of these jobs will also be changed by {self.other.name}."
 
     def _overwritten(self) -> str:
         return (
-            "This operation goes first, and its change can then be overwritten. To prevent that, "
-            f"stop the other one: {self._command('stop')}"
+            f"This change can be overwritten by {self.other.name}. To prevent that, stop it: "
+            f"{self.other.command('stop')}"
         )
 
     @property
-    def waits(self) -> bool:
-        """True if the previewed change waits for the other operation."""
-        if self._is_paused or self.is_scheduled or self.other.priority > PRIORITY_DEFAULT:
-            return False
-        if self._is_requested and self.own.stops_jobs:
-            return False
-        return self._order_matters
+    def _has_two_readings(self) -> bool:
+        """True for a cancellation that could go first or wait, unless its priority has chosen."""
+        other = self.other
+        has_chosen = self.priority == PRIORITY_FIRST < other.operation.priority
+        can_wait = other.is_under_way and self.own.must_follow(other.footprint)
+        return isinstance(self.spec, Cancel) and can_wait and not has_chosen
 
     @property
-    def _waits_only_without_hold(self) -> bool:
-        with_hold = replace(self, own=replace(self.own, holds_jobs=True))
-        return self.waits and not with_hold.waits
-
-    @property
-    def _order_matters(self) -> bool:
-        return self.own.can_disturb(self.footprint) or self.own.can_outrun(self.footprint)
-
-    @property
-    def _is_overwritten(self) -> bool:
-        """True if the other operation replaces a value that this one has set before it."""
-        only_moves = KINDS.get(self.other.op_kind, Kind).effect == Effect.MOVES
-        skips_changed = self.other.undo_of is not None or (only_moves and not self.is_scheduled)
-        return self.own.sets_same_column(self.footprint) and not skips_changed
-
-    @property
-    def _is_paused(self) -> bool:
-        return self.other.state is OperationState.PAUSED
-
-    @property
-    def _is_requested(self) -> bool:
-        return approval.is_requested(self.other.approval)
-
-    @property
-    def _name(self) -> str:
-        """For example, "paused retry operation 3f2a… by ada"."""
-        name = f"{self.other.op_kind} operation {self.other.id}"
-        if self.submitted_by:
-            name += f" by {self.submitted_by}"
-        if self._is_paused:
-            return f"paused {name}"
-        if self._is_requested:
-            return f"unapproved {name}"
-        return f"scheduled {name}" if self.is_scheduled else name
-
-    def _command(self, verb: str) -> Command:
-        return Command.of("bulk", verb, self.other.id)
+    def _goes_first_with_hold(self) -> bool:
+        return not replace(self.own, holds_jobs=True).must_follow(self.other.footprint)

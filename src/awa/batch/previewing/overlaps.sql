@@ -35,8 +35,31 @@ WITH shared AS MATERIALIZED (SELECT ARRAY({shared} LIMIT %(limit)s) AS ids)
 SELECT cardinality(s.ids) = %(limit)s
        OR (%(with_skipped)s AND cardinality(s.ids) > 0)
        OR cardinality(s.ids) > (SELECT count(*) FROM awa.overruled_jobs(%(id)s, s.ids))
-           AS changes_any
+           AS has_any
   FROM shared s
+
+
+-- name: takes_any
+-- Returns whether one of the {shared} jobs would no longer match a filter after a change.
+-- index: the indexes of {shared} and awa.job_places
+-- bound: `limit` jobs, and the caller's time limit
+-- params: limit, and the parameters of {shared}, of the filter and of the other operation's kind
+WITH shared AS MATERIALIZED (SELECT ARRAY({shared} LIMIT %(limit)s) AS ids)
+SELECT cardinality(s.ids) = %(limit)s
+       OR EXISTS (SELECT FROM (SELECT {after}
+                                 FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (s.ids)
+                                       OFFSET 0) j
+                               OFFSET 0) j
+                   WHERE ({filter}) IS NOT TRUE) AS has_any
+  FROM shared s
+
+
+-- name: overtaken
+-- Returns the operations that an operation has gone ahead of.
+-- index: overtaken_operations primary key
+-- bound: the operations that were active beside it
+-- params: id
+SELECT ARRAY(SELECT overtaken_id FROM awa.overtaken_operations WHERE operation_id = %(id)s)
 
 
 -- name: shared_pending_items

@@ -8,6 +8,7 @@ from awa.batch.consequences.change import Change
 from awa.batch.previewing import consequence_counts as cases
 from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates
+from awa.core.db.run import Row
 
 BREAKDOWN_MAX_VALUES: Final = 100
 
@@ -28,6 +29,8 @@ class Part:
     """Why the jobs would wait in their new queues."""
     of_workers: str | None = None
     """The warning that workers keep starting the jobs."""
+    cancelled_by: Sequence[Row] = ()
+    """For a cancellation, the operations that have already cancelled some matching jobs."""
 
     def having(self, **fields: Any) -> "Part":
         """Return the part with other values in its preview."""

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from awa.batch.previewing import advice, limit, lists
+from awa.batch.previewing import advice, already_cancelled, limit, lists
 from awa.batch.previewing.approvals import with_approval
 from awa.batch.previewing.part import Part
 from awa.batch.previewing.searching import preview_part
@@ -73,6 +73,8 @@ async def preview_jobs(
     shown_filter = masked_filter or summary["filter"]
     is_rule = limits.get("rule") is not None
     warnings += advice.about_ineligible(operation.spec, summary, shown_filter, is_rule=is_rule)
+    cancelled_by = [row for part in parts.results.values() for row in part.cancelled_by]
+    warnings += already_cancelled.warnings(cancelled_by, shown_filter)
     if search is not None:
         warnings += lists.warnings(search, summary.get("unmatched"))
     summary["warnings"] = warnings + summary["warnings"]

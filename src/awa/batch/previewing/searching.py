@@ -6,7 +6,15 @@ from functools import partial
 
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
-from awa.batch.previewing import left_out, lists, not_waiting, relatives, running_jobs, still_open
+from awa.batch.previewing import (
+    already_cancelled,
+    left_out,
+    lists,
+    not_waiting,
+    relatives,
+    running_jobs,
+    still_open,
+)
 from awa.batch.previewing.counting import preview_candidates
 from awa.batch.previewing.part import Part
 from awa.batch.previewing.time_limits import PREVIEW_MAX_MS, rows_if_quick
@@ -14,6 +22,7 @@ from awa.batch.rows import FilterCost, Unmatched
 from awa.batch.selecting import unchecked
 from awa.batch.selecting.candidates import Candidates, candidates, matching
 from awa.batch.selecting.plan import ParsedOperation
+from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db.run import Connection
 from awa.core.fleet.gather import is_member
 from awa.core.query.filter import JobFilter
@@ -46,6 +55,7 @@ async def preview_part(
     max_ms: int = PREVIEW_MAX_MS,
     rule: Kind | None = None,
     among: str | None = None,
+    priority: int = PRIORITY_DEFAULT,
 ) -> Part:
     """Preview an operation in one database. A continuation selects only `among` some ids."""
     spec = operation.spec
@@ -65,9 +75,13 @@ async def preview_part(
         max_ms=max_ms,
         findings=partial(spec.findings, read),
         unchecked=selection.unchecked,
+        priority=priority,
     )
     if rule is None:
         part = await _with_other_states(conn, part, ineligible)
+    if rule is None and among is None:
+        cancelled_by = await already_cancelled.read(conn, spec, selection.filter)
+        part = replace(part, cancelled_by=cancelled_by)
     if selection.unmatched is not None:
         part = part.having(unmatched=selection.unmatched)
 

@@ -3,10 +3,14 @@
 Before its scan, it waits for those that can make jobs match it. Before each chunk, it waits for
 those that it can disturb or outrun, if they select a job of that chunk. A job can have any two
 tags, so often only the jobs themselves show that two operations have nothing in common.
+
+An operation that holds its jobs and doesn't wait for an older one has *overtaken* it. From then on,
+the older one waits before it would take one of these jobs out of the hold.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypedDict
+from dataclasses import dataclass
+from typing import Final, NotRequired, TypedDict
 from uuid import UUID
 
 from psycopg import sql
@@ -37,15 +41,36 @@ STOP_WARNING: Final = (
     "Its jobs can start while it waits. To prevent that, submit it with hold_jobs, or give it a "
     "higher priority."
 )
+TAKEN_WARNING: Final = (
+    "A hold doesn't cover the jobs that the earlier operation takes out of the search, unless this "
+    "one goes first with a higher priority."
+)
+WENT_FIRST: Final = "went_first"
+"""The `reason` in `waits_for` of an operation that has been overtaken."""
 
 
-class Earlier(TypedDict):
-    """An operation that is ahead of another one, as `running/next` returns it."""
+class Neighbour(TypedDict):
+    """Another active or paused operation, as `running/next` returns it."""
 
     id: str
     op_kind: str
     state: str
+    priority: int
+    is_listed: bool
     is_requested: bool
+    has_overtaken: NotRequired[bool]
+
+
+@dataclass(frozen=True, slots=True)
+class Neighbours:
+    """The other operations that matter for a step."""
+
+    earlier: Sequence[Neighbour]
+    """Those that are ahead of it in the order, the nearest first."""
+    older: Sequence[Neighbour]
+    """If it holds jobs: those that were submitted before it, unless it has overtaken them."""
+    newer: Sequence[Neighbour]
+    """Those that were submitted after it, and have overtaken it or may be about to."""
 
 
 class Order:
@@ -55,43 +80,102 @@ class Order:
         self._footprints: dict[str, Footprint | None] = {}  # None: invalid
 
     async def waits_to_begin(
-        self, conn: Connection, operation: BatchOperation, earlier: Sequence[Earlier]
+        self, conn: Connection, operation: BatchOperation, neighbours: Neighbours
     ) -> bool:
         """Make a pending operation wait if an earlier one can add to its jobs, or can stop the job
         that it would keep in the place of duplicates, or is named in its filter.
         """
         if approval.is_requested(operation.approval):
             return False
+        earlier = await self._overtake(conn, operation, neighbours)
         is_fixed = operation.confirmed is not None or operation.undo_of is not None
         merges = Effect.MERGES in KINDS.get(operation.op_kind, Kind).effect
         named = await _named_operations(conn, operation) if earlier else []
         if is_fixed and not (merges or named):
             return False
-        own, others = await self._with_footprints(conn, operation, earlier)
+        own, others = await self._to_wait_for(conn, operation, earlier)
         for other, footprint in others:
             if other["id"] in named:
-                return await _wait_for(conn, operation, own, other)
+                return await _wait_for(conn, operation, other, _warning(operation, own, footprint))
             # Two dedupes need no order, because each locks and checks the jobs that it keeps.
             is_risky = merges and other["op_kind"] != operation.op_kind and footprint.can_stop(own)
             if is_risky or (not is_fixed and footprint.can_feed(own)):
                 around = own.filter_around((ahead for _, ahead in others), among=footprint)
                 if await _may_change_any(conn, other, around):
-                    return await _wait_for(conn, operation, own, other)
+                    warning = _warning(operation, own, footprint)
+                    return await _wait_for(conn, operation, other, warning)
         return False
 
     async def waits_to_change(
-        self, conn: Connection, operation: BatchOperation, earlier: Sequence[Earlier], rows: int
+        self, conn: Connection, operation: BatchOperation, neighbours: Neighbours, rows: int
     ) -> bool:
-        """Make a running operation wait if its next `rows` jobs concern an earlier one."""
+        """Make a running operation wait if its next `rows` jobs concern one that comes first."""
         if not operation.pending:
             return False
-        own, others = await self._with_footprints(conn, operation, earlier)
+        params = {"id": operation.id, "after": operation.cursor.get("after", 0), "rows": rows}
+        earlier = await self._overtake(conn, operation, neighbours)
+        if await self._waits_for_earlier(conn, operation, earlier, params):
+            return True
+        return await self._waits_for_newer(conn, operation, neighbours.newer, params)
+
+    async def _overtake(
+        self, conn: Connection, operation: BatchOperation, neighbours: Neighbours
+    ) -> list[Neighbour]:
+        """Record the operations that this one passes, and that could take its held jobs.
+
+        Returns the earlier operations that remain. The record outlasts the reason for passing, such
+        as a pause of the other operation.
+        """
+        own, older = await self._with_footprints(conn, operation, neighbours.older)
+        ahead = {other["id"] for other in neighbours.earlier if not _is_ignored(other, own)}
+        overtaken = [
+            other["id"]
+            for other, footprint in older
+            if footprint.can_take_from(own)
+            and not (other["id"] in ahead and own.must_follow(footprint))
+        ]
+        if overtaken:
+            await run.count(conn, "running/overtake", {"id": operation.id, "overtaken": overtaken})
+        return [other for other in neighbours.earlier if other["id"] not in overtaken]
+
+    async def _waits_for_newer(
+        self,
+        conn: Connection,
+        operation: BatchOperation,
+        newer: Sequence[Neighbour],
+        params: Mapping[str, object],
+    ) -> bool:
+        """Make an operation wait if its next chunk would take a job from one that has gone first.
+
+        The other operation may not have had a step yet, in which it would record that.
+        """
+        own, others = await self._with_footprints(conn, operation, newer)
+        chunk = run.statement("running/next_jobs")
+        for other, footprint in others:
+            goes_first = (
+                other["has_overtaken"]
+                or other["priority"] < operation.priority
+                or not footprint.must_follow(own)
+            )
+            if not (goes_first and own.can_take_from(footprint)):
+                continue
+            if await _selects_any(conn, other, footprint.filter_around([]), chunk, params):
+                return await _wait_for(conn, operation, other, reason=WENT_FIRST)
+        return False
+
+    async def _waits_for_earlier(
+        self,
+        conn: Connection,
+        operation: BatchOperation,
+        earlier: Sequence[Neighbour],
+        params: Mapping[str, object],
+    ) -> bool:
+        own, others = await self._to_wait_for(conn, operation, earlier)
         is_held = any(own.can_outrun(other, with_holds=True) for _, other in others) and bool(
             await run.value(conn, "running/has_holds", {"id": operation.id})
         )
-        after = operation.cursor.get("after", 0)
         compared = 0
-        params = {"id": operation.id, "after": after, "rows": rows, "due_at": own.due_at}
+        params = {**params, "due_at": own.due_at}
         for position, (other, footprint) in enumerate(others):
             chunk: sql.Composable = run.statement("running/next_jobs")
             if not own.can_disturb(footprint):
@@ -104,35 +188,42 @@ class Order:
             compared += 1
             is_too_many = compared > COMPARED_MAX_OPERATIONS
             if is_too_many or await _selects_any(conn, other, around, chunk, params):
-                return await _wait_for(conn, operation, own, other)
+                return await _wait_for(conn, operation, other, _warning(operation, own, footprint))
         return False
 
     async def _with_footprints(
-        self, conn: Connection, operation: BatchOperation, earlier: Sequence[Earlier]
-    ) -> tuple[Footprint, list[tuple[Earlier, Footprint]]]:
-        """Return the operation's footprint, and the operations that it has to consider.
-
-        An invalid operation changes nothing. Jobs can be stopped while a request waits for its
-        approver, who may take a day.
-        """
-        if not earlier:
+        self, conn: Connection, operation: BatchOperation, others: Sequence[Neighbour]
+    ) -> tuple[Footprint, list[tuple[Neighbour, Footprint]]]:
+        """Return the footprints of the operation and the others. Invalid ones change nothing."""
+        if not others:
             return Footprint(), []
-        if len(self._footprints) > len(earlier) + REMEMBERED_MAX_OPERATIONS:
+        if len(self._footprints) > len(others) + REMEMBERED_MAX_OPERATIONS:
             self._footprints.clear()
-        await self._load(conn, [str(operation.id), *(other["id"] for other in earlier)])
+        await self._load(conn, [str(operation.id), *(other["id"] for other in others)])
         if (own := self._footprints.get(str(operation.id))) is None:
             return Footprint(), []
         return own, [
             (other, footprint)
-            for other in earlier
+            for other in others
             if (footprint := self._footprints.get(other["id"]))
-            and not (other["is_requested"] and own.stops_jobs)
         ]
+
+    async def _to_wait_for(
+        self, conn: Connection, operation: BatchOperation, earlier: Sequence[Neighbour]
+    ) -> tuple[Footprint, list[tuple[Neighbour, Footprint]]]:
+        """Return the operation's footprint, and the earlier operations that it has to consider."""
+        own, others = await self._with_footprints(conn, operation, earlier)
+        return own, [(other, theirs) for other, theirs in others if not _is_ignored(other, own)]
 
     async def _load(self, conn: Connection, ids: list[str]) -> None:
         if missing := [UUID(id_) for id_ in ids if id_ not in self._footprints]:
             for operation in await read_operations(conn, missing):
                 self._footprints[str(operation.id)] = await footprint_of(conn, operation)
+
+
+def _is_ignored(earlier: Neighbour, own: Footprint) -> bool:
+    """Jobs can be stopped while a request waits for its approver, who may take a day."""
+    return earlier["is_requested"] and own.stops_jobs
 
 
 async def _named_operations(conn: Connection, operation: BatchOperation) -> list[str]:
@@ -143,13 +234,13 @@ async def _named_operations(conn: Connection, operation: BatchOperation) -> list
 
 async def _selects_any(
     conn: Connection,
-    other: Earlier,
+    other: Neighbour,
     around: JobFilter,
     chunk: sql.Composable,
     params: Mapping[str, object],
 ) -> bool:
-    """Return whether an earlier operation has listed a job of the chunk, or still may."""
-    if other["state"] == OperationState.RUNNING:
+    """Return whether another operation has listed a job of the chunk, or still may."""
+    if other["is_listed"]:
         statement = run.statement("running/has_listed").format(chunk=chunk)
         more = {"other": UUID(other["id"])}
     else:
@@ -160,7 +251,7 @@ async def _selects_any(
     return bool(row["selects"])
 
 
-async def _may_change_any(conn: Connection, other: Earlier, around: JobFilter) -> bool:
+async def _may_change_any(conn: Connection, other: Neighbour, around: JobFilter) -> bool:
     """Return False if an earlier operation's pending items show that none matches the filter."""
     if other["state"] != OperationState.RUNNING:
         return True
@@ -179,13 +270,29 @@ async def _may_change_any(conn: Connection, other: Earlier, around: JobFilter) -
     return bool(row["selects"])
 
 
+def _warning(operation: BatchOperation, own: Footprint, earlier: Footprint) -> str | None:
+    """Return what can happen to the jobs of an operation while it waits for an earlier one."""
+    if operation.undo_of is not None or not (own.prevents_runs or operation.hold_jobs):
+        return None
+    if earlier.can_take_from(own):
+        return TAKEN_WARNING if operation.hold_jobs else f"{STOP_WARNING} {TAKEN_WARNING}"
+    return None if operation.hold_jobs else STOP_WARNING
+
+
 async def _wait_for(
-    conn: Connection, operation: BatchOperation, own: Footprint, other: Earlier
+    conn: Connection,
+    operation: BatchOperation,
+    other: Neighbour,
+    warning: str | None = None,
+    *,
+    reason: str | None = None,
 ) -> bool:
     awaited = {"id": other["id"], "op_kind": other["op_kind"], "state": other["state"]}
-    if own.prevents_runs and not operation.hold_jobs and operation.undo_of is None:
-        awaited["warning"] = STOP_WARNING
+    if reason:
+        awaited["reason"] = reason
+    if warning:
+        awaited["warning"] = warning
         message = "operation %s waits for the earlier %s operation %s. %s"
-        log.warning(message, operation.id, other["op_kind"], other["id"], STOP_WARNING)
+        log.warning(message, operation.id, other["op_kind"], other["id"], warning)
     await run.count(conn, "running/wait_for", {"id": operation.id, "other": Jsonb(awaited)})
     return True

@@ -8,18 +8,15 @@ SELECT j.id FROM (SELECT * FROM awa.job_places k WHERE k.id = ANY (ARRAY({chunk}
 
 
 -- name: end_waits
--- Ends the waits for operations that have changed their state, or now have a lower priority.
--- index: the partial index of active operations, batch_operations primary key
+-- Ends the waits for operations that have changed their state, or no longer come first.
+-- index: the partial index of active operations, and the indexes of awa.still_waits
 -- bound: the active operations
 -- The next step compares them again. An operation that is locked keeps waiting until then.
 UPDATE awa.batch_operations b SET waits_for = NULL
  WHERE b.id = ANY (ARRAY(
        SELECT o.id FROM awa.batch_operations o
         WHERE o.state IN ('pending', 'running', 'paused') AND o.waits_for IS NOT NULL
-          AND NOT EXISTS (SELECT FROM awa.batch_operations e
-                           WHERE e.id = (o.waits_for ->> 'id')::uuid
-                             AND e.state = o.waits_for ->> 'state' AND e.priority <= o.priority
-                          OFFSET 0)
+          AND NOT awa.still_waits(o.id, o.priority, o.waits_for)
           FOR NO KEY UPDATE SKIP LOCKED))
 
 
@@ -95,8 +92,18 @@ SELECT i.job_id FROM awa.batch_operation_items i
  ORDER BY i.job_id LIMIT %(rows)s
 
 
+-- name: overtake
+-- Records that an operation goes ahead of older ones.
+-- index: overtaken_operations primary key
+-- bound: the active operations
+-- params: id, overtaken (ids)
+INSERT INTO awa.overtaken_operations (operation_id, overtaken_id)
+SELECT %(id)s, unnest(%(overtaken)s::uuid[])
+    ON CONFLICT DO NOTHING
+
+
 -- name: wait_for
 -- Makes the locked operation wait for another one, until running/end_waits ends that.
--- params: id, other (its id, op_kind and state, and perhaps a warning)
+-- params: id, other (its id, op_kind and state, and perhaps a reason or a warning)
 UPDATE awa.batch_operations SET waits_for = %(other)s, updated_at = clock_timestamp()
  WHERE id = %(id)s

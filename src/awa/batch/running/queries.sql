@@ -106,7 +106,7 @@ SELECT o.processed / extract(epoch FROM o.finalized_at - o.started_at)::float8 A
 
 -- name: next
 -- Locks the operation that the runner should continue next, so that its steps never overlap. Also
--- returns whether it passes others, and the operations ahead of it, the nearest first.
+-- returns whether it passes others, and the three lists of order.py's Neighbours.
 -- index: the partial index of active operations, batch_operation_holds (released_at IS NULL)
 -- bound: the active operations
 -- params: only (an id, which waits neither for not_before nor for others; null: any), stepping (ids
@@ -142,16 +142,31 @@ WITH due AS (
                       (%(used)s::bigint[])[array_position(%(used_ids)s::uuid[], k.id)] NULLS FIRST,
                       k.submitted_at DESC
              LIMIT 1) AS passing
+), active AS MATERIALIZED (
+    SELECT id, state, priority, submitted_at, not_before, hold_jobs, waits_for,
+           (not_before > coalesce(%(now)s::timestamptz, clock_timestamp())) IS NOT TRUE AS is_due,
+           jsonb_build_object('id', id, 'op_kind', op_kind, 'state', state, 'priority', priority,
+                              'is_listed', coalesce(paused_from, state) = 'running',
+                              'is_requested', (approval ->> 'state' = 'requested') IS TRUE)
+               AS summary
+      FROM awa.batch_operations
+     WHERE state IN ('pending', 'scanning', 'running', 'paused') AND %(only)s::uuid IS NULL
 )
 SELECT o.*, o.id <> (SELECT turn FROM choice) AS has_passed,
-       ARRAY(SELECT jsonb_build_object('id', e.id, 'op_kind', e.op_kind, 'state', e.state,
-                        'is_requested', (e.approval ->> 'state' = 'requested') IS TRUE)
-               FROM awa.batch_operations e
-              WHERE e.state IN ('pending', 'scanning', 'running') AND e.priority <= o.priority
+       ARRAY(SELECT e.summary FROM active e
+              WHERE e.state <> 'paused' AND e.priority <= o.priority
                 AND (greatest(e.submitted_at, e.not_before), e.submitted_at, e.id)
                     < (greatest(o.submitted_at, o.not_before), o.submitted_at, o.id)
-                AND %(only)s::uuid IS NULL
-              ORDER BY greatest(e.submitted_at, e.not_before) DESC, e.submitted_at DESC) AS earlier
+                AND NOT awa.has_overtaken(o.id, e.id) AND NOT awa.is_held_up_by(e.waits_for, o.id)
+              ORDER BY greatest(e.submitted_at, e.not_before) DESC, e.submitted_at DESC) AS earlier,
+       ARRAY(SELECT e.summary FROM active e
+              WHERE o.hold_jobs AND (e.submitted_at, e.id) < (o.submitted_at, o.id)
+                AND NOT awa.has_overtaken(o.id, e.id)) AS older,
+       ARRAY(SELECT e.summary || jsonb_build_object('has_overtaken', has_overtaken)
+               FROM active e, awa.has_overtaken(e.id, o.id) has_overtaken
+              WHERE (e.submitted_at, e.id) > (o.submitted_at, o.id)
+                AND (has_overtaken OR e.hold_jobs AND e.is_due AND e.priority <= o.priority)
+              ORDER BY e.submitted_at) AS newer
   FROM (SELECT b FROM awa.batch_operations b
          WHERE b.id = (SELECT coalesce(passing, turn) FROM choice)
            FOR NO KEY UPDATE) locked, awa.for_chunks(locked.b) o

@@ -207,10 +207,10 @@ class Runner:
         operation = turn.operation
         pages = self._pages[turn.operation.id]
         chunk = None
-        waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.earlier)
+        waits_to_change = partial(self._order.waits_to_change, conn, operation, turn.neighbours)
         match operation.state:
             case OperationState.PENDING:
-                if not await self._order.waits_to_begin(conn, operation, turn.earlier):
+                if not await self._order.waits_to_begin(conn, operation, turn.neighbours):
                     await steps.begin(conn, operation, context)
             case OperationState.SCANNING:
                 await steps.scan(conn, operation, context, pages, travel_s)

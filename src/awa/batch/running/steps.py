@@ -8,7 +8,7 @@ the others.
 """
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any, Final
@@ -25,7 +25,7 @@ from awa.batch.records import read as batch
 from awa.batch.records import remaining
 from awa.batch.running import scan_confirmed
 from awa.batch.running.chunk import ChunkDone, first_pending, give_up_on, run_chunk
-from awa.batch.running.order import Earlier
+from awa.batch.running.order import Neighbours
 from awa.batch.running.scan import Scan
 from awa.batch.running.time_shares import TimeShares
 from awa.batch.selecting import missing_step
@@ -92,11 +92,11 @@ class StepContext:
 
 @dataclass(frozen=True, slots=True)
 class LockedOperation:
-    """A locked operation, whether it passes others, and the operations that are ahead of it."""
+    """A locked operation, whether it passes others, and the operations that it may wait for."""
 
     operation: BatchOperation
     has_passed: bool
-    earlier: Sequence[Earlier]
+    neighbours: Neighbours
 
 
 async def enter(
@@ -117,9 +117,9 @@ async def enter(
     )
     if not due_rows:
         return None
-    return LockedOperation(
-        operation_from_row(due_rows[0]), due_rows[0]["has_passed"], due_rows[0]["earlier"]
-    )
+    (row,) = due_rows
+    neighbours = Neighbours(row["earlier"], row["older"], row["newer"])
+    return LockedOperation(operation_from_row(row), row["has_passed"], neighbours)
 
 
 async def begin(conn: Connection, operation: BatchOperation, context: StepContext) -> None:

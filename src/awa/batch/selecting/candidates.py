@@ -148,7 +148,21 @@ def values_after(change: Change, more: Iterable[str] = ()) -> sql.Composable:
 
 def matching(spec: Kind, job_filter: JobFilter) -> Candidates:
     """Return the eligible jobs that match the operation's filter."""
-    source = spec.jobs
+    jobs = in_source(spec.jobs, job_filter)
+    return replace(
+        jobs,
+        unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
+        if spec.has_noops
+        else jobs.unchanged,
+        params={**jobs.params, **spec.preview_params()},
+        sample="selecting/sample_edited" if spec.changes_args else "selecting/sample",
+        renames=getattr(spec, "rename", None),
+        since=_since(spec, job_filter),
+    )
+
+
+def in_source(source: JobSource, job_filter: JobFilter) -> Candidates:
+    """Return the jobs of a source that match a filter, whatever is to change about them."""
     predicate = compile_filter(
         job_filter,
         whole_rows=True,
@@ -158,13 +172,8 @@ def matching(spec: Kind, job_filter: JobFilter) -> Candidates:
     return Candidates(
         jobs=suspects.relation_for(job_filter, by_id=source.by_id, by_walk=source.by_walk),
         where=predicate.sql,
-        unchanged=run.statement(f"kinds/unchanged_{spec.sql}").format(new_args=_new_args())
-        if spec.has_noops
-        else sql.SQL("false"),
-        params={**predicate.params, **spec.preview_params()},
-        sample="selecting/sample_edited" if spec.changes_args else "selecting/sample",
-        renames=getattr(spec, "rename", None),
-        since=_since(spec, job_filter),
+        unchanged=sql.SQL("false"),
+        params=predicate.params,
         search=(source, job_filter) if source.has_history else None,
     )
 

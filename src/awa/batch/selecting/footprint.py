@@ -157,6 +157,10 @@ class Footprint:
         )
         return bool(meets) and not self._is_apart(earlier)
 
+    def must_follow(self, earlier: "Footprint") -> bool:
+        """Return whether this operation waits for an earlier one before it changes their jobs."""
+        return self.can_disturb(earlier) or self.can_outrun(earlier)
+
     def sets_same_column(self, other: "Footprint") -> bool:
         """Return whether the second change to a job replaces the first."""
         return bool((self.writes.keys() & other.writes.keys()) - NOT_OVERWRITTEN)
@@ -261,6 +265,17 @@ class Footprint:
             other._reads(column) or other._may_refuse(column, new)
             for column, new in self.writes.items()
         )
+
+    def can_take_from(self, other: "Footprint") -> bool:
+        """Return whether a job can leave the other's selection by this change, and still start.
+
+        A hold follows a search, so it doesn't cover such a job any longer.
+        """
+        if (states := self.writes.get("state")) is None:
+            return self.can_remove(other)
+        waiting = states & WAITING_STATES
+        still_waiting = replace(self, writes={**self.writes, "state": waiting})
+        return bool(waiting) and still_waiting.can_remove(other)
 
     def _can_change_jobs_of(self, other: "Footprint") -> bool:
         shared = self.wants.keys() & other.wants.keys()

@@ -24,6 +24,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     submitted uuid;
     existing record;
+    earlier uuid;
 BEGIN
     PERFORM awa.check_batch_operation(op_kind, filter, spec, coalesce(allow_all, false), priority,
                                       max_rows_per_second);
@@ -47,6 +48,20 @@ BEGIN
                     WHERE l.name = 'maintenance' AND l.expires_at > clock_timestamp()) THEN
         RAISE WARNING 'no maintenance leader is running, so the operation waits'
             USING HINT = 'Start a worker, or run: awa maintenance run';
+    END IF;
+    -- Only the leader can tell whether two operations share jobs. It warns again in `waits_for`.
+    SELECT o.id INTO earlier FROM awa.batch_operations o
+     WHERE hold_jobs AND o.id <> submitted AND o.state IN ('pending', 'scanning', 'running')
+       AND o.priority <= priority AND (o.not_before > clock_timestamp()) IS NOT TRUE
+       AND NOT awa.kind_is(o.op_kind, 'cancels') AND NOT awa.kind_is(o.op_kind, 'irreversible')
+       AND (o.filter -> 'queue' = filter -> 'queue') IS NOT FALSE
+       AND (o.filter -> 'kind' = filter -> 'kind') IS NOT FALSE
+     ORDER BY o.submitted_at LIMIT 1;
+    IF FOUND THEN
+        RAISE WARNING 'a hold doesn''t cover any jobs that the earlier operation % takes out of '
+                      'the search', left(earlier::text, 8)
+            USING HINT = 'To go first, submit with a higher priority, or run: awa bulk pause '
+                         || left(earlier::text, 8);
     END IF;
     IF submitted IS NOT NULL THEN RETURN submitted; END IF;
     SELECT o.id, o.op_kind = op_kind AND o.filter = awa.short_filter(filter) AND o.spec = spec

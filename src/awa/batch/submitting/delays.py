@@ -1,8 +1,10 @@
-"""Warn if a submitted operation won't start, or if its jobs will wait in their new queues."""
+"""Warn if a submitted operation has to wait, or if its jobs will wait in their new queues."""
 
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.previewing import taken_jobs
 from awa.batch.previewing.advice import about_queues
 from awa.batch.records.parts import parts_of
 from awa.batch.rows import Operation
@@ -24,6 +26,7 @@ class _Delays(NamedTuple):
     """What delays an operation or its jobs in one database."""
 
     of_queues: list[str]
+    of_operations: list[str]
     has_leader: bool
 
 
@@ -33,9 +36,11 @@ async def added_to(target: Target, operation: Operation) -> Operation:
         return operation
     delays = (await gather(databases, lambda _, conn: _delays(conn, operation))).results
     of_queues = remarks.by_database({name: part.of_queues for name, part in delays.items()})
+    of_others = remarks.by_database({name: part.of_operations for name, part in delays.items()})
     of_leaders = _no_leader_in(name for name, part in delays.items() if not part.has_leader)
     # Programs may show only the first warning, which should be about their request.
-    return remarks.added(operation, [*of_queues, *operation.get("warnings", ()), *of_leaders])
+    warnings = [*of_queues, *operation.get("warnings", ()), *of_others, *of_leaders]
+    return remarks.added(operation, warnings)
 
 
 async def about_leader(target: Target, operation: Operation) -> list[str]:
@@ -58,4 +63,7 @@ def _no_leader_in(databases: Iterable[str]) -> list[str]:
 async def _delays(conn: Connection, operation: Operation) -> _Delays:
     params = {"id": operation["id"], "items_max": EXAMINED_MAX_ITEMS}
     of_queues = await about_queues(conn, await run.value(conn, "submitting/new_queues", params))
-    return _Delays(of_queues, has_leader=await runtimes.leader(conn) is not None)
+    of_operations = []
+    if operation["hold_jobs"] or operation["op_kind"] == Cancel.name:
+        of_operations = await taken_jobs.from_operation(conn, operation["id"])
+    return _Delays(of_queues, of_operations, has_leader=await runtimes.leader(conn) is not None)

@@ -20,8 +20,8 @@ SELECT id, idempotency_key FROM awa.batch_operations WHERE idempotency_key = ANY
 -- index: batch_operations (idempotency_key)
 -- params: op_kind, filter, spec, actor (null: the database's session_user), reason, priority,
 --         max_rows_per_second, idempotency_key, not_before, max_jobs, undo_of, trial (null: none);
---         hold_jobs; continues and first_operation (null: it is no continuation); new_id and
---         submitted_at, which the parts of a fleet's operation share (or null)
+--         hold_jobs; overtakes (ids); continues and first_operation (null: it is no continuation);
+--         new_id and submitted_at, which the parts of a fleet's operation share (or null)
 -- Returns no row if the id or the idempotency key was used before.
 WITH submitted AS (
     INSERT INTO awa.batch_operations
@@ -40,6 +40,9 @@ WITH submitted AS (
 ), noted AS (
     INSERT INTO awa.batch_operation_events (operation_id, actor, to_state, reason)
     SELECT id, submitted_by, 'pending', reason FROM submitted
+), overtaken AS (
+    INSERT INTO awa.overtaken_operations (operation_id, overtaken_id)
+    SELECT DISTINCT id, unnest(%(overtakes)s::uuid[]) FROM submitted
 )
 SELECT id FROM submitted
 

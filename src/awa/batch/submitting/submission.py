@@ -9,6 +9,7 @@ A request for an approval stores its jobs, too. However long the operation then 
 leaves out every other job, and counts it in `arrived_later`.
 """
 
+from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
@@ -58,6 +59,7 @@ class Options(SubmitOptions, total=False):
     allow_all: bool  # confirms an empty filter
     plan_limits: PlanLimits | None
     plan_max_ms: int
+    overtakes: Sequence[UUID]  # the operations that an operator has chosen to go ahead of
 
 
 class SubmitParams(TypedDict):
@@ -73,6 +75,7 @@ class SubmitParams(TypedDict):
     not_before: datetime | None
     max_jobs: int | None
     hold_jobs: bool
+    overtakes: list[UUID]
     trial: Jsonb | None
     idempotency_key: str | None
     undo_of: UUID | None
@@ -358,6 +361,7 @@ def submit_params(
     actor = options.get("actor")
     return {
         "hold_jobs": bool(hold),
+        "overtakes": list(options.get("overtakes", ())),
         "trial": None if trial is None else Jsonb(trial),
         "new_id": None,
         "submitted_at": None,

@@ -18,6 +18,7 @@ from psycopg.types.json import Jsonb
 from awa.batch import wording
 from awa.batch.gates import approval
 from awa.batch.gates.trial import JOBS_DEFAULT
+from awa.batch.kinds.cancel import Cancel
 from awa.batch.previewing import indirect_stops, limit, lists, unpreviewed
 from awa.batch.records import read
 from awa.batch.records.parts import (
@@ -80,14 +81,26 @@ async def submit(
         refuse_old_ids(databases, filter)
         row = await FleetSubmission(databases, new_id(options), prepare).submit(databases, options)
         warnings = await remarks.about(databases, filter, without=row["unreachable"])
+        reached = only(databases, row["databases"])
+        warnings += await _already_cancelled(reached, row, filter, options)
         return await _reported(databases, row, of_request + _not_counted(warnings, options))
     async with sole(databases) as conn:
         submission = await prepare(conn)
         warnings = await remarks.about(conn, submission.subject.filter)
         submitted = await submission.record(conn, options.get("plan_token"))
         row = await read.get(conn, submitted or await existing(conn, submission.params))
+        warnings += await _already_cancelled(conn, row, filter, options)
         row = await _reported(conn, row, of_request + _not_counted(warnings, options))
         return row if run.in_transaction(conn) else await confirm_hold(conn, row)
+
+
+async def _already_cancelled(
+    target: Target, row: Operation, filter: Any, options: Options
+) -> list[str]:
+    """Warn a cancellation of jobs that are cancelled already, unless its preview has done that."""
+    if row["op_kind"] != Cancel.name or options.get("plan_token") is not None:
+        return []
+    return await unpreviewed.of_cancellation(target, filter, row["spec"], row["id"])
 
 
 def _not_counted(warnings: list[str], options: Options) -> list[str]:

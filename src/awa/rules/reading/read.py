@@ -91,6 +91,7 @@ class ActiveRule(RuleRow):
     """A rule in force, or the hold of the bulk operation with that id."""
 
     is_operation: bool
+    loses_jobs: bool  # an earlier operation takes jobs out of this operation's hold
     held: int
     held_is_exact: bool
 

@@ -35,6 +35,7 @@ from awa.toolkit.cli.suggestions import chosen_database, in_same_database, typed
 from awa.toolkit.cli.terminal import escaped_json, printable
 from awa.toolkit.hints import in_document, offers_command, terminal_lines
 
+QUESTION_MAX_TRIES: Final = 3
 PLAIN_WIDTH: Final = 500
 """The width of output that isn't a terminal, so that nothing is cut or wrapped."""
 
@@ -353,6 +354,27 @@ def cell(value: Any) -> Text:
 
 def confirm(out: Output, question: str) -> None:
     """Ask for confirmation. Raises NotConfirmed if the answer is no, or without a terminal."""
+    if _answer(out, question, "y/N") not in {"y", "yes"}:
+        raise NotConfirmed("not confirmed; nothing was changed")
+
+
+def choose(out: Output, question: str, answers: Sequence[str]) -> str:
+    """Ask for one of the answers by its number. There is no default. Raises NotConfirmed."""
+    numbered = {str(number): answer for number, answer in enumerate(answers, 1)}
+    out.say(question)
+    for number, answer in numbered.items():
+        out.say(f"  {number}. {answer}")
+    for _ in range(QUESTION_MAX_TRIES):
+        reply = _answer(out, "Type the number of your choice.", "/".join(numbered))
+        if reply in numbered:
+            return numbered[reply]
+        if reply in {"n", "no"}:
+            break
+    raise NotConfirmed("nothing was chosen, so nothing was changed")
+
+
+def _answer(out: Output, question: str, choices: str) -> str:
+    """Return the answer in lower case. Raises NotConfirmed without a terminal."""
     if not out.can_ask:
         raise NotConfirmed(
             "confirmation is required, but this is not a terminal",
@@ -360,12 +382,11 @@ def confirm(out: Output, question: str) -> None:
         )
     with _interruptible():
         try:
-            answer = out.console.input(f"{escape(out.label + question)} [dim]\\[y/N][/dim] ")
+            answer = out.console.input(f"{escape(out.label + question)} [dim]\\[{choices}][/dim] ")
         except (KeyboardInterrupt, EOFError):
             out.console.print()  # so that the next output starts on a new line
             raise
-    if answer.strip().lower() not in {"y", "yes"}:
-        raise NotConfirmed("not confirmed; nothing was changed")
+    return answer.strip().lower()
 
 
 @contextmanager

@@ -23,7 +23,7 @@ from awa.core.query.paths import PATH_FIELDS
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 from awa.core.units.formatting import quantity
-from awa.core.warning_codes import reworded, with_plain_warnings
+from awa.core.warning_codes import Code, having, reworded, with_plain_warnings, without
 
 KNOWN_MAX_ROWS: Final = 5_000
 NAMES_MAX_MS: Final = 2_000
@@ -321,8 +321,18 @@ def logged(row: R) -> R:
     return with_plain_warnings(row)
 
 
+def of_setting(rows: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Return the `warnings` of a setting in a fleet. One database is enough for an operation."""
+    of_operations = (Code.JOBS_TAKEN, Code.OVERLAP)
+    warnings = {name: row.get("warnings", ()) for name, row in rows.items()}
+    of_names = [{"warnings": without(texts, *of_operations)} for texts in warnings.values()]
+    return in_all(of_names) + by_database(
+        {name: having(texts, *of_operations) for name, texts in warnings.items()}
+    )
+
+
 def in_all(rows: Collection[Mapping[str, Any]]) -> list[str]:
-    """Return the `warnings` of a setting in a fleet. A queue is new if no database knew it."""
+    """Return the `warnings` that all databases have. A queue is new if no database knew it."""
     warnings: list[list[str]] = [row.get("warnings", []) for row in rows]
     # The longest version is from a database that also knows a similar name to suggest.
     return max(warnings, key=lambda texts: len("".join(texts))) if all(warnings) else []

@@ -1,0 +1,57 @@
+"""Name the operations whose undo would restart jobs that a cancellation finds already cancelled.
+
+A second cancellation leaves no trace on such a job, so the undo of the first doesn't know of it.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from awa.batch.kinds import other_states
+from awa.batch.kinds.base import Kind
+from awa.batch.kinds.cancel import Cancel
+from awa.batch.previewing.time_limits import rows_if_quick
+from awa.batch.records.short_ids import short
+from awa.batch.selecting.candidates import matching
+from awa.core.db import run
+from awa.core.db.run import Connection, Row
+from awa.core.query.filter import JobFilter
+from awa.core.states import JobState
+from awa.core.units.formatting import quantity
+from awa.core.warning_codes import Code, Coded, Mention
+
+EXAMINED_MAX_JOBS: Final = 5_000
+NAMED_MAX_OPERATIONS: Final = 3
+
+
+async def read(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[Row]:
+    """Return the operations that have cancelled matching jobs, unless that takes too long."""
+    if not isinstance(spec, Cancel):
+        return []
+    jobs = replace(matching(spec, job_filter), jobs=run.statement("previewing/cancelled_jobs"))
+    query = partial(jobs.read, conn, "previewing/cancelled_by", limit=EXAMINED_MAX_JOBS)
+    return await rows_if_quick(conn, query) or []
+
+
+def warnings(rows: Iterable[Row], shown_filter: Mapping[str, Any]) -> list[str]:
+    """Return the warning about the rows that `read` has returned in all databases."""
+    rows = sorted(rows, key=lambda row: row["submitted_at"], reverse=True)
+    if not rows:
+        return []
+    mentions = list({row["id"]: _mention(row) for row in rows}.values())
+    named = tuple(mentions[:NAMED_MAX_OPERATIONS])
+    names = " or ".join(mention.name for mention in named)
+    if len(mentions) > len(named):
+        names += f" or {quantity(len(mentions) - len(named), 'other operation')}"
+    discard = other_states.advice(Cancel.name, shown_filter, [JobState.CANCELLED])
+    text = (
+        f"Undoing {names} would restart matching jobs that are already cancelled. To prevent that, "
+        f"discard them{discard}"
+    )
+    return [Coded(Code.ALREADY_CANCELLED, text, named)]
+
+
+def _mention(row: Row) -> Mention:
+    by = f" by {row['submitted_by']}" if row["submitted_by"] else ""
+    return Mention(row["id"], f"operation {short(row['id'])}{by}", row["priority"])

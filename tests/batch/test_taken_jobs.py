@@ -1,0 +1,404 @@
+"""An operation that takes jobs out of a search meets a hold, a limit, a pause or a cancellation."""
+
+import asyncio
+import shlex
+from contextlib import nullcontext
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+
+from awa import Fleet
+from awa.batch.cli.hold_choice import NOTICE
+from awa.batch.controlling import control
+from awa.batch.previewing import shared_jobs
+from awa.batch.previewing.preview import preview
+from awa.batch.submitting.submit import submit
+from awa.batch.undoing.undo import undo
+from awa.core.errors import TooSlow
+from awa.core.warning_codes import Code, code_of
+from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end, value
+from tests.batch.ordering import awaited_by, confirmed, delayed, finish, now, stalled
+from tests.fixtures.engine import World
+from tests.fixtures.limits import limited_role
+
+pytestmark = pytest.mark.storage
+
+QUEUE = {"queue": "default"}
+MOVE = ("move_queue", WORK, {"queue": "slow"})
+# Each change, and a search out of which it takes the jobs.
+CHANGES = {
+    "move": (MOVE, QUEUE),
+    "priority": (("set_priority", WORK, {"priority": 1}), {"priority": 2}),
+    "removed tag": (("remove_tags", WORK, {"tags": ["acme"]}), {"tag": "acme"}),
+    "added tag": (("add_tags", WORK, {"tags": ["ok"]}), {"tags_none": ["ok"]}),
+    "kind": (("set_kind", QUEUE, {"kind": "new"}), WORK),
+    "arguments": (("edit_args", WORK, {"set": {"n": 2}}), {"args_contains": {"n": 1}}),
+    "undo": (MOVE, {"queue": "slow"}),
+}
+EACH_CHANGE = pytest.mark.parametrize("change", CHANGES)
+
+
+@pytest.fixture(autouse=True)
+def questions_in_threads(monkeypatch):
+    """Only the main thread can handle Ctrl-C during a question."""
+    monkeypatch.setattr("awa.toolkit.cli.output._interruptible", nullcontext)
+
+
+@pytest.fixture
+def taking(conn, runner):
+    """Return a function that starts a change of three jobs, and returns it with its search."""
+
+    async def start(change="move", **options):
+        request, search = CHANGES[change]
+        await add_jobs(conn, 3, tags=["acme"], args={"n": 1})
+        operation = await submit(conn, *request, actor="grace", **options)
+        if change == "undo":
+            await run_to_end(runner)
+            operation = await undo(conn, operation["id"], actor="grace")
+        return await delayed(conn, runner, operation, "running"), search
+
+    return start
+
+
+@pytest.fixture
+def command(awa):
+    async def run(text, code=0):
+        result = await asyncio.to_thread(awa, *shlex.split(text))
+        assert result.code == code, result.err
+        return " ".join(result.out.split())
+
+    return run
+
+
+def naming(operation, result):
+    return [text for text in result.get("warnings", ()) if operation["id"].hex[:8] in text]
+
+
+async def newest(conn):
+    statement = "SELECT id FROM awa.batch_operations ORDER BY submitted_at DESC LIMIT 1"
+    return await now(conn, {"id": await value(conn, statement)})
+
+
+@EACH_CHANGE
+async def test_program_keeps_its_order_and_is_warned(conn, runner, taking, change):
+    other, search = await taking(change)
+    (previewed,) = naming(other, await preview(conn, "cancel", search, {}))
+    cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True)
+    (submitted,) = naming(other, cancel)
+    assert await awaited_by(conn, runner, cancel) == str(other["id"])
+    for text in (previewed, submitted, (await now(conn, cancel))["waits_for"]["warning"]):
+        assert text.startswith("A hold doesn't cover")
+        assert "first" in text
+    await finish(conn, runner, other)
+    assert await jobs_by(conn, "state") == {"available": 3}
+
+
+@EACH_CHANGE
+@pytest.mark.parametrize("held_up_by", ["pause", "throttle"])
+async def test_hold_that_has_gone_first_keeps_its_jobs(conn, runner, taking, change, held_up_by):
+    other, search = await taking(change)
+    cancel = await confirmed(conn, "cancel", search, {}, hold_jobs=True, priority=1)
+    assert not naming(other, cancel)
+    await delayed(conn, runner, cancel, "running")
+    if held_up_by == "pause":
+        await control.pause(conn, cancel["id"])
+    waiting = await finish(conn, runner, other)
+    assert waiting["processed"] == 0
+    assert (await now(conn, other))["waits_for"]["reason"] == "went_first"
+    if held_up_by == "pause":
+        await control.resume(conn, cancel["id"])
+    await finish(conn, runner, cancel)
+    assert await jobs_by(conn, "state") == {"cancelled": 3}
+    assert (await now(conn, other))["state"] == "completed"
+
+
+async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, taking):
+    move, search = await taking()
+    cancel = await submit(conn, "cancel", search, {}, hold_jobs=True, priority=1)
+    await control.pause(conn, cancel["id"])
+    await finish(conn, runner, move)
+    await control.cancel(conn, cancel["id"])
+    await run_to_end(runner)
+    assert await jobs_by(conn, "queue") == {"slow": 3}
+
+
+async def test_repair_keeps_its_held_jobs_until_it_has_changed_them(conn, runner, taking):
+    move, search = await taking()
+    edit = await submit(conn, "edit_args", search, {"set": {"n": 2}}, hold_jobs=True)
+    await control.pause(conn, edit["id"])
+    await finish(conn, runner, move)
+    await control.resume(conn, edit["id"])
+    await run_to_end(runner)
+    assert [(await now(conn, each))["processed"] for each in (edit, move)] == [3, 3]
+
+
+@pytest.mark.parametrize(
+    ("search", "options"),
+    [
+        ({"queue": "default", "tag": "other"}, {"hold_jobs": True}),
+        (QUEUE, {}),
+        (QUEUE, {"hold_jobs": True, "not_before": datetime.now(UTC) + timedelta(days=30)}),
+    ],
+    ids=["other jobs", "no hold", "not due"],
+)
+async def test_move_continues_unless_a_hold_has_gone_first(conn, runner, taking, search, options):
+    move, _ = await taking()
+    cancel = await submit(conn, "cancel", search, {}, priority=1, **options)
+    await control.pause(conn, cancel["id"])
+    assert (await finish(conn, runner, move))["processed"] == 3
+
+
+async def test_newer_move_rescues_jobs_from_a_paused_hold(conn, runner):
+    await add_jobs(conn, 3)
+    cancel = await submit(conn, "cancel", QUEUE, {}, hold_jobs=True, priority=1)
+    await control.pause(conn, cancel["id"])
+    assert await awaited_by(conn, runner, await submit(conn, *MOVE)) is None
+
+
+@pytest.mark.parametrize(
+    ("request_", "search"),
+    [
+        (MOVE, WORK),
+        (MOVE, {"queues": ["default", "slow"]}),
+        (("move_queue", {"tag": "other"}, {"queue": "slow"}), QUEUE),
+        (("add_tags", WORK, {"tags": ["acme", "more"]}), {"tag": "acme"}),
+        (("edit_args", WORK, {"set": {"other": 2}}), {"args_contains": {"n": 1}}),
+        (("cancel", WORK, {}), QUEUE),
+    ],
+)
+async def test_change_that_leaves_jobs_in_the_search_takes_none(
+    conn, client, runner, request_, search
+):
+    await add_jobs(conn, 3, tags=["acme"], args={"n": 1})
+    other = await stalled(conn, runner, *request_, state="running")
+    assert not naming(other, await client.preview_rule("hold", {}, search))
+    previewed = await preview(conn, "cancel", search, {})
+    assert {code_of(text) for text in naming(other, previewed)} <= {Code.OVERLAP}
+
+
+@EACH_CHANGE
+@pytest.mark.parametrize(("action", "spec"), [("hold", {}), ("limit", {"max_running": 1})])
+async def test_rule_names_the_operation(client, taking, change, action, spec):
+    other, search = await taking(change)
+    assert naming(other, await client.preview_rule(action, spec, search))
+    assert naming(other, await client.create_rule(action, spec, search))
+
+
+async def test_suggested_pause_keeps_the_jobs_in_a_paused_queue(
+    conn, client, runner, taking, follow
+):
+    move, _ = await taking()
+    (warning,) = naming(move, await client.pause_queue("default"))
+    source = "batch/previewing/taken_jobs.py"
+    await follow(warning, source=source, changes=(), add=(), runner=runner)
+    await finish(conn, runner, move)
+    assert await jobs_by(conn, "queue") == {"default": 3}
+
+
+async def test_settings_of_a_queue_name_the_operation(client, taking, command, api):
+    move, _ = await taking()
+    short_id = move["id"].hex[:8]
+    assert not naming(move, await client.pause_queue("slow"))
+    assert short_id in await command("queue limit default --max-running 1")
+    assert short_id not in await command("queue limit default --max-running off")
+    assert short_id in await command("queue pause default")
+    assert naming(move, (await api.post("/api/queues/default/pause")).json())
+
+
+async def test_drain_names_the_operation_before_it_asks(taking, command, answering):
+    move, _ = await taking()
+    answering("n")
+    assert move["id"].hex[:8] in await command("queue drain default", code=4)
+
+
+async def test_slow_comparison_still_names_the_operation(conn, client, taking, monkeypatch):
+    async def too_slow(*_):
+        raise TooSlow("counting these jobs would take too long")
+
+    move, search = await taking()
+    monkeypatch.setattr(shared_jobs.SharedJobs, "are_taken_by", too_slow)
+    assert naming(move, await client.pause_queue("default"))
+    (warning,) = naming(move, await preview(conn, "cancel", search, {}))
+    assert code_of(warning) is Code.TURN_TO_CHOOSE
+
+
+async def test_pages_link_to_the_operation_while_it_takes_jobs(
+    conn, client, runner, taking, console
+):
+    move, search = await taking()
+    await client.pause_queue("default")
+    rule = await client.create_rule("hold", {}, search)
+    link = f'class="op-mention" href="/operations/{move["id"]}"'
+    pages = ["/queues/default", f"/rules/{rule['id']}", "/queue/drain?name=default"]
+    pages.append("/rules/new?q=queue:default&action=hold&check=1")
+    for path in pages:
+        assert link in (await console.client.get(path)).text, path
+    await finish(conn, runner, move)
+    for path in pages:
+        assert link not in (await console.client.get(path)).text, path
+
+
+async def test_fleet_names_an_operation_of_one_database(taking, database_url, second_url):
+    move, search = await taking()
+    async with Fleet({"us": second_url, "eu": database_url}) as fleet:
+        results = [
+            await fleet.pause_queue("default"),
+            await fleet.set_queue_limits("default", max_running=1),
+            await fleet.create_rule("hold", {}, search),
+            await fleet.bulk.cancel(search, preview=True),
+            await fleet.bulk.cancel(search, hold_jobs=True),
+        ]
+    for result in results:
+        (warning,) = naming(move, result)
+        assert warning.startswith("eu: ")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "is_warned"),
+    [
+        ("""'{"queue": "default"}', '{}', hold_jobs => true""", True),
+        ("""'{"queue": "default"}', '{}', hold_jobs => true, priority => 1""", False),
+        ("""'{"kind": "other"}', '{}', hold_jobs => true""", False),
+    ],
+)
+async def test_sql_warns_that_a_hold_may_lose_jobs(conn, taking, arguments, is_warned):
+    move, _ = await taking()
+    hints = []
+    conn.add_notice_handler(lambda notice: hints.append(notice.message_hint or ""))
+    await conn.execute(f"SELECT awa.submit_batch_operation('cancel', {arguments})")
+    assert any(f"bulk pause {move['id'].hex[:8]}" in hint for hint in hints) is is_warned
+
+
+ANSWERS = pytest.mark.parametrize(
+    ("goes_first", "state"), [(True, "cancelled"), (False, "available")]
+)
+PRIORITIES = pytest.mark.parametrize("priority", [1, 2, 4])
+
+
+async def outcome(conn, runner, other):
+    """Give the other operation the first chance to change the jobs, and then the cancellation."""
+    cancel = await newest(conn)
+    await delayed(conn, runner, cancel, "running")
+    await run_to_end(runner)
+    if cancel["priority"] == 1 and await value(
+        conn, "SELECT count(*) FROM awa.overtaken_operations"
+    ):
+        await finish(conn, runner, other)
+    await finish(conn, runner, cancel)
+    await finish(conn, runner, other)
+    return await jobs_by(conn, "state")
+
+
+@pytest.fixture
+def unwatched(monkeypatch):
+    """The operations of these tests stall, so a command must not wait for their end."""
+
+    async def return_at_once(*_):
+        pass
+
+    monkeypatch.setattr("awa.batch.cli.submit.watch", return_at_once)
+
+
+@ANSWERS
+@PRIORITIES
+@pytest.mark.usefixtures("unwatched")
+async def test_terminal_does_what_was_chosen(
+    conn, runner, taking, command, answering, *, priority, goes_first, state
+):
+    move, _ = await taking(priority=priority)
+    answering("y", "1" if goes_first else "2", "y")  # the first answer fits neither choice
+    output = await command("bulk cancel queue:default")
+    assert (NOTICE in output) is goes_first
+    assert (await newest(conn))["hold_jobs"]
+    assert await outcome(conn, runner, move) == {state: 3}
+
+
+@ANSWERS
+@pytest.mark.usefixtures("unwatched")
+async def test_terminal_asks_about_a_retry_into_another_queue(
+    conn, runner, command, answering, *, goes_first, state
+):
+    world = await World.on(conn)
+    await add_jobs(conn, 3)
+    await world.finish(await world.claim(limit=3), "retried", delay_s=3600.0)
+    retry = await stalled(conn, runner, "retry", WORK, {"queue": "slow"}, state="running")
+    answering("1" if goes_first else "2", "y")
+    await command("bulk cancel queue:default")
+    assert await outcome(conn, runner, retry) == {state: 3}
+
+
+@pytest.mark.usefixtures("unwatched")
+async def test_terminal_asks_before_a_continuation(conn, runner, command, answering):
+    await add_jobs(conn, 3)
+    first = await operate(conn, runner, "cancel", {}, QUEUE, max_jobs=1)
+    move = await stalled(conn, runner, *MOVE, state="running")
+    answering("1", "y")
+    await command(f"bulk continue {first['id']}")
+    assert await outcome(conn, runner, move) == {"cancelled": 3}
+
+
+@pytest.mark.parametrize("answers", [["n"], ["", "y", "3"], ["1", "n"]])
+async def test_terminal_submits_nothing_without_a_choice(conn, taking, command, answering, answers):
+    move, _ = await taking()
+    answering(*answers)
+    await command("bulk cancel queue:default", code=4)
+    assert (await newest(conn))["id"] == move["id"]
+
+
+@pytest.mark.usefixtures("unwatched")
+async def test_priority_of_the_command_is_a_choice(conn, taking, command, answering):
+    await taking()
+    answering("y")
+    first = "bulk cancel queue:default --operation-priority 1"
+    for words in (f"{first} --preview", first):
+        assert "goes ahead of" in await command(words)
+
+
+async def test_long_warning_is_wrapped_above_its_command(taking, awa):
+    move, _ = await taking()
+    result = await asyncio.to_thread(awa, "bulk", "cancel", "queue:default", "--yes")
+    assert f"    awa bulk pause {move['id'].hex[:8]}" in result.out.splitlines()
+
+
+@pytest.mark.usefixtures("unwatched")
+async def test_operator_role_can_go_first(conn, runner, taking, *, bare, answering, database_url):
+    move, _ = await taking(priority=1)
+    answering("1", "y")
+    with limited_role(database_url, 20) as url:
+        role = conninfo_to_dict(url)["user"]
+        await conn.execute("SELECT awa.grant_role(%s, 'operator')", [role])
+        for words in ("queue pause default", "bulk cancel queue:default"):
+            result = await asyncio.to_thread(bare, "--database-url", url, *words.split())
+            assert move["id"].hex[:8] in result.out, result.err
+    assert await outcome(conn, runner, move) == {"cancelled": 3}
+
+
+@ANSWERS
+@PRIORITIES
+async def test_console_does_what_was_chosen(
+    conn, runner, taking, console, *, priority, goes_first, state
+):
+    move, _ = await taking(priority=priority)
+    page = await console.get("/operations/new", q="queue:default", op_kind="cancel", check="1")
+    await console.send(page, "/operations/new", turn="first" if goes_first else "after")
+    assert await outcome(conn, runner, move) == {state: 3}
+
+
+@pytest.mark.parametrize(
+    "fields", [{"turn": ""}, {"turn": "both"}, {"turn": "first", "rivals": "[1"}]
+)
+async def test_console_submits_nothing_without_a_choice(conn, taking, console, fields):
+    move, _ = await taking()
+    page = await console.get("/operations/new", q="queue:default", op_kind="cancel", check="1")
+    assert (await console.send(page, "/operations/new", 422, **fields)).says(
+        "Choose one of the two"
+    )
+    assert (await newest(conn))["id"] == move["id"]
+
+
+async def test_console_warns_about_a_move_that_is_newer_than_its_preview(conn, runner, console):
+    await add_jobs(conn, 3)
+    page = await console.get("/operations/new", q="queue:default", op_kind="cancel", check="1")
+    move = await stalled(conn, runner, *MOVE, state="running")
+    assert (await console.submit(page, "/operations/new")).says(f"pause {move['id'].hex[:8]}")
