@@ -3,6 +3,7 @@
 import pytest
 
 from awa import Fleet
+from awa.batch.previewing import already_cancelled
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.core.warning_codes import Code, having, mentions_of
@@ -60,6 +61,17 @@ async def test_undo_that_has_cancelled_the_jobs_again_is_named(conn, runner):
     restored = await undone(conn, runner, await operate(conn, runner, "cancel", {}, WORK))
     again = await undone(conn, runner, restored)
     assert again["id"] in await named(conn)
+
+
+async def test_slow_search_names_the_latest_cancellation(conn, runner, monkeypatch):
+    async def too_slow(*_):
+        return None
+
+    await add_jobs(conn, 1, tags=["fraud"])
+    whole = await operate(conn, runner, "cancel", {}, WORK)
+    monkeypatch.setattr(already_cancelled, "rows_if_quick", too_slow)
+    assert await named(conn) == {whole["id"]}
+    assert "might" in (await warnings(conn))[0]
 
 
 async def test_submission_without_a_preview_is_warned(conn, runner, database_url, second_url):

@@ -95,7 +95,7 @@ def _confirm(
     turn.ask(out, preview)
     if hold and hold.is_proposed and turn.options().get("hold_jobs", True):
         out.say(NOTICE_FOR_THE_REST if turn.leaves_jobs else NOTICE)
-    number = f"Up to {quantity(jobs)}" if turn.leaves_jobs else quantity(jobs)
+    number = f"Up to {quantity(jobs)}" if turn.rivals else quantity(jobs)
     confirm(out, f"{number} will be {result}. {question}?")
 
 

@@ -23,15 +23,28 @@ from awa.core.warning_codes import Code, Coded, Mention
 
 EXAMINED_MAX_JOBS: Final = 5_000
 NAMED_MAX_OPERATIONS: Final = 3
+RECENT_MAX_OPERATIONS: Final = 200
+SEARCH_MAX_MS: Final = 3_000
 
 
-async def read(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[Row]:
-    """Return the operations that have cancelled matching jobs, unless that takes too long."""
+async def for_preview(conn: Connection, spec: Kind, job_filter: JobFilter) -> list[Row]:
+    """As `read`. If the search is too slow, return the latest cancellations instead."""
     if not isinstance(spec, Cancel):
         return []
+    rows = await read(conn, spec, job_filter, SEARCH_MAX_MS)
+    if rows is not None:
+        return rows
+    params = {"recent": RECENT_MAX_OPERATIONS, "limit": NAMED_MAX_OPERATIONS}
+    return await run.rows(conn, "previewing/latest_cancellations", params)
+
+
+async def read(
+    conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: int | None = None
+) -> list[Row] | None:
+    """Return the operations that have cancelled matching jobs, or None if that takes too long."""
     jobs = replace(matching(spec, job_filter), jobs=run.statement("previewing/cancelled_jobs"))
     query = partial(jobs.read, conn, "previewing/cancelled_by", limit=EXAMINED_MAX_JOBS)
-    return await rows_if_quick(conn, query) or []
+    return await rows_if_quick(conn, query, max_ms)
 
 
 def warnings(rows: Iterable[Row], shown_filter: Mapping[str, Any]) -> list[str]:
@@ -45,9 +58,10 @@ def warnings(rows: Iterable[Row], shown_filter: Mapping[str, Any]) -> list[str]:
     if len(mentions) > len(named):
         names += f" or {quantity(len(mentions) - len(named), 'other operation')}"
     discard = other_states.advice(Cancel.name, shown_filter, [JobState.CANCELLED])
+    would = "would" if all(row["is_sure"] for row in rows) else "might"
     text = (
-        f"Undoing {names} would restart matching jobs that are already cancelled. To prevent that, "
-        f"discard them{discard}"
+        f"Undoing {names} {would} restart matching jobs that are already cancelled. To prevent "
+        f"that, discard them{discard}"
     )
     return [Coded(Code.ALREADY_CANCELLED, text, named)]
 

@@ -18,7 +18,8 @@ WITH cancelled AS MATERIALIZED (
      WHERE operation.processed > 0
        AND (awa.kind_is(operation.op_kind, 'cancels') OR operation.undo_of IS NOT NULL)
 )
-SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (operation).priority
+SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (operation).priority,
+       true AS is_sure
   FROM cancelling_operations
  WHERE EXISTS (
        SELECT FROM awa.items_among(operation, ARRAY(SELECT id FROM cancelled)) item
@@ -26,3 +27,15 @@ SELECT (operation).id, (operation).submitted_by, (operation).submitted_at, (oper
         -- An item is written after its job's row. An older item belongs to an earlier ending.
         WHERE item.state = 'processed' AND item.processed_at >= job.finalized_at
           AND item.before ->> 'state' IN ('available', 'scheduled', 'retryable', 'waiting_external'))
+
+
+-- name: latest_cancellations
+-- Returns the latest operations that have cancelled jobs, with the columns of `cancelled_by`.
+-- index: batch_operations (submitted_at, id)
+-- bound: `recent` operations
+-- params: recent (operations to consider), limit
+SELECT id, submitted_by, submitted_at, priority, false AS is_sure
+  FROM (SELECT * FROM awa.batch_operations ORDER BY submitted_at DESC LIMIT %(recent)s) operation
+ WHERE processed > 0 AND awa.kind_is(op_kind, 'cancels')
+ ORDER BY submitted_at DESC
+ LIMIT %(limit)s

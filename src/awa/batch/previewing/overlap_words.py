@@ -66,7 +66,8 @@ class Overlap:
         if not self.waits:
             text = (
                 f"This also cancels the jobs that {other.name} is to take out of the search. To "
-                f"let it take them, submit with the operation priority {other.operation.priority}"
+                f"let it take them, submit with priority {other.operation.priority} "
+                "(--operation-priority)"
             )
             text += " and without a hold." if self._goes_first_with_hold else "."
         elif self._goes_first_with_hold:
@@ -75,17 +76,17 @@ class Overlap:
                 f"search. To go first, hold the jobs, or pause it: {other.command('pause')}"
             )
         else:
-            text = f"{_not_covered(other.name)} This waits for it, and skips them. To go first, "
+            text = f"{_not_covered(other.name)} This waits for it. To go first, "
             if other.operation.priority > PRIORITY_FIRST:
-                text += f"submit with the operation priority {PRIORITY_FIRST}, or "
+                text += f"submit with priority {PRIORITY_FIRST} (--operation-priority), or "
             text += f"pause it: {other.command('pause')}"
         return other.warning(code, text)
 
     def after_submission(self) -> str:
         """Return that warning for a change that has been submitted, and `waits`."""
         text = (
-            f"{_not_covered(self.other.name)} This operation waits for it, and skips them. To go "
-            f"first, pause it: {self.other.command('pause')}"
+            f"{_not_covered(self.other.name)} This waits for it. To go first, "
+            f"pause it: {self.other.command('pause')}"
         )
         return self.other.warning(Code.JOBS_TAKEN, text)
 

@@ -51,7 +51,7 @@ async def of_cancellation(target: Target, filter: Any, spec: Any, own_id: UUID) 
     parts = await gather(
         target, lambda _, conn: already_cancelled.read(conn, operation.spec, operation.filter)
     )
-    others = [row for rows in parts.results.values() for row in rows if row["id"] != own_id]
+    others = [row for rows in parts.results.values() for row in rows or () if row["id"] != own_id]
     return already_cancelled.warnings(others, operation.filter.to_json())
 
 
