@@ -1,8 +1,8 @@
-"""Guards of the shortcuts with which claims pass tombstones and the floods of operations."""
+"""Guards of the shortcuts with which claims pass tombstones and floods of held jobs."""
 
 from functools import partial
 
-from psycopg.errors import InvalidRowCountInLimitClause
+from psycopg.errors import InvalidRowCountInLimitClause, LockNotAvailable
 
 from tests.concurrency import test_claim_tombstones as tombstones
 from tests.concurrency import test_held_floods as floods
@@ -11,6 +11,9 @@ from tests.concurrency.stage import Rewrite
 
 STEPS = "lanes/claim_steps"
 HOLDS = "rules/operation_holds"
+RANGES = "rules/held_ranges"
+PAGES = "rules/held_pages"
+CLAIM = "rules/claim_under_rules"
 FULL_SPEED = {
     "paused": "AND operation.state IN ('scanning', 'running')",
     "limited": "AND operation.max_rows_per_second IS NULL",
@@ -20,7 +23,6 @@ FULL_SPEED = {
     "on trial": "AND (operation.trial ->> 'state' IN ('passed', 'overridden')) IS NOT FALSE",
     "without a leader": "AND abs(extract(epoch FROM now_ - operation.updated_at)) < step_max_s",
 }
-ANOTHER_QUEUE = floods.test_jobs_dont_wait_for_an_operation_that_mostly_changes_another_queue
 
 MUTATIONS = (
     Mutation(
@@ -56,60 +58,149 @@ MUTATIONS = (
     ),
     *(
         Mutation(
-            f"claims don't wait for an operation that is {how}",
+            f"claims park the flood of an operation that is {how}",
             (Rewrite(HOLDS, condition, ""),),
-            partial(floods.test_jobs_dont_wait_behind_the_flood_of_a_slow_operation, how=how),
+            partial(floods.test_claims_park_the_flood_of_a_slow_operation, how=how),
         )
         for how, condition in FULL_SPEED.items()
     ),
     Mutation(
-        "claims don't wait for an operation that is frozen",
+        "claims park the flood of an operation that is frozen",
         (Rewrite(HOLDS, "switch.released_at IS NULL", "false"),),
-        floods.test_jobs_dont_wait_behind_the_flood_of_a_frozen_operation,
-    ),
-    Mutation(
-        "a claim that leaves a flood tells the worker when to return",
-        (Rewrite("rules/claim_under_rules", "lane_again_s := flood_wait_s;", ""),),
-        partial(floods.test_claim_leaves_a_flood_to_its_operation, state="running"),
-    ),
-    Mutation(
-        "a flood has no other job at its front",
-        (Rewrite(HOLDS, "AND awa.are_all_held(p_lane.lane_id, front.seqs, p_holds)", ""),),
-        floods.test_job_near_the_front_of_a_flood_starts_at_once,
-    ),
-    Mutation(
-        "a flood has no other job in its sample",
-        (Rewrite(HOLDS, "AND awa.are_all_held(p_lane.lane_id, sample.seqs, p_holds)", ""),),
-        partial(ANOTHER_QUEUE, jobs_behind=400),
-    ),
-    Mutation(
-        "a flood reaches the end of its sample",
-        (Rewrite(HOLDS, "sample.jobs = sample_jobs", "true"),),
-        partial(ANOTHER_QUEUE, jobs_behind=1),
-    ),
-    Mutation(
-        "a few jobs are no flood",
-        (Rewrite(HOLDS, "front.walked < front_rows OR", ""),),
-        floods.test_few_held_jobs_are_parked,
-    ),
-    Mutation(
-        "the confirmed jobs count as left during the scan",
-        (Rewrite(HOLDS, "operation.confirmed,", ""),),
-        floods.test_jobs_dont_wait_for_the_scan_of_a_much_larger_selection,
-    ),
-    Mutation(
-        "the shards of a queue share its flood",
-        (Rewrite(HOLDS, "settings.enqueue_shards", "1"),),
-        floods.test_claim_leaves_a_flood_in_many_shards_to_its_operation,
-    ),
-    Mutation(
-        "only a lane without starting jobs is searched for a flood",
-        (Rewrite(HOLDS, "awa.head_has_jobs(p_lane.lane_id)", "false"),),
-        floods.test_lane_whose_jobs_are_starting_is_not_searched_for_a_flood,
+        floods.test_claims_park_the_flood_of_a_frozen_operation,
     ),
     Mutation(
         "the sweep ignores the holds of fast operations",
         (Rewrite("rules/sweep", ", p_ignored => fast_holds", ""),),
         floods.test_sweep_leaves_a_flood_to_its_operation,
+    ),
+    Mutation(
+        "a review ignores the holds of fast operations",
+        (Rewrite(RANGES, "awa.holds_at_full_speed(p_lane.queue)", "NULL"),),
+        partial(floods.test_claims_leave_a_flood_to_its_operation, state="running"),
+    ),
+    Mutation(
+        "a claim that passes a flood tells the worker when to return",
+        (Rewrite(CLAIM, "least(lane_again_s, flood.again_s)", "NULL"),),
+        partial(floods.test_claims_leave_a_flood_to_its_operation, state="running"),
+    ),
+    Mutation(
+        "passed jobs stay pending",
+        (Rewrite("lanes/claim_lane", "+ (pending - p_among)", ""),),
+        floods.test_claims_without_rules_take_a_flood_that_was_passed,
+    ),
+    Mutation(
+        "the cursor passes only assigned positions",
+        (Rewrite("lanes/claim_lane", "0), last_assigned + 1))", "0)))"),),
+        floods.test_wrong_ranges_dont_move_the_cursor_past_future_jobs,
+    ),
+    Mutation(
+        "a claim among given positions takes no new job",
+        (Rewrite("lanes/claim_lane", "window_end := window_start;", ""),),
+        floods.test_held_job_that_arrives_after_the_reading_isnt_parked,
+    ),
+    Mutation(
+        "rules apply to the jobs between the ranges",
+        (Rewrite(CLAIM, "p_ruled => true", "p_ruled => among IS NULL"),),
+        floods.test_job_that_is_held_after_the_reading_doesnt_start,
+    ),
+    Mutation(
+        "only the claim that has the lane writes its ranges",
+        (Rewrite(RANGES, "NOT awa.take_lock(awa.lane_lock(), p_lane.lane_id)", "false"),),
+        floods.test_claim_doesnt_wait_for_another_one_that_is_reading,
+        LockNotAvailable,
+    ),
+    Mutation(
+        "ranges end with their rule",
+        (Rewrite(PAGES, "FROM awa.active_rules active", "FROM awa.rules active"),),
+        partial(floods.test_ranges_are_void_when_their_rule_ends_or_changes, change=floods.EXPIRY),
+    ),
+    Mutation(
+        "ranges end with their rule's filter",
+        (Rewrite(PAGES, "|| rule.filter::text", ""),),
+        partial(floods.test_ranges_are_void_when_their_rule_ends_or_changes, change=floods.FILTER),
+    ),
+    Mutation(
+        "ranges end when their breaker closes",
+        (Rewrite(PAGES, "AND tracked.state <> 'closed'", ""),),
+        floods.test_open_breaker_is_passed_until_it_closes,
+    ),
+    Mutation(
+        "ranges end when their limit has no parked job",
+        (Rewrite(PAGES, "WHEN traits.admits THEN", "WHEN false THEN"),),
+        floods.test_ranges_are_void_when_a_limit_has_no_parked_job_left,
+    ),
+    Mutation(
+        "late jobs leave the ranges",
+        (Rewrite(RANGES, "held.seen, snapshot)", "snapshot, snapshot)"),),
+        floods.test_late_job_inside_a_range_starts_at_once,
+    ),
+    Mutation(
+        "a review removes the jobs that aren't held",
+        (Rewrite(RANGES, "front.ranges *", "p_held.seqs *"),),
+        floods.test_job_that_no_longer_matches_starts_when_the_front_reaches_it,
+    ),
+    Mutation(
+        "reviews go on while they free jobs",
+        (Rewrite(RANGES, "AND front.others = 0 AND front.first_held IS NOT NULL", ""),),
+        floods.test_edited_flood_starts_in_order_while_its_operation_runs,
+    ),
+    Mutation(
+        "reviews go on while they sweep jobs",
+        (Rewrite(RANGES, "NOT swept.has_removed AND", ""),),
+        floods.test_claims_park_the_flood_of_a_frozen_operation,
+    ),
+    Mutation(
+        "the number of ranges is limited",
+        (Rewrite(RANGES, "OFFSET ranges_max LIMIT 1", "LIMIT 0"),),
+        floods.test_claims_wait_for_the_front_once_there_are_many_ranges,
+    ),
+    Mutation(
+        "gaps between other jobs don't become ranges",
+        (Rewrite(PAGES, "WHERE upper(piece) > first_held AND EXISTS", "WHERE true OR EXISTS"),),
+        floods.test_floods_in_shards_and_among_other_queues_are_one_range_each,
+    ),
+    Mutation(
+        "a few jobs are no flood",
+        (Rewrite(PAGES, "flood_min_jobs constant int := 250", "flood_min_jobs int := 1"),),
+        floods.test_few_held_jobs_are_parked,
+    ),
+    Mutation(
+        "jobs are grouped only if the filters can't tell them apart",
+        (Rewrite(PAGES, "OR bool_or(NOT awa.reads_only_labels(rule))", ""),),
+        partial(
+            floods.test_jobs_that_differ_only_in_other_fields_keep_their_order,
+            search={"args_contains": {"n": 1}},
+        ),
+    ),
+    Mutation(
+        "jobs beyond an operation's hold form another group",
+        (Rewrite(PAGES, "width_bucket(job_id, hold_ends),", ""),),
+        floods.test_newer_jobs_start_although_the_hold_has_their_kind,
+    ),
+    Mutation(
+        "a job that was let through isn't held",
+        (Rewrite(PAGES, "WHEN lane_seq = job_id THEN true", "WHEN true THEN true"),),
+        floods.test_job_that_a_limit_lets_through_starts_behind_its_flood,
+    ),
+    Mutation(
+        "an overruled rule holds nothing",
+        (Rewrite(PAGES, "FROM matches WHERE is_done)", "FROM matches WHERE false)"),),
+        floods.test_job_that_an_overruled_rule_matches_starts,
+    ),
+    Mutation(
+        "a limit lets nothing through while its flood is being read",
+        (Rewrite(CLAIM, "EXIT WHEN is_reading AND has_held;", ""),),
+        floods.test_limit_lets_nothing_through_while_its_flood_is_being_read,
+    ),
+    Mutation(
+        "a claim reads on behind locked jobs",
+        (Rewrite(CLAIM, "EXIT WHEN read_to IS NULL OR lane_limit = 0;", "EXIT;"),),
+        floods.test_claim_reads_on_behind_locked_jobs,
+    ),
+    Mutation(
+        "the leader drops pending positions whose jobs have left",
+        (Rewrite("lanes/advance_cursors", "awa.behind_tombstones(p_lane, pending)", "pending"),),
+        floods.test_leader_drops_passed_jobs_that_have_left_a_paused_queue,
     ),
 )

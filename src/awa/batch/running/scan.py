@@ -9,8 +9,10 @@ the current phase and a position in it. A page *walks* rows, and *lists* the mat
 
 Jobs may move during the scan. A waiting job may be in `deferred_jobs` (`deferred`), and then passes
 through three places of its lane: not yet reached by claims (`window`), late (`late`), and pending
-(`owed`). The scan visits them in this order, so no job escapes. Jobs that enter a lane during the
-scan belong to transactions that `seen` doesn't show; the next phase, `since`, finds them.
+(`owed`). The scan visits them in this order, so no job escapes. `window` also lists the jobs that
+are pending already, such as a held flood. So if it meets no late job, `owed` has nothing to read.
+Jobs that enter a lane during the scan belong to transactions that `seen` doesn't show; the next
+phase, `since`, finds them.
 
 A rule may take a job out of its lane after the deferred jobs were listed. If one was in force, the
 phase `ruled` looks up the jobs that rules have held.
@@ -62,7 +64,7 @@ PLACES: Final = {
     "ended": sql.Identifier("awa", "finished_places"),
 }
 # These phases see jobs again that an earlier one has counted.
-REPEATING_PHASES: Final = frozenset({"since", "ruled", "started"})
+REPEATING_PHASES: Final = frozenset({"owed", "since", "ruled", "started"})
 # A job can leave older copies of its row in lanes, which a prefilter can't tell from the job. That
 # makes no difference to these fields, which read neither the state nor the attempt.
 _SAME_FOR_COPIES: Final = {
@@ -74,6 +76,9 @@ _SAME_FOR_COPIES: Final = {
 #   id               the last job id, in phases that walk by id
 #   lane, seq, txid  the position, in phases that walk lanes
 #   until            the snapshot from the start of `since`, which bounds that phase
+#   whole_to         the position up to which `window` has missed no job, as a list. An older leader
+#                    skips pending jobs in that phase, and doesn't move this position.
+#   is_whole         `window` has missed no job
 #   by_lanes         see `Scan._stored`
 #   confirmed_id     see `scan_confirmed`
 Cursor = dict[str, Any]
@@ -88,6 +93,8 @@ class ScannedPage:
     rows: int
     listed: int
     cursor: Cursor | None
+    is_whole: bool = False
+    """The phase `window` has ended, and has missed no job."""
 
 
 def _search(
@@ -177,7 +184,7 @@ class Scan:
             await sequential_order.for_limit(self._conn, self._operation, self._spec, self._filter)
             following = None
         else:
-            following = walked.cursor or await self._next_phase(cursor)
+            following = walked.cursor or await self._next_phase(cursor, walked)
         if following is None:  # all items are listed
             await unchecked.store_total(self._conn, self._operation.id, self._filter)
             following = await unmatched.begin(self._conn, self._operation, self._filter)
@@ -228,16 +235,20 @@ class Scan:
                 )
             case phase if phase in PLACES:
                 return await self._in_id_order("running/scan_places", cursor, rows)
+            case "owed" if cursor.get("is_whole"):
+                return ScannedPage(0, 0, None)
             case _:  # window, late, owed and since
                 return await self._lanes(cursor, rows)
 
-    async def _next_phase(self, cursor: Cursor) -> Cursor | None:
+    async def _next_phase(self, cursor: Cursor, last_page: ScannedPage) -> Cursor | None:
         """Return the first cursor of the next phase, or None after the last phase."""
         phases = (*self._phases, "ruled") if "since" in self._phases else self._phases
         following = phases[phases.index(cursor["phase"]) + 1 :]
         if not following or (following[0] == "ruled" and not await self._held_ids(0)):
             return None
         begun = {"phase": following[0], "seen": cursor["seen"]}
+        if last_page.is_whole or cursor.get("is_whole"):
+            begun["is_whole"] = True
         if following[0] == "since":
             begun["until"] = await run.value(self._conn, "running/snapshot")
         return begun
@@ -389,7 +400,14 @@ class Scan:
         )
         position = scanned["position"]
         following = cursor | position if position else None
-        return ScannedPage(scanned["walked"], scanned["listed"], following)
+        is_whole = (
+            cursor["phase"] == "window"
+            and cursor.get("whole_to", [0, 0]) == [params["lane"], params["after"]]
+            and not scanned["may_have_late"]
+        )
+        if is_whole and following is not None:
+            following["whole_to"] = [position["lane"], position["seq"]]
+        return ScannedPage(scanned["walked"], scanned["listed"], following, is_whole)
 
     async def _list(
         self,
@@ -412,6 +430,10 @@ class Scan:
         )
         if walk is not None:
             holes["walk"] = run.statement(walk)
+            is_window = walk == "running/walk_window"
+            holes["may_have_late"] = (
+                run.statement("running/may_have_late") if is_window else sql.SQL("NULL")
+            )
         statement = run.statement(name).format(**holes, unlisted=run.statement("running/unlisted"))
         common = {
             "id": self._operation.id,

@@ -218,7 +218,25 @@ SELECT (SELECT count(*) FROM page) AS walked, (SELECT count(*) FROM listed) AS l
        coalesce((SELECT jsonb_build_object('lane', lane_id, 'txid', txid::text, 'seq', lane_seq)
                    FROM (SELECT * FROM page OFFSET %(rows)s - 1) last),
                 (SELECT jsonb_build_object('lane', max(lane_id) + 1, 'txid', '0', 'seq', 0)
-                   FROM lanes HAVING count(*) = %(lanes)s)) AS position
+                   FROM lanes HAVING count(*) = %(lanes)s)) AS position,
+       {may_have_late} AS may_have_late
+
+
+-- name: may_have_late
+-- Tells whether the `lanes` of running/scan_lanes may have late jobs from before the scan.
+-- index: ready_entries (lane_id, txid, lane_seq)
+-- bound: 1,000 rows of each lane
+-- params: seen (snapshot of the scan's beginning)
+EXISTS (
+    SELECT FROM lanes l
+     CROSS JOIN LATERAL (SELECT d.seen, d.cursor FROM awa.lane_heads d
+                          WHERE d.lane_id = l.lane_id AND d.seen IS NOT NULL OFFSET 0) h
+     WHERE (SELECT count(*) = 1000
+                   OR bool_or(k.lane_seq < h.cursor AND NOT pg_visible_in_snapshot(k.txid, h.seen))
+              FROM (SELECT w.txid, w.lane_seq FROM awa.lane_rows w
+                     WHERE w.lane_id = l.lane_id AND w.txid >= pg_snapshot_xmin(h.seen)
+                       AND w.txid < pg_snapshot_xmax(%(seen)s::text::pg_snapshot)
+                     ORDER BY w.txid, w.lane_seq LIMIT 1000) k))
 
 
 -- name: scan_places
@@ -339,7 +357,7 @@ SELECT w.*, true AS due
 SELECT w.*,
        w.lane_seq >= h.trusted_from AND NOT pg_visible_in_snapshot(w.txid,
            %(seen)s::text::pg_snapshot)
-       AND (w.lane_seq >= h.cursor OR w.lane_seq <@ h.owed
+       AND (w.lane_seq >= h.cursor OR w.lane_seq <@ (SELECT awa.in_memory(h.owed))
             OR NOT pg_visible_in_snapshot(w.txid, h.seen)) AS due
   FROM awa.lane_rows w, (SELECT pg_snapshot_xmin(%(seen)s::text::pg_snapshot)) s(txid)
  WHERE w.lane_id = h.lane_id AND w.txid >= s.txid
@@ -351,14 +369,19 @@ SELECT w.*,
 
 
 -- name: walk_window
--- Returns rows from the lane's cursor on, by position, up to the last position before the scan.
+-- Returns the pending rows and those from the lane's cursor on, by position, up to the last position
+-- before the scan. A cursor that passes a held flood during the scan thus changes nothing.
 -- index: ready_entries (lane_id, lane_seq)
 -- params: upto (position), rows
 SELECT w.*, true AS due
-  FROM awa.lane_rows w
- WHERE w.lane_id = h.lane_id AND w.lane_seq >= greatest(h.first_waiting, h.after + 1)
-   AND w.lane_seq <= %(upto)s
- ORDER BY w.lane_seq
+  FROM unnest((h.owed + int8multirange(int8range(h.first_waiting, NULL)))
+              * int8multirange(int8range(h.after + 1, NULL))) WITH ORDINALITY g(span, n)
+ CROSS JOIN LATERAL (
+       SELECT k.* FROM awa.lane_rows k
+        WHERE k.lane_id = h.lane_id AND k.lane_seq >= lower(g.span)
+          AND k.lane_seq <= least(upper(g.span) - 1, %(upto)s)
+        ORDER BY k.lane_seq LIMIT %(rows)s) w
+ ORDER BY g.n, w.lane_seq
  LIMIT %(rows)s
 
 

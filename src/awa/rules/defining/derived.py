@@ -21,6 +21,8 @@ FILES: Final = [
     Path(__file__).parents[1] / "sql" / f"{name}.sql" for name in ("actions", "match_rules", "ties")
 ]
 LINE_MAX_CHARS: Final = 100
+# The columns in which the jobs of a flood are usually alike.
+_LABELS: Final = {"kind", "tags", "queue", "priority", "state"}
 _PART: Final = re.compile(r"^( *)-- generated: (\w+)\n.*?-- end generated$", re.M | re.S)
 # Lines may be broken after a comma and before these words, but not inside a literal.
 _PIECE: Final = re.compile(r"(?! )(?:'[^']*'|\S|(?<!,) (?!(?:AND|OR|WHERE|THEN) ))+")
@@ -60,6 +62,8 @@ def _field_sets() -> Iterator[str]:
         "not_in_rules": set(REFUSED_FIELDS),
         "not_in_holds": {name for name, field in FIELDS.items() if not field.can_hold},
         "not_in_exclusions": set(NOT_IN_EXCLUSIONS),
+        "labels": {name for name, field in FIELDS.items() if set(field.columns) <= _LABELS}
+        - {"exclude"},
         "ties": set(TIES),
     }
     for name, fields in sets.items():

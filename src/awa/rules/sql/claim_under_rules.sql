@@ -1,7 +1,7 @@
 -- The loop of awa.claim for a queue with rules. They take their jobs out of each lane's claim, and
 -- release held jobs for the slots that are left. Returns the rows of awa.claim.
 -- moves: available -> running, and as the rules say
--- bound: p_limit jobs; 4 sweeps of 250 jobs, and 10 releases
+-- bound: p_limit jobs; 4 sweeps of 250 jobs, 10 releases, and the bound of awa.pass_held
 -- params: as awa.claim and awa.claim_lane; the result of awa.order_lanes; the note of a queue limit
 CREATE OR REPLACE FUNCTION awa.claim_under_rules(
     p_queue text, p_limit int, p_runtime uuid, p_claimed_at timestamptz, p_deadline_s float8,
@@ -12,8 +12,6 @@ DECLARE
     deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
     has_held boolean := EXISTS (
         SELECT FROM awa.limits_holding(p_queue) rule WHERE NOT rule.spec ? 'per');
-    fast_holds constant record := awa.holds_at_full_speed(p_queue);
-    flood_wait_s constant float8 := 0.25;
     claimed_count int := 0;
     has_more boolean := false;
     sweeps_left int := 4;
@@ -25,6 +23,14 @@ DECLARE
     lane_again_s float8;
     lane_claim record;
     released record;
+
+    -- The lane's held ranges: see held_ranges.sql
+    has_ranges boolean;
+    is_search boolean;     -- whether to look for a new flood
+    among int8multirange;  -- the positions to claim from; null if there is no flood
+    read_to bigint;
+    flood record;
+    is_reading boolean := false;  -- in any lane
 BEGIN
     -- Round 0 claims from the queue's lanes. Each later round claims the jobs that rules released
     -- at the end of the round before.
@@ -34,23 +40,31 @@ BEGIN
                           - claimed_count;
             p_aged_lanes := p_aged_lanes - 1;
             CONTINUE WHEN lane_limit <= 0;
+            has_ranges := EXISTS (SELECT FROM awa.held_ranges held
+                                   WHERE held.lane_id = lane.lane_id);
             -- A limit is holding jobs, so hold the next ones in one large step, which is cheaper.
             must_sweep := has_held;
+            is_search := false;
+            among := NULL;
+            read_to := NULL;
             LOOP
-                -- Leave a flood to the operation that holds it: see operation_holds.sql.
-                IF fast_holds.ids IS NOT NULL
-                   AND awa.begins_with_held_flood(lane, fast_holds.ids, fast_holds.jobs_left) THEN
-                    lane_again_s := flood_wait_s;
-                    has_more := has_more OR NULL;  -- as if the operation had locked the jobs
-                    EXIT;
+                IF has_ranges OR is_search THEN
+                    flood := awa.pass_held(lane, coalesce(read_to, 0), lane_limit, is_search);
+                    among := flood.among;
+                    read_to := flood.next_seq;
+                    has_ranges := among IS NOT NULL;
+                    is_reading := is_reading OR flood.is_unfinished;
+                    lane_again_s := least(lane_again_s, flood.again_s);
                 END IF;
-                IF must_sweep THEN
+                IF must_sweep AND NOT has_ranges THEN
                     PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
                 END IF;
                 lane_claim := awa.claim_lane(
                     p_runtime, lane.lane_id, lane_limit, p_claimed_at, deadline,
-                    p_ruled => true, p_has_rate => p_has_rate, p_may_bypass => p_may_bypass);
-                has_more := has_more OR lane_claim.o_more;
+                    p_ruled => true, p_has_rate => p_has_rate, p_may_bypass => p_may_bypass,
+                    p_among => among);
+                -- Jobs in held ranges count as locked.
+                has_more := has_more OR CASE WHEN NOT has_ranges THEN lane_claim.o_more END;
                 claimed_count := claimed_count + lane_claim.o_jobs;
                 lane_limit := lane_limit - lane_claim.o_jobs;
                 IF lane_claim.o_jobs > 0 THEN
@@ -62,16 +76,25 @@ BEGIN
                         lane_claim.o_seqs, lane_claim.o_slot, p_claimed_at, deadline);
                 END IF;
                 is_busy := is_busy OR lane_claim.o_diverted IS NULL;
-                EXIT WHEN lane_claim.o_diverted IS NOT TRUE;
-                -- A rule removed jobs from this claim. Sweep the lane for more, and claim again.
-                lane_again_s := 0;
+                IF lane_claim.o_diverted THEN
+                    -- A rule removed jobs from this claim. Pass or sweep the next ones, and claim
+                    -- again.
+                    lane_again_s := 0;
+                    must_sweep := true;
+                    is_search := lane_claim.o_jobs < lane_limit;
+                ELSE
+                    -- Read on if other sessions have locked some of the jobs that were found.
+                    EXIT WHEN read_to IS NULL OR lane_limit = 0;
+                    is_search := true;
+                END IF;
                 sweeps_left := sweeps_left - 1;
                 EXIT WHEN sweeps_left < 0;
-                must_sweep := true;
             END LOOP;
             again_s := least(again_s, lane_again_s);
         END LOOP;
         EXIT WHEN p_limit = 0 OR round = 10 OR (round > 0 AND claimed_count = p_limit);
+        -- Jobs that a limit lets through would pile up behind the flood, ahead of other new jobs.
+        EXIT WHEN is_reading AND has_held;
         released := awa.release_for_claim(
             p_queue, p_limit,
             CASE WHEN claimed_count = p_limit OR (NOT is_busy AND has_more IS NOT TRUE)

@@ -34,6 +34,9 @@ LANGUAGE sql IMMUTABLE RETURN CASE p_set
     WHEN 'not_in_holds' THEN ARRAY['anywhere', 'awaits', 'near_matches', 'parent_id', 'release']
     WHEN 'not_in_exclusions' THEN ARRAY['exclude', 'is_workflow', 'large_args', 'near_matches',
         'tag', 'tags_all', 'tags_any', 'tags_none', 'ties', 'ties_none']
+    WHEN 'labels' THEN ARRAY['kind', 'kind_prefix', 'kinds', 'large_args', 'near_matches',
+        'priority', 'queue', 'queues', 'state', 'states', 'tag', 'tag_prefix', 'tags_all',
+        'tags_any', 'tags_none', 'text']
     WHEN 'ties' THEN ARRAY['callback', 'cancelled', 'chained', 'checkpointed', 'child',
         'compensation', 'copied', 'copy', 'debounced', 'duplicate', 'expiring', 'grouped',
         'halting', 'held', 'labelled', 'later', 'limited', 'ordered', 'sequential', 'started',

@@ -1,15 +1,15 @@
 -- The sweep applies the rules to waiting jobs before a claim meets them, so that other jobs don't
 -- wait behind them. It may miss jobs: claims enforce the rules, and a later pass finds the rest.
 
--- Applies the rules to the next waiting jobs of a lane. Returns how many rows it has read, and the
--- position at which to continue.
+-- Applies the rules to the next waiting jobs of a lane. Returns how many rows it has read, the
+-- position at which to continue, and whether jobs have left the lane.
 -- index: the indexes of awa.waiting_positions, awa.lock_waiting_set and awa.apply_rules
 -- bound: p_limit rows
 -- params: lane, first position, limit; rules whose jobs stay, unless another rule matches them too
-DROP FUNCTION IF EXISTS awa.sweep_lane(int, bigint, int);
-CREATE OR REPLACE FUNCTION awa.sweep_lane(p_lane int, p_from bigint, p_limit int,
-                                          p_ignored uuid[] DEFAULT NULL,
-                                          OUT walked int, OUT next_seq bigint)
+DROP FUNCTION IF EXISTS awa.sweep_lane;
+CREATE OR REPLACE FUNCTION awa.sweep_lane(
+    p_lane int, p_from bigint, p_limit int, p_ignored uuid[] DEFAULT NULL,
+    OUT walked int, OUT next_seq bigint, OUT has_removed boolean)
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
@@ -17,6 +17,7 @@ DECLARE
     seqs int8multirange;
     to_lock record;
 BEGIN
+    has_removed := false;
     SELECT * INTO walked, next_seq, seqs FROM awa.waiting_positions(p_lane, p_from, p_limit);
     IF isempty(seqs) THEN RETURN; END IF;
     -- Claims skip locked jobs, so those that would stay in the lane anyway aren't locked.
@@ -47,7 +48,9 @@ BEGIN
       FROM awa.lock_waiting_set(to_lock.ids, to_lock.lanes, to_lock.seqs, to_lock.slots) locked,
            unnest(locked.lanes, locked.seqs) job(lane_id, seq)
      WHERE job.lane_id = p_lane;
-    IF seqs IS NOT NULL THEN PERFORM awa.apply_rules(p_lane, seqs, NULL, NULL); END IF;
+    IF seqs IS NOT NULL THEN
+        has_removed := NOT isempty(awa.apply_rules(p_lane, seqs, NULL, NULL));
+    END IF;
 END $$;
 
 -- As awa.sweep_lane, for deferred jobs in the order of their ids. Jobs that aren't due or are
@@ -157,7 +160,7 @@ BEGIN
         sweep.positions := '{}'; sweep.rules := in_force;
         sweep.began_at := now_; sweep.ended_at := NULL;
     END IF;
-    fast_holds := (awa.holds_at_full_speed(NULL)).ids;
+    fast_holds := awa.holds_at_full_speed(NULL);
     FOR lane IN SELECT * FROM awa.used_lanes(ARRAY(
                     SELECT queue_lane.lane_id FROM awa.lanes queue_lane
                      WHERE EXISTS (SELECT FROM awa.enforced_rules rule

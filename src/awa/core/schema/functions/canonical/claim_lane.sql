@@ -15,6 +15,7 @@ CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_ruled boolean DEFAULT false,
     p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
+    p_among int8multirange DEFAULT NULL,
     OUT o_claim_no bigint,
     OUT o_seqs int8multirange,
     OUT o_jobs int,
@@ -35,14 +36,29 @@ BEGIN
 
     -- 1. Lock the oldest waiting jobs. FOR UPDATE checks the newest version of a row, so it skips
     -- jobs that were claimed, moved or cancelled since this statement's snapshot.
-    SELECT array_agg(job.lane_seq)
-      INTO locked_positions
-      FROM (SELECT entry.lane_seq
-              FROM awa.ready_entries entry
-             WHERE entry.lane_id = p_lane AND entry.claim_id IS NULL
-             ORDER BY entry.lane_seq
-             LIMIT p_limit
-               FOR UPDATE SKIP LOCKED) job;
+    IF p_among IS NULL THEN
+        SELECT array_agg(job.lane_seq)
+          INTO locked_positions
+          FROM (SELECT entry.lane_seq
+                  FROM awa.ready_entries entry
+                 WHERE entry.lane_id = p_lane AND entry.claim_id IS NULL
+                 ORDER BY entry.lane_seq
+                 LIMIT p_limit
+                   FOR UPDATE SKIP LOCKED) job;
+    ELSE
+        SELECT array_agg(job.lane_seq)
+          INTO locked_positions
+          FROM (SELECT locked.lane_seq
+                  FROM unnest(p_among) span
+                 CROSS JOIN LATERAL (
+                       SELECT entry.lane_seq
+                         FROM awa.ready_entries entry
+                        WHERE entry.lane_id = p_lane AND entry.claim_id IS NULL
+                          AND entry.lane_seq >= lower(span) AND entry.lane_seq < upper(span)
+                        ORDER BY entry.lane_seq
+                          FOR UPDATE SKIP LOCKED) locked
+                 LIMIT p_limit) job;
+    END IF;
     IF coalesce(cardinality(locked_positions), 0) < p_limit
        AND EXISTS (SELECT FROM awa.ready_entries entry
                     WHERE entry.lane_id = p_lane
@@ -96,4 +112,5 @@ BEGIN
     END IF;
 END $$;
 
-DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);
+DROP FUNCTION IF EXISTS awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean),
+    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean, boolean);

@@ -10,7 +10,3 @@ SELECT l.lane_id, l.queue, l.priority, l.enqueue_shard, l.effective_priority,
                     AND r.claim_id IS NULL),
                 9223372036854775807) AS first_waiting
   FROM awa.lanes l;
-
--- Returns false: this storage doesn't know whether the newest claim of a lane has started jobs.
-CREATE OR REPLACE FUNCTION awa.head_has_jobs(p_lane int) RETURNS boolean
-LANGUAGE sql IMMUTABLE RETURN false;

@@ -37,3 +37,14 @@ BEGIN
              WHERE r.lane_id = p_lane AND r.lane_seq >= p_from AND r.claim_id IS NULL
              ORDER BY r.lane_seq LIMIT p_limit) w;
 END $$;
+
+-- Returns the given positions with an upper bound. Only each row knows whether it was claimed.
+CREATE OR REPLACE FUNCTION awa.unclaimed_among(p_lane int, p_seqs int8multirange)
+RETURNS int8multirange
+LANGUAGE sql IMMUTABLE RETURN p_seqs * '{[0,9223372036854775807)}';
+
+-- Returns no position: this storage has no index that finds late jobs. A late job in a held range
+-- starts when the front of the range reaches it.
+CREATE OR REPLACE FUNCTION awa.late_among(p_lane int, p_seqs int8multirange, p_earlier pg_snapshot,
+                                          p_later pg_snapshot) RETURNS int8multirange
+LANGUAGE sql IMMUTABLE RETURN '{}'::int8multirange;

@@ -1,6 +1,6 @@
--- Moves lane cursors past jobs that were moved away or cancelled, in queues without claims (paused,
--- or without workers). Otherwise every reader would walk over them again. Returns how many lanes
--- changed.
+-- Moves lane cursors and pending positions past jobs that were moved away or cancelled, in queues
+-- without claims (paused, or without workers). Otherwise every reader would walk over them again.
+-- Returns how many lanes changed.
 -- index: the indexes of awa.lane_heads; ready_entries (lane_id, lane_seq), ready_tombstones
 --        (lane_id, first_seq)
 -- bound: p_lanes_max lanes, one call of awa.advance_cursor each
@@ -16,15 +16,16 @@ BEGIN
     PERFORM awa.require_read_committed();
     PERFORM awa.begin_ring_read();
     lanes := ARRAY(
-        SELECT h.lane_id FROM awa.lane_heads h
+        SELECT DISTINCT h.lane_id FROM awa.lane_heads h
+         CROSS JOIN LATERAL (VALUES (h.cursor), (lower(h.owed))) front(seq)
          CROSS JOIN LATERAL (SELECT r.lane_seq FROM awa.ready_entries r
-                              WHERE r.lane_id = h.lane_id AND r.lane_seq >= h.cursor
+                              WHERE r.lane_id = h.lane_id AND r.lane_seq >= front.seq
                               ORDER BY r.lane_seq LIMIT 1) e
          CROSS JOIN LATERAL (SELECT t.last_seq FROM awa.ready_tombstones t
                               WHERE t.lane_id = h.lane_id AND t.first_seq <= e.lane_seq
                               ORDER BY t.first_seq DESC LIMIT 1) d
          WHERE h.lane_id = ANY (ARRAY(SELECT awa.used_lanes()))
-           AND h.last_dead >= h.cursor AND d.last_seq >= e.lane_seq
+           AND h.last_dead >= front.seq AND d.last_seq >= e.lane_seq
          LIMIT p_lanes_max);
     FOREACH lane IN ARRAY lanes LOOP
         moved := moved + awa.advance_cursor(lane)::int;
@@ -60,13 +61,14 @@ BEGIN
     -- After a restore into another cluster, transaction ids mean nothing; see awa.claim_lane.
     IF pg_snapshot_xmax(head.snap) < head.last_txid THEN RETURN false; END IF;
     pending := head.owed;
+    pending := awa.behind_tombstones(p_lane, pending);
     IF head.seen IS NOT NULL THEN
         pending := pending + awa.late_positions(p_lane, head.cursor, head.seen, head.snap,
                                                 head.trusted_from);
     END IF;
     cursor_ := awa.end_of_tombstones(p_lane, head.cursor);
     PERFORM awa.pause_point('advance.after_walk');
-    IF cursor_ = head.cursor THEN RETURN false; END IF;
+    IF cursor_ = head.cursor AND head.owed <@ pending THEN RETURN false; END IF;
     INSERT INTO awa.lane_claims (claim_no, cursor, claimed_at, total, lane_id, jobs, slot, seqs,
                                  seen, owed)
     VALUES (head.claim_no + 1, cursor_, clock_timestamp(), head.total, p_lane, 0, head.current_slot,

@@ -6,7 +6,7 @@
 --
 --   new jobs      are at or beyond the head's cursor.
 --   pending jobs  are below the cursor and listed in the head's column `owed`. An earlier claim
---                 saw them, but they were locked or exceeded its limit.
+--                 saw them, but they were locked or held, or exceeded its limit.
 --   late jobs     are below the cursor, but invisible in the head's snapshot `seen`. Their enqueue
 --                 committed after the cursor had passed them.
 --
@@ -27,6 +27,8 @@
 --   p_ruled        whether standing rules apply to the queue
 --   p_has_rate     whether the queue has a rate limit
 --   p_may_bypass   false if the caller has locked awa.bypassed_locks and found it empty
+--   p_among        the only positions to take (null: all), with which a claim passes held ranges.
+--                  The caller then knows whether more jobs wait, and ignores o_more.
 -- returns:
 --   o_claim_no     the number of this claim within its lane
 --   o_seqs         the claimed positions
@@ -46,6 +48,7 @@ CREATE OR REPLACE FUNCTION awa.claim_lane(
     p_ruled boolean DEFAULT false,
     p_has_rate boolean DEFAULT false,
     p_may_bypass boolean DEFAULT true,
+    p_among int8multirange DEFAULT NULL,
     OUT o_claim_no bigint,
     OUT o_seqs int8multirange,
     OUT o_jobs int,
@@ -137,7 +140,17 @@ BEGIN
         pending := pending + awa.late_positions(p_lane, old_cursor, old_snapshot, claim_snapshot,
                                                 txids_valid_from);
     END IF;
-    IF NOT isempty(pending) THEN
+    IF p_among IS NOT NULL THEN
+        -- The cursor passes all given positions, so the held jobs between them become pending.
+        -- Phase 5 gets an empty window.
+        window_start := greatest(old_cursor, least(coalesce(upper(p_among), 0), last_assigned + 1));
+        window_end := window_start;
+        pending := pending + int8multirange(int8range(old_cursor, window_start));
+        SELECT due.o_taken, due.o_left + (pending - p_among), p_limit - due.o_count
+          INTO locked_pending, pending, new_job_limit
+          FROM awa.take_due(p_lane, pending * p_among, p_limit, claim_snapshot,
+                            txids_valid_from) due;
+    ELSIF NOT isempty(pending) THEN
         SELECT due.o_taken, due.o_left, p_limit - due.o_count
           INTO locked_pending, pending, new_job_limit
           FROM awa.take_due(p_lane, pending, p_limit, claim_snapshot, txids_valid_from) due;
@@ -147,7 +160,8 @@ BEGIN
     -- A bulk move leaves long ranges of tombstones. A committed tombstone is final, so the search
     -- can skip them without locks. This only saves time: phase 7 checks the tombstones anyway, and
     -- is cheaper if there are few new positions.
-    IF last_assigned - window_start >= least(new_job_limit, 16) AND new_job_limit > 0 THEN
+    IF last_assigned - window_start >= least(new_job_limit, 16) AND new_job_limit > 0
+       AND window_end IS NULL THEN
         IF (SELECT tombstone.last_seq >= window_start
               FROM awa.ready_tombstones tombstone
              WHERE tombstone.lane_id = p_lane
@@ -376,4 +390,5 @@ END $$;
 
 -- Functions and signatures of earlier schema versions.
 DROP FUNCTION IF EXISTS awa.begin_claim, awa.take_new,
-    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean);
+    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean),
+    awa.claim_lane(uuid, int, int, timestamptz, timestamptz, boolean, boolean, boolean);

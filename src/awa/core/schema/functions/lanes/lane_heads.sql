@@ -16,16 +16,6 @@ SELECT l.lane_id, l.queue, l.priority, l.enqueue_shard, l.effective_priority,
   LEFT JOIN LATERAL (SELECT c.* FROM awa.lane_claims c WHERE c.lane_id = l.lane_id
                       ORDER BY c.claim_no DESC LIMIT 1) h ON true;
 
--- Returns whether the newest claim of a lane is known to have started jobs.
--- index: lane_claims (lane_id, claim_no)
--- bound: one row
-CREATE OR REPLACE FUNCTION awa.head_has_jobs(p_lane int) RETURNS boolean
-LANGUAGE plpgsql VOLATILE AS $$
-BEGIN
-    RETURN (SELECT claim.jobs > 0 FROM awa.lane_claims claim WHERE claim.lane_id = p_lane
-             ORDER BY claim.claim_no DESC LIMIT 1) IS TRUE;
-END $$;
-
 -- Joins ranges if the lane has no row between them, so that a head with many pending positions
 -- stays small. A row of an open transaction in between does no harm: it is late, becomes pending
 -- too, and is claimed once.

@@ -36,18 +36,16 @@ SELECT r.lane_id, r.lane_seq, r.slot, r.txid, r.job_id FROM awa.ready_entries r;
 
 -- Reads the next unclaimed rows of a lane, including pending and late rows. Returns their number,
 -- the position at which to continue, and the positions of the waiting jobs among them.
--- index: ready_entries (lane_id, lane_seq), the indexes of awa.lane_spans and awa.pass_tombstones
+-- index: ready_entries (lane_id, lane_seq), the indexes of awa.unclaimed_among
 -- bound: p_limit rows
 CREATE OR REPLACE FUNCTION awa.waiting_positions(
     p_lane int, p_from bigint, p_limit int, OUT walked int, OUT next_seq bigint,
     OUT seqs int8multirange)
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    spans int8multirange := (SELECT range_agg(int8range(s.first_seq, s.past_seq))
-                               FROM awa.lane_spans(ARRAY[p_lane]) s);
+    spans constant int8multirange :=
+        awa.unclaimed_among(p_lane, int8multirange(int8range(p_from, NULL)));
 BEGIN
-    spans := spans * int8multirange(int8range(
-        awa.pass_tombstones(p_lane, greatest(p_from, lower(spans))), NULL));
     SELECT count(*), coalesce(max(w.lane_seq) + 1, p_from),
            coalesce(range_agg(int8range(w.lane_seq, w.lane_seq + 1)), '{}')
       INTO walked, next_seq, seqs
@@ -59,4 +57,45 @@ BEGIN
     IF walked > 0 THEN
         seqs := seqs - coalesce(awa.dead_between(p_lane, lower(seqs), next_seq), '{}');
     END IF;
+END $$;
+
+-- Returns the given positions that no claim has taken, from about the first waiting job on.
+-- index: the indexes of awa.lane_spans and awa.behind_tombstones
+CREATE OR REPLACE FUNCTION awa.unclaimed_among(p_lane int, p_seqs int8multirange)
+RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RETURN awa.behind_tombstones(p_lane, p_seqs * (
+        SELECT coalesce(range_agg(int8range(s.first_seq, s.past_seq)), '{}')
+          FROM awa.lane_spans(ARRAY[p_lane]) s));
+END $$;
+
+-- Returns positions without those at their start whose jobs have left the lane.
+-- index: the indexes of awa.pass_tombstones
+-- bound: one call of awa.pass_tombstones for each of 100 ranges
+CREATE OR REPLACE FUNCTION awa.behind_tombstones(p_lane int, p_seqs int8multirange)
+RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ranges_max constant int := 100;
+    front bigint;
+BEGIN
+    FOR step IN 1 .. ranges_max LOOP
+        EXIT WHEN isempty(p_seqs);
+        front := awa.pass_tombstones(p_lane, lower(p_seqs));
+        p_seqs := p_seqs * int8multirange(int8range(front, NULL));
+        EXIT WHEN lower(p_seqs) = front;
+    END LOOP;
+    RETURN p_seqs;
+END $$;
+
+-- Returns the positions below the end of p_seqs whose jobs one snapshot shows, and an earlier one
+-- doesn't.
+-- index: the indexes of awa.late_positions
+CREATE OR REPLACE FUNCTION awa.late_among(p_lane int, p_seqs int8multirange, p_earlier pg_snapshot,
+                                          p_later pg_snapshot) RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    RETURN awa.late_positions(p_lane, upper(p_seqs), p_earlier, p_later,
+                              (SELECT ring.trusted_from FROM awa.ring));
 END $$;

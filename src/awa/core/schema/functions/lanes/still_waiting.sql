@@ -22,7 +22,8 @@ BEGIN
     END IF;
     -- The tombstones between close positions are read at once. Others are looked up for each job.
     WITH heads AS MATERIALIZED (
-        SELECT h.*, g.trusted_from,
+        SELECT h.lane_id, h.cursor, h.seen, awa.in_memory(h.owed) AS owed, h.last_dead,
+               g.trusted_from,
                CASE WHEN d.first <= h.last_dead AND d.jobs > 1
                          AND awa.is_dense(d.first, d.last, d.jobs)
                     THEN coalesce(awa.dead_between(d.lane_id, d.first, d.last), '{}') END AS dead

@@ -70,6 +70,15 @@ BEGIN
     RETURN CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
 END $$;
 
+-- Returns whether a key is among the keys of a JSON array. False for any other JSON value.
+-- Converting the list is slow. Only numbers have other spellings, which all contain their key.
+CREATE OR REPLACE FUNCTION awa.is_listed(p_key text, p_values jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN jsonb_typeof(p_values) <> 'array' THEN false
+                WHEN p_values ? p_key THEN true
+                WHEN strpos(p_values::text, p_key) > 0 THEN p_key = ANY (awa.list_keys(p_values))
+           END IS TRUE;
+
 -- Returns whether a job matches a rule's context_in or metadata_in. It never raises an error, not
 -- even for the hold of an invalid operation that was submitted with SQL.
 -- params: context or meta; the value of the field; the job's metadata
@@ -79,16 +88,8 @@ LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     per constant text := p_source || ':' || (p_listed ->> 'path');
     wanted constant text := awa.metadata_key(p_metadata, awa.metadata_path(per));
-    listed constant jsonb := p_listed -> 'values';
 BEGIN
-    IF wanted IS NULL OR jsonb_typeof(listed) IS DISTINCT FROM 'array' THEN
-        RETURN false;
-    ELSIF listed ? wanted THEN
-        RETURN true;
-    END IF;
-    -- Converting the list is slow. Only numbers have other spellings, which all contain their key.
-    RETURN CASE WHEN strpos(listed::text, wanted) > 0
-                THEN wanted = ANY (awa.list_keys(listed)) END IS TRUE;
+    RETURN awa.is_listed(wanted, p_listed -> 'values');
 END $$;
 
 -- Returns the name of a list. It depends on the path, so that the values of a hidden argument can't
@@ -194,7 +195,7 @@ BEGIN
     END IF;
     wanted := awa.listed_key(p_args, p_filter #>> '{args_in,path}');
     IF jsonb_typeof(p_filter #> '{args_in,values}') = 'array' THEN
-        RETURN (wanted = ANY (awa.list_keys(p_filter #> '{args_in,values}'))) IS TRUE;
+        RETURN awa.is_listed(wanted, p_filter #> '{args_in,values}');
     END IF;
     RETURN EXISTS (SELECT FROM awa.list_values v
                     WHERE v.list = p_filter #>> '{args_in,list}' AND v.value = wanted);

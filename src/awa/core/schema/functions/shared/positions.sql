@@ -8,6 +8,11 @@ BEGIN
     RETURN (SELECT coalesce(sum(upper(g) - lower(g)), 0) FROM unnest(p_ranges) g);
 END $$;
 
+-- Returns a copy of stored positions. Many ranges are stored compressed, and would otherwise be
+-- decompressed for each row that is compared with them. Call it where it is evaluated only once.
+CREATE OR REPLACE FUNCTION awa.in_memory(p_ranges int8multirange) RETURNS int8multirange
+LANGUAGE sql IMMUTABLE RETURN p_ranges * '{(,)}';
+
 -- Returns positions as ranges to read, one for each run of consecutive positions.
 -- params: arrays of equal length: lane (null: left out), position, slot
 -- Use it instead of `lane_seq = ANY (...)`. With outdated statistics, PostgreSQL 15 reads the whole

@@ -6,7 +6,9 @@
 -- tombstone.
 CREATE OR REPLACE VIEW awa.lane_waiting_by_id AS
 WITH heads AS MATERIALIZED (
-    SELECT h.*, g.trusted_from FROM awa.lane_heads h CROSS JOIN awa.ring g
+    SELECT h.lane_id, h.queue, h.priority, h.enqueue_shard, h.cursor, h.seen,
+           awa.in_memory(h.owed) AS owed, h.last_dead, g.trusted_from
+      FROM awa.lane_heads h CROSS JOIN awa.ring g
 )
 SELECT r.job_id AS id, r.kind, h.queue, 'available' AS state, h.priority, r.attempt, r.max_attempts,
        r.args, coalesce(r.tags, '{}') AS tags,

@@ -1,0 +1,165 @@
+-- How claims pass a flood of held jobs without changing their rows.
+--
+-- A claim that meets a flood reads ahead, and stores the positions of the held jobs as the lane's
+-- *held ranges*. From then on, claims take only the jobs between and behind these ranges. The
+-- operation or the sweep works through the flood from its front, and the ranges shrink.
+--
+-- A range only saves work: a claim still applies the rules to each job that it takes. And a range
+-- never keeps a job waiting for longer than the jobs ahead of it would, because claims
+--
+--   drop all ranges      if one of their rules has ended, has changed, or no longer holds its value,
+--   remove late jobs     whose enqueue has committed since the ranges were read,
+--   review their front   by sweeping it, and by removing the jobs that aren't held any more.
+--
+-- None of this needs a leader.
+
+-- Returns the positions among which a claim may take jobs, and renews the lane's held ranges.
+-- index: held_ranges primary key, and the indexes of the functions below
+-- bound: one review, one page, and further pages for about 0.1 s
+-- params:
+--   p_from         the first position to read
+--   p_wanted       how many jobs the claim needs
+--   p_is_search    whether the claim has met held jobs, so that a new flood may follow
+-- returns:
+--   among          null if the lane has no held ranges, and empty if another session has the lane
+--   next_seq       the first position that wasn't read, if there may be more jobs to find at once
+--   again_s        when another claim is worthwhile
+--   is_unfinished  whether the next claim has to read on, for lack of time or of the lane's lock
+CREATE OR REPLACE FUNCTION awa.pass_held(
+    p_lane awa.lanes, p_from bigint, p_wanted int, p_is_search boolean,
+    OUT among int8multirange, OUT next_seq bigint, OUT again_s float8, OUT is_unfinished boolean)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    rest_s constant float8 := 0.25;
+    held awa.held_ranges;
+    ahead record;
+BEGIN
+    IF NOT awa.take_lock(awa.lane_lock(), p_lane.lane_id) THEN
+        among := '{}';
+        is_unfinished := true;
+        RETURN;
+    END IF;
+    held := awa.valid_ranges(p_lane);
+    IF NOT isempty(held.seqs) AND p_from = 0
+       AND (abs(extract(epoch FROM clock_timestamp() - held.rested_at)) < rest_s) IS NOT TRUE THEN
+        held := awa.review_front(p_lane, held);
+    END IF;
+    IF p_is_search OR NOT isempty(held.seqs) THEN
+        ahead := awa.read_ahead(p_lane, held, p_from, p_wanted, p_is_search);
+        held := ahead.held;
+    END IF;
+    PERFORM awa.pause_point('rules.after_reading_ahead');
+    IF isempty(held.seqs) THEN
+        DELETE FROM awa.held_ranges stored WHERE stored.lane_id = p_lane.lane_id;
+        RETURN;
+    END IF;
+    is_unfinished := ahead.stop = 'time';
+    IF is_unfinished THEN  -- finding the flood's end is more urgent than a review
+        held.rested_at := clock_timestamp();
+    END IF;
+    INSERT INTO awa.held_ranges VALUES (held.*)
+    ON CONFLICT (lane_id) DO UPDATE
+       SET seqs = excluded.seqs, rules = excluded.rules, keys = excluded.keys,
+           digest = excluded.digest, seen = excluded.seen, rested_at = excluded.rested_at;
+    -- Jobs that weren't read are left out too. The claim would park a held one ahead of its turn.
+    among := int8multirange(int8range(0, ahead.next_seq)) - held.seqs;
+    next_seq := CASE WHEN ahead.stop = 'enough' THEN ahead.next_seq END;
+    again_s := CASE WHEN is_unfinished OR held.rested_at IS NULL THEN 0 ELSE rest_s END;
+END $$;
+
+-- Returns the stored ranges of a lane without late jobs, or no ranges if they are void.
+-- index: held_ranges primary key, the indexes of awa.holders_digest and awa.late_among
+-- bound: the holders, and the late jobs
+CREATE OR REPLACE FUNCTION awa.valid_ranges(p_lane awa.lanes) RETURNS awa.held_ranges
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    snapshot constant pg_snapshot := pg_current_snapshot();
+    held awa.held_ranges;
+BEGIN
+    SELECT * INTO held FROM awa.held_ranges stored
+     WHERE stored.lane_id = p_lane.lane_id
+       AND stored.digest = awa.holders_digest(stored.rules, stored.keys, p_lane.queue);
+    IF NOT FOUND THEN
+        RETURN (p_lane.lane_id, '{}', '{}', '{}', '', snapshot, NULL)::awa.held_ranges;
+    END IF;
+    held.seqs := held.seqs - awa.late_among(p_lane.lane_id, held.seqs, held.seen, snapshot);
+    held.seen := snapshot;
+    RETURN held;
+END $$;
+
+-- Sweeps the first jobs of the ranges, and returns the ranges without those that aren't held now.
+-- moves: as the rules say
+-- index: the indexes of awa.sweep_lane and awa.read_held
+-- bound: twice 250 rows
+-- While the leader's sweep or an operation is at the front, the reviews find nothing to do and rest.
+CREATE OR REPLACE FUNCTION awa.review_front(p_lane awa.lanes, p_held awa.held_ranges)
+RETURNS awa.held_ranges
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    front_rows constant int := 250;
+    swept constant record := awa.sweep_lane(p_lane.lane_id, lower(p_held.seqs), front_rows,
+                                            p_ignored => awa.holds_at_full_speed(p_lane.queue));
+    front constant record := awa.read_held(p_lane, p_held, p_held.seqs, front_rows,
+                                           p_is_exact => true, p_may_add => false);
+BEGIN
+    p_held.seqs := front.ranges * int8multirange(int8range(front.first_held, NULL))
+                   + CASE WHEN front.is_last THEN '{}'
+                          ELSE p_held.seqs * int8multirange(int8range(front.next_seq, NULL)) END;
+    p_held.rested_at := CASE WHEN NOT swept.has_removed AND front.others = 0
+                                  AND front.first_held IS NOT NULL THEN clock_timestamp() END;
+    RETURN p_held;
+END $$;
+
+-- Extends the ranges until enough other jobs are found. Returns them, the first position that
+-- wasn't read, and why it has stopped: enough (jobs), end (of the lane), full (too many ranges) or
+-- time.
+-- index: the indexes of awa.read_held
+-- bound: as awa.pass_held; 500 ranges
+-- params: as awa.pass_held
+-- The jobs that start between the ranges split the pending positions, which each claim writes again.
+CREATE OR REPLACE FUNCTION awa.read_ahead(
+    p_lane awa.lanes, INOUT held awa.held_ranges, p_from bigint, p_wanted int, p_is_search boolean,
+    OUT next_seq bigint, OUT stop text)
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ranges_max constant int := 500;
+    search_rows constant int := 500;
+    page_max_rows constant int := 20000;
+    is_first boolean := true;
+    until constant timestamptz := clock_timestamp() + interval '0.1 s';
+    page_rows int := greatest(2 * least(p_wanted, page_max_rows) + 16,
+                              CASE WHEN p_is_search THEN search_rows END);
+    began timestamptz;
+    page record;
+    excess bigint;  -- the start of the first range beyond the limit
+    left_s float8;
+BEGIN
+    next_seq := p_from;
+    WHILE stop IS NULL LOOP
+        began := clock_timestamp();
+        -- The first page has the jobs that awa.review_front has removed, which must stay removed.
+        page := awa.read_held(p_lane, held, int8multirange(int8range(next_seq, NULL)) - held.seqs,
+                              page_rows, p_is_exact => is_first, p_may_add => true);
+        is_first := false;
+        IF page.rules <> held.rules THEN
+            held.rules := page.rules;
+            held.keys := page.keys;
+            held.digest := page.digest;
+        END IF;
+        held.seqs := held.seqs + page.ranges;
+        next_seq := greatest(next_seq, page.next_seq,
+                             CASE WHEN page.is_last THEN upper(held.seqs) END);
+        p_wanted := p_wanted - page.others;
+        excess := (SELECT lower(span) FROM unnest(held.seqs) span OFFSET ranges_max LIMIT 1);
+        left_s := extract(epoch FROM until - clock_timestamp());
+        stop := CASE WHEN excess < next_seq THEN 'full'
+                     WHEN page.is_last THEN 'end'
+                     WHEN p_wanted <= 0 OR isempty(held.seqs) THEN 'enough'
+                     WHEN left_s <= 0 THEN 'time' END;
+        held.seqs := held.seqs * int8multirange(int8range(NULL, excess));
+        next_seq := least(next_seq, excess);
+        -- The next page takes about the time that is left.
+        page_rows := least(page_max_rows, page_rows * greatest(1, least(8,
+            left_s / greatest(extract(epoch FROM clock_timestamp() - began), 1e-6))));
+    END LOOP;
+END $$;
