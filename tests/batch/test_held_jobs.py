@@ -132,6 +132,14 @@ async def test_pause_of_a_retry_does_not_claim_that_ended_jobs_start(conn, runne
     assert "they don't start" in await command(f"bulk pause {retry['id']}")
 
 
+async def test_python_and_http_get_the_release_as_a_warning(conn, client, api):
+    await add_jobs(conn, 3)
+    first, second = [await submit(conn, *CANCEL, hold_jobs=True) for _ in range(2)]
+    response = await api.patch(f"/api/batch-ops/{first['id']}", json={"state": "cancelling"})
+    for stopped in (response.json(), await client.bulk.stop(second)):
+        assert "3 held jobs" in stopped["warnings"][0]
+
+
 async def test_rejection_counts_the_jobs_that_it_releases(conn, client):
     await add_jobs(conn, 3)
     await client.set_approval_policy(kinds=["cancel"])

@@ -32,6 +32,13 @@ async def test_estimate_respects_the_rate_and_the_number_of_jobs(conn, options, 
     assert estimate.is_founded(limited["estimate"]) == (duration_s > 1)
 
 
+@pytest.mark.parametrize("option", ["--preview", "--yes"])
+def test_command_shows_the_duration_at_its_rate(awa, option):
+    awa("enqueue", "--kind", "work", "--repeat", "120")
+    shown = awa("bulk", "cancel", "kind:work", "--max-rows-per-second", "1", option).out
+    assert "about 2 min" in shown
+
+
 async def test_rate_applies_in_each_database_of_a_fleet(conn):
     part = await preview(conn, "cancel", WORK, {})
     databases = {"eu": part | {"total_matched": 60}, "us": part | {"total_matched": 20}}

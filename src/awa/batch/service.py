@@ -16,7 +16,7 @@ from awa.batch.gates.trial import KINDS_WITHOUT_RUNS
 from awa.batch.previewing import lists, still_starting
 from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.preview import preview_jobs
-from awa.batch.records import parts, read
+from awa.batch.records import held_jobs, parts, read
 from awa.batch.records.arguments import shown_sample
 from awa.batch.records.later_outcomes import Since, since
 from awa.batch.records.parts import (
@@ -43,7 +43,7 @@ from awa.core.engine.working import runtimes
 from awa.core.errors import Conflict, DatabaseError, NotFound
 from awa.core.fleet.gather import Databases, as_databases, gather, is_fleet, is_member, only, sole
 from awa.core.paging import BY_JOB, BY_TIME, Cursor
-from awa.core.query.advising import near_matches
+from awa.core.query.advising import near_matches, remarks
 from awa.core.query.redaction.stored_filters import has_hidden_values, mask_filters
 from awa.core.units import formatting
 from awa.toolkit import merge
@@ -99,11 +99,22 @@ def _for_each_part(
     return by_short_id(call)
 
 
+def _with_release(stop: Callable[P, Awaitable[Operation]]) -> Callable[P, Awaitable[Operation]]:
+    """Return a service that ends an operation, and warns about the jobs that this releases."""
+
+    async def call(*args: P.args, **options: P.kwargs) -> Operation:
+        operation = await stop(*args, **options)
+        release = held_jobs.of_hold(operation)
+        return remarks.added(operation, [release] if release else [])
+
+    return call
+
+
 get: Final = by_short_id(parts.get)
 pause: Final = _for_each_part(control.pause)
-cancel: Final = _for_each_part(control.cancel)
+cancel: Final = _with_release(_for_each_part(control.cancel))
 change: Final = _for_each_part(control.change)
-reject: Final = _for_each_part(approval_decisions.reject)
+reject: Final = _with_release(_for_each_part(approval_decisions.reject))
 counted: Final = _for_each_part(approval_decisions.counted)
 
 

@@ -10,6 +10,7 @@ from rich.text import Text
 
 from awa.batch import wording
 from awa.batch.kinds.move_queue import MoveQueue
+from awa.batch.previewing.estimate import is_founded
 from awa.batch.previewing.facts import Fact
 from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import Note, Outline, outline
@@ -89,7 +90,7 @@ def _item(bullet: str, text: Text) -> RenderableType:
 
 
 def _duration(estimate: Estimate) -> list[Text]:
-    """Mention the duration if it is noticeable, and follows from an earlier operation."""
-    if not estimate["measured"] or estimate["duration_s"] < 1:
+    """Mention the duration if it is noticeable, and isn't a guess."""
+    if not is_founded(estimate) or estimate["duration_s"] < 1:
         return []
     return [Text(f"It takes about {format_span(estimate['duration_s'])}.", style="dim")]

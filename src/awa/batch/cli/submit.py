@@ -23,8 +23,8 @@ from awa.batch.cli.turn_choice import TurnChoice
 from awa.batch.gates import approval
 from awa.batch.gates.trial import new_trial
 from awa.batch.kinds.base import KINDS
+from awa.batch.previewing import estimate, still_starting
 from awa.batch.previewing import preview as previews
-from awa.batch.previewing import still_starting
 from awa.batch.previewing.limit import with_limit
 from awa.batch.previewing.outline import leaving_out, with_fixed_search
 from awa.batch.records.short_ids import short
@@ -111,6 +111,7 @@ async def show_operation(
     hold = HoldChoice.of(operation.spec.name, context.params)
     await hold.review(session, summary)
     summary = still_starting.for_choice(summary, is_held=hold.is_requested)
+    summary = estimate.within_limits(summary, context.params)
     command = submit_command(context, operation, summary["spec"])
     if hold.is_proposed:
         command = command.plus(holds.OPTION)
@@ -199,6 +200,7 @@ async def submit_one(
         if after is None and not declined:
             save_unmatched(context, session.out, summary)
         await hold.review(session, summary)
+        summary = estimate.within_limits(summary, flags.options())
         return still_starting.for_choice(summary, is_held=hold.is_held)
 
     if context.params.get("unmatched") and flags.yes and flags.plan and session.out.as_json:

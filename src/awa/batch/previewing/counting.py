@@ -97,7 +97,7 @@ async def preview_candidates(
     if not change.is_rule:
         warnings += await advice.about_freeze(conn)
     warnings = await overlaps.warnings(conn, change, jobs, priority) + warnings
-    warnings += running_jobs.warnings(change, jobs, tally.grouped, reasons)
+    warnings += running_jobs.warnings(change, jobs, reasons)
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     of_queues = await advice.about_queues(conn, new_queues)
 

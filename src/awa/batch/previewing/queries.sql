@@ -49,7 +49,7 @@ SELECT awa.approval_reason('cancel', NULL, NULL, NULL)
 -- bound: the backlog
 -- params: the parameters of the filter and of the kind
 SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_queue, g.jobs,
-       g.has_run, g.last_id, nullif(g.since, '-infinity') AS since,
+       g.last_id, nullif(g.since, '-infinity') AS since,
        CASE WHEN g.state IN ('completed', 'failed', 'cancelled') THEN 'ended'
             WHEN g.state = 'running' THEN 'running'
             WHEN g.state = 'waiting_external' OR g.is_later AND g.awaits THEN 'waiting'
@@ -68,7 +68,7 @@ SELECT g.queue, g.kind, g.state, g.priority, g.hints, g.why_not, g.stays, g.new_
                n.spread_s > 0 OR (t.is_later OR n.run_at <> j.run_at) AND n.run_at > now()
                    AS will_be_later,
                t.is_later AND j.metadata ? '_awa_awaits' AS awaits,
-               count(*) AS jobs, max(j.attempt) > 0 AS has_run, max(j.id) AS last_id,
+               count(*) AS jobs, max(j.id) AS last_id,
                max({since}) AS since, min(j.at) AS first_at, max(j.at) AS last_at,
                min(n.run_at) AS new_first_at, max(n.run_at) AS new_last_at
           FROM (SELECT j.*, coalesce({ended_at}, j.run_at) AS at

@@ -6,7 +6,6 @@ from typing import Final
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
-from awa.batch.previewing import groups
 from awa.batch.previewing.time_limits import rows_if_quick
 from awa.batch.selecting.candidates import Candidates, Counts, count_of, matching
 from awa.core.db.run import Connection
@@ -25,9 +24,7 @@ MISSES_RUNNING: Final = Coded(
 )
 
 
-def warnings(
-    change: Change, jobs: Candidates, _: groups.Groups, ineligible: Counts | None
-) -> list[str]:
+def warnings(change: Change, jobs: Candidates, ineligible: Counts | None) -> list[str]:
     """Warn if a cancellation lacks the option `running`, which a continuation can't add."""
     if not _misses_running(change, ineligible):
         return []
