@@ -15,6 +15,7 @@ from awa.batch.previewing import shared_jobs
 from awa.batch.previewing.preview import preview
 from awa.batch.submitting.submit import submit
 from awa.batch.undoing.undo import undo
+from awa.batch.watching.progress import operation_status
 from awa.core.errors import TooSlow
 from awa.core.warning_codes import Code, code_of
 from tests.batch.kit import WORK, add_jobs, jobs_by, operate, run_to_end, value
@@ -105,7 +106,9 @@ async def test_hold_that_has_gone_first_keeps_its_jobs(conn, runner, taking, cha
         await control.pause(conn, cancel["id"])
     waiting = await finish(conn, runner, other)
     assert waiting["processed"] == 0
-    assert (await now(conn, other))["waits_for"]["reason"] == "went_first"
+    overtaken = await now(conn, other)
+    assert overtaken["waits_for"]["reason"] == "went_first"
+    assert "has gone first" in operation_status(overtaken, now=datetime.now(UTC), led=True).held
     if held_up_by == "pause":
         await control.resume(conn, cancel["id"])
     await finish(conn, runner, cancel)

@@ -177,6 +177,8 @@ async def preview_continuation(
     """Count and sample the jobs that a continuation with these options would change now."""
     continuation = await Continuation.of(target, id_or_prefix)
     options = continuation.kept | (options or {})
+    if priority := options.get("priority"):
+        limits["priority"] = priority
     preview = await continuation.preview(target, max_jobs=options.get("max_jobs"), **limits)
     preview = still_starting.for_choice(preview, is_held=bool(options.get("hold_jobs")))
     description = wording.continuation(

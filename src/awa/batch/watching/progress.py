@@ -23,6 +23,7 @@ from awa.batch.records import read
 from awa.batch.records.parts import parts_of
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Event, Hold, Operation
+from awa.batch.running.order import WENT_FIRST
 from awa.core.errors import NotFound
 from awa.core.query.advising import remarks
 from awa.core.units.formatting import known_sum
@@ -183,7 +184,13 @@ def operation_status(
 
 
 def _behind(operation: Operation, waits_for: Mapping[str, str]) -> str:
-    """Describe the earlier operation that one waits for, and how to pass it if that is safe."""
+    """Describe the operation that one waits for, and how to pass it if that is safe."""
+    if waits_for.get("reason") == WENT_FIRST:
+        return (
+            f"Waiting for the {waits_for['op_kind']} operation {short(waits_for['id'])}, which has "
+            "gone first and keeps some of these jobs until it ends. If it is paused, resume or "
+            "stop it."
+        )
     text = f"Waiting for the earlier {waits_for['op_kind']} operation {waits_for['id']}"
     if _stops_jobs(waits_for["op_kind"]) and not _stops_jobs(operation["op_kind"]):
         return f"{text}, which first has to stop its jobs."
