@@ -24,6 +24,9 @@ README_ROWS = {
     "Backlog of 10 KB jobs, default settings, async handlers, server with lz4": ("real-async",),
     "Backlog of 10 KB jobs, tuned, server with lz4": ("real-graphile",),
     "Cancel 100,000 jobs (Awa also records an undo)": ("cancel",),
+    "Time until a job behind 100,000 cancelled jobs starts (Awa with a hold)": (
+        "flood-cancel-held",
+    ),
 }
 # Each group has a bar for Awa, and one for the reference of each line.
 GROUPS = {

@@ -18,9 +18,10 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TypeVar
+from uuid import UUID
 
 import awa
-from bench.figures import in_turns
+from bench.figures import in_turns, median
 from bench.lines import Figure, Line, at_most
 from bench.peers import AWA, OBAN, STAND_INS, BenchError, run, running
 from bench.rows.engine import CHUNK_JOBS
@@ -38,9 +39,11 @@ WORKERS = 2
 WARM_UP_JOBS = 200
 COST_JOBS = 800
 POLL_S = 0.025
+ARRIVAL_INTERVAL_S = 0.2
 TIMEOUT_S = 300
 OBAN_FLOOD = replace(OBAN, runner="oban_flood_runner")
 LIKE_NO_HOLD = (at_most(1.1, of="without a hold"),)
+HELD_DURATION = "duration of the held cancellation"
 RELIEF = "time until a reset starts"
 STARTED = "selected jobs that still start"
 
@@ -51,7 +54,7 @@ LINES = (
         "flood-cancel-held",
         "flood",
         f"cancel with a hold: {RELIEF}",
-        of="Oban",
+        (at_most(0.5, of="Oban"),),
         repeats_reference=True,
     ),
     Line(
@@ -62,12 +65,24 @@ LINES = (
         repeats_reference=True,
     ),
     Line("flood-cancel-held-cpu", "flood", "cancel with a hold: database CPU", LIKE_NO_HOLD),
+    Line(
+        "flood-arrivals",
+        "flood",
+        "cancel with a hold: median wait of the resets that arrive meanwhile",
+        (at_most(0.05, of=HELD_DURATION),),
+    ),
     Line("flood-move-held", "flood", f"move with a hold: {RELIEF}", LIKE_NO_HOLD),
     Line("flood-move-held-started", "flood", f"move with a hold: {STARTED}", of="without a hold"),
     Line("flood-move-held-cpu", "flood", "move with a hold: database CPU", LIKE_NO_HOLD),
     Line("flood-move-held-wal", "flood", "move with a hold: WAL", LIKE_NO_HOLD),
-    Line("flood-rule", "flood", f"hold with a rule: {RELIEF}"),
+    Line("flood-rule", "flood", f"hold with a rule: {RELIEF}", (at_most(0.35, of=HELD_DURATION),)),
     Line("flood-rule-started", "flood", f"hold with a rule: {STARTED}"),
+    Line(
+        "flood-fair",
+        "flood",
+        f"share the queue with a fair rule: {RELIEF}",
+        (at_most(0.35, of=HELD_DURATION),),
+    ),
     Line("flood-priority", "flood", f"raise the priority of the resets: {RELIEF}"),
     Line(
         "flood-single",
@@ -101,9 +116,11 @@ def measure(testbed: Testbed) -> dict[str, Figure]:
         "Oban": partial(_oban_cancel, testbed),
         "cancel": partial(on_awa, partial(_cancel, hold_jobs=False)),
         "held cancel": partial(on_awa, partial(_cancel, hold_jobs=True)),
+        "arrivals": partial(on_awa, _cancel_with_arrivals),
         "move": partial(on_awa, partial(_move, hold_jobs=False)),
         "held move": partial(on_awa, partial(_move, hold_jobs=True)),
         "rule": partial(on_awa, _hold_by_rule),
+        "fair": partial(on_awa, _share_by_rule),
         "few": partial(on_awa, lambda flood: _cancel_last(flood) | _raise_resets(flood)),
         "tenant": partial(on_awa, _cancel_tenant, TENANT_FLOOD_JOBS),
     }
@@ -126,18 +143,23 @@ def _figures(rounds: dict[str, list[Values]]) -> dict[str, Figure]:
     def figure(step: str, value: str, unit: str, beside: str | None = None) -> Figure:
         return Figure.of(samples(step, value), unit, samples(beside, value) if beside else ())
 
+    def beside_held_duration(step: str, value: str) -> Figure:
+        return Figure.of(samples(step, value), "s", samples("held cancel", "duration_s"))
+
     return {
         "flood-cancel": figure("cancel", "relief_s", "s", "Oban"),
         "flood-cancel-started": figure("cancel", "started", "jobs", "Oban"),
         "flood-cancel-held": figure("held cancel", "relief_s", "s", "Oban"),
         "flood-cancel-held-started": figure("held cancel", "started", "jobs", "Oban"),
         "flood-cancel-held-cpu": figure("held cancel", "cpu_s", "s", "cancel"),
+        "flood-arrivals": beside_held_duration("arrivals", "wait_s"),
         "flood-move-held": figure("held move", "relief_s", "s", "move"),
         "flood-move-held-started": figure("held move", "started", "jobs", "move"),
         "flood-move-held-cpu": figure("held move", "cpu_s", "s", "move"),
         "flood-move-held-wal": figure("held move", "wal_mb", "MB", "move"),
-        "flood-rule": figure("rule", "relief_s", "s"),
+        "flood-rule": beside_held_duration("rule", "relief_s"),
         "flood-rule-started": figure("rule", "started", "jobs"),
+        "flood-fair": beside_held_duration("fair", "relief_s"),
         "flood-priority": figure("few", "relief_s", "s"),
         "flood-single": Figure.of(samples("few", "after_ms"), "ms", samples("few", "before_ms")),
         "flood-tenant": Figure.of(
@@ -168,18 +190,47 @@ def _confirm(flood: Flood, preview: awa.BulkPreview, *, hold_jobs: bool) -> Valu
     cpu_s = testbed.current_server_cpu_s()
     confirmed_at = time.monotonic()
     submitted = flood.client.bulk.submit(preview, hold_jobs=hold_jobs)
-    ended = flood.client.wait_batch_operation(submitted["id"], timeout=TIMEOUT_S)
-    if ended["state"] != "completed" or not ended["processed"]:
-        raise BenchError(f"the operation hasn't changed its jobs: {ended}")
+    _wait_for_completion(flood, submitted["id"])
+    duration_s = time.monotonic() - confirmed_at
     return _effect(flood.records, confirmed_at) | {
+        "duration_s": duration_s,
         "cpu_s": testbed.current_server_cpu_s() - cpu_s,
         "wal_mb": (testbed.value(flood.url, "wal_bytes") - wal_bytes) / 1e6,
     }
 
 
+def _wait_for_completion(flood: Flood, operation_id: UUID) -> None:
+    ended = flood.client.wait_batch_operation(operation_id, timeout=TIMEOUT_S)
+    if ended["state"] != "completed" or not ended["processed"]:
+        raise BenchError(f"the operation hasn't changed its jobs: {ended}")
+
+
+def _cancel_with_arrivals(flood: Flood) -> Values:
+    """Enqueue further resets until a held cancellation has ended, and measure their waits."""
+    preview = flood.client.bulk.cancel({"kind": NEWSLETTER}, preview=True)
+    operation_id = flood.client.bulk.submit(preview, hold_jobs=True)["id"]
+    arrivals = []
+    for _ in range(round(TIMEOUT_S / ARRIVAL_INTERVAL_S)):
+        arrivals.append(time.monotonic())
+        flood.client.insert({"to": "ada@example.org", "tenant": 0}, kind=RESET, queue=QUEUE)
+        time.sleep(ARRIVAL_INTERVAL_S)
+        if flood.client.get_batch_operation(operation_id)["finalized_at"]:
+            break
+    _wait_for_completion(flood, operation_id)
+    _wait_for("the resets", lambda: len(starts_of(flood.records, RESET)) >= RESETS + len(arrivals))
+    starts = sorted(starts_of(flood.records, RESET))[RESETS:]  # resets start in their order
+    return {"wait_s": median(start - at for at, start in zip(arrivals, starts, strict=True))}
+
+
 def _hold_by_rule(flood: Flood) -> Values:
     confirmed_at = time.monotonic()
     flood.client.create_rule("hold", {}, {"kind": NEWSLETTER})
+    return _effect(flood.records, confirmed_at)
+
+
+def _share_by_rule(flood: Flood) -> Values:
+    confirmed_at = time.monotonic()
+    flood.client.create_rule("fair", {"per": "kind"}, {"queue": QUEUE})
     return _effect(flood.records, confirmed_at)
 
 

@@ -10,7 +10,7 @@ from bench import table
 from bench.figures import in_turns, percentile
 from bench.lines import Figure, Line, LineResult, at_least, at_most
 from bench.publish import ROOT
-from bench.rows import LINES, RELEASE_ROWS, ROWS
+from bench.rows import LINES, RELEASE_ROWS, ROWS, flood
 
 
 def test_budgets_and_measurements_correspond() -> None:
@@ -33,6 +33,20 @@ def test_budget_with_several_limits_needs_only_one(
 def test_ratio_without_a_reference_misses_its_budget() -> None:
     line = Line("drain", "drain", "drain", (at_least(4, of="PgQueuer"),))
     assert LineResult(line, Figure(100.0, "jobs/s")).status == "missed"
+
+
+@pytest.mark.parametrize(
+    ("key", "share", "reference"),
+    [
+        ("flood-cancel-held", 0.5, "Oban"),
+        ("flood-arrivals", 0.05, flood.HELD_DURATION),
+        ("flood-rule", 0.35, flood.HELD_DURATION),
+        ("flood-fair", 0.35, flood.HELD_DURATION),
+    ],
+)
+def test_jobs_behind_a_held_flood_have_a_budget(key: str, share: float, reference: str) -> None:
+    (line,) = (line for line in LINES if line.key == key)
+    assert line.limits == (at_most(share, of=reference),)
 
 
 def test_table_contains_all_budgets() -> None:

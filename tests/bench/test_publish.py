@@ -102,6 +102,7 @@ def test_chart_and_readme_show_the_published_run(save, root):
     assert labels[1:5] == ["Awa", "100 %", "Graphile Worker", "8 %"]
     readme = (root / README).read_text()
     assert "| 1,250 units | Oban **100 units** |" in readme
+    assert re.search(r"\| Cancel 100,000 .*\n\| Time until a job behind .* \| Oban ", readme)
     assert {readme.count(what) for what in summary.README_ROWS} == {1}
 
 
