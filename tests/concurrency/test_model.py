@@ -13,10 +13,19 @@ from tests.concurrency.features.actions import OverruledEpisode, RetryEpisode
 from tests.concurrency.features.schedules import ScheduledEpisode
 from tests.concurrency.features.stage import open_stage
 from tests.concurrency.model.comparison import compare
+from tests.concurrency.stage import Rewrite, Stage
 
 EXAMPLES = 8
 EPISODES = 16
 SINGLE_TASK_EPISODES = 5
+# Every held job is a flood, which claims look for at once and sweep one job at a time.
+TINY_FLOODS = (
+    Rewrite("rules/held_pages", "flood_min_jobs constant int := 250", "flood_min_jobs int := 1"),
+    Rewrite("rules/held_ranges", "ranges_max constant int := 500", "ranges_max int := 2"),
+    Rewrite("rules/held_ranges", "front_rows constant int := 250", "front_rows int := 1"),
+    Rewrite("rules/held_ranges", "rest_s constant float8 := 0.25", "rest_s float8 := 0"),
+    Rewrite("rules/claim_under_rules", "is_search := false;", "is_search := true;"),
+)
 
 
 @pytest.mark.storage
@@ -37,6 +46,16 @@ async def test_features_keep_their_promises_in_random_combinations(database_url,
             await stage.play(seed, ["debounced"])
             await stage.play(seed, ["ordered"])
             await stage.play(seed, kind=RetryEpisode)
+
+
+@pytest.mark.storage
+@pytest.mark.slow
+@pytest.mark.timeout(1200)
+async def test_features_keep_their_promises_while_claims_pass_held_jobs(database_url, conn) -> None:
+    async with Stage(database_url) as director, open_stage(database_url, conn) as stage:
+        await director.rewrite(TINY_FLOODS)
+        for seed in range(EPISODES):
+            await stage.play(seed)
 
 
 @pytest.mark.storage

@@ -149,6 +149,16 @@ async def unwanted(job: awa.Job, number: int) -> None:
     log.record("start", job, number)
 
 
+@client.task(kind="flood", queue="flooded")
+async def flood(job: awa.Job, number: int) -> None:
+    log.record("start", job, number)
+
+
+@client.task(kind="behind", queue="flooded")
+async def behind(job: awa.Job, number: int) -> None:
+    log.record("start", job, number)
+
+
 def work_in_celery(name, number):
     log.record("celery", awa.current_job(), number, name)
     time.sleep(job_seconds())

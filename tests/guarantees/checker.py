@@ -77,7 +77,7 @@ def no_lost_job(evidence):
 def _may_stay_incomplete(job, evidence):
     if job.kind in (*SINGLE_ATTEMPT_KINDS, "first", "second"):
         return evidence.may_interrupt and job.error in INTERRUPTIONS
-    return (job.kind, job.error) == ("parent", "TerminalError") or job.kind == "unwanted"
+    return (job.kind, job.error) == ("parent", "TerminalError") or job.kind in ("unwanted", "flood")
 
 
 def single_attempt(evidence):
@@ -183,6 +183,16 @@ def cancellations(evidence):
             yield f"started without a later retry or undo: {entry}"
 
 
+def holds(evidence):
+    """The flood was held before the workers started, until its cancellation reached it."""
+    for entry in evidence.logged("held start", "flood"):
+        if entry.event == "start":
+            yield f"started although it was held: {entry}"
+    for job in evidence.stored("flood"):
+        if job.state != "cancelled":
+            yield f"missed by its operation: {job}"
+
+
 def _numbers(jobs):
     return Counter(job.number for job in jobs)
 
@@ -217,6 +227,7 @@ CHECKS = {
     "Celery": celery,
     "What an operation has reported": reported_changes,
     "Cancellations": cancellations,
+    "Holds": holds,
 }
 
 

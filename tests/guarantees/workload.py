@@ -29,11 +29,13 @@ QUEUES = (
     "celery=1",
     "rated=4",
     "mixed=4",
+    "flooded=2",
     f"paused={PAUSED_SLOTS}",
 )
 BACKLOG_JOBS = 60  # of each kind
 QUICK_PER_SLOW = 10
 UNWANTED_JOBS = 500
+FLOOD_JOBS = 600
 CANCELLED_PER_S = 20
 PAUSE_S = 0.25
 NUMBERED = (app.once, app.bare_once, app.keyed, app.limited, app.rated, app.parent, app.order)
@@ -44,6 +46,11 @@ QUICK_RESCUE = {
 }
 # Makes this workload count as heavy, so that the relay of notifications runs during the fault.
 HEAVY_LOAD = {"awa.apps.worker.relay.load.HEAVY_MAX_PER_S": 4.0}
+# Claims would park the flood of a paused operation long before the fault, instead of passing it.
+ALWAYS_AT_FULL_SPEED = """
+    CREATE OR REPLACE FUNCTION awa.holds_at_full_speed(p_queue text, OUT ids uuid[])
+    RETURN (SELECT array_agg(id) FROM awa.active_rules WHERE guards_up_to IS NOT NULL)
+"""
 UNFINISHED = """
     SELECT id, kind, state::text, metadata, errors -> -1 ->> 'error' FROM awa.jobs
      WHERE state NOT IN ('completed', 'failed', 'cancelled') LIMIT 10
@@ -99,6 +106,7 @@ class Workload:
         self._operator = operator
         self._operation_id = None
         self._retry_id = None
+        self._hold_id = None
         self._unreported = {}
         self._paused_job = None
         self._numbers = count()
@@ -115,6 +123,7 @@ class Workload:
         # A colleague's retry, which reaches the jobs only after they have been cancelled.
         self._retry_id = operator.submit_batch_operation("retry", {}, {"queue": "unwanted"})["id"]
         operator.pause_batch_operation(self._retry_id)
+        self._hold_flood()
         limits = QUICK_RESCUE | (HEAVY_LOAD if is_heavy else {})
         self.workers = [Worker(name, stale_s, limits) for name in ("first", "second")]
         unwanted = operator.insert_many([app.unwanted.draft(n) for n in range(UNWANTED_JOBS)])
@@ -130,6 +139,8 @@ class Workload:
         self._in_background(self._enqueue)
         awaited = {(event, worker.name) for event in ("celery", "end") for worker in self.workers}
         until(lambda: awaited <= {(entry.event, entry.worker) for entry in log.read()})
+        until(lambda: any(entry.kind == "behind" and entry.worker for entry in log.read()))
+        assert query(self.cluster.primary, "TABLE awa.held_ranges"), "claims have parked the flood"
         if is_heavy:
             until(lambda: query(self.cluster.primary, "SELECT WHERE awa.is_relayed()"))
 
@@ -147,6 +158,7 @@ class Workload:
         operator.resume_batch_operation(self._retry_id)
         retry = operator.wait_batch_operation(self._retry_id, timeout=120)
         assert retry["total_matched"] >= operation["processed"], "the retry has missed the jobs"
+        operator.resume_batch_operation(self._hold_id)
         self._resume_busy_queue()
         operator.pause_cron_job("each second")
         try:
@@ -161,6 +173,16 @@ class Workload:
             worker.kill()
         self.cluster.resume()
         self._stop_threads()
+
+    def _hold_flood(self):
+        """Hold a flood with a cancellation that waits until the fault is over."""
+        query(self.cluster.primary, ALWAYS_AT_FULL_SPEED)
+        jobs = self._operator.insert_many([app.flood.draft(n) for n in range(FLOOD_JOBS)])
+        self._hold_id = self._operator.submit_batch_operation(
+            "cancel", {}, filter={"kind": "flood"}, hold_jobs=True
+        )["id"]
+        self._operator.pause_batch_operation(self._hold_id)
+        log.record("held", jobs[0], 0)
 
     def _pause_busy_queue(self):
         """Pause a queue when slow jobs, which follow quick ones, have filled all its slots."""
@@ -199,6 +221,7 @@ class Workload:
         drafts = [(n, task.draft(n)) for n in numbers for task in NUMBERED]
         drafts += [(n, app.ordered.draft(n, n % app.ACCOUNTS)) for n in numbers]
         drafts += [(n, app.quick.draft(n)) for n in numbers * QUICK_PER_SLOW]
+        drafts += [(n, app.behind.draft(n)) for n in numbers]
         slow_tasks = app.slow, app.slow_once.options(max_attempts=1)
         drafts += [(n, slow_tasks[n % 2].draft(n)) for n in numbers]
         last_number, last = drafts.pop(0)

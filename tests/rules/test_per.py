@@ -14,6 +14,7 @@ from tests.rules.kit import (
     serve,
     states,
     story,
+    sweep_again,
     take,
     take_ids,
     tenant,
@@ -80,7 +81,7 @@ async def test_sweep_holds_only_the_jobs_of_values_that_are_at_their_limit(world
     await serve(world)
     assert await held(world) == []
     await world.claim(2)
-    await later(world, 0)
+    await sweep_again(world)
     assert set(flood[1:]) <= set(await held(world))
 
 
