@@ -969,6 +969,16 @@ CREATE TABLE awa.workflow_inbox (
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
+CREATE TABLE awa.held_ranges (
+    lane_id integer NOT NULL,
+    seqs int8multirange NOT NULL,
+    rules uuid[] NOT NULL,
+    keys bigint[] NOT NULL,
+    digest text NOT NULL,
+    seen pg_snapshot NOT NULL,
+    rested_at timestamp with time zone
+)
+WITH (fillfactor='30', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.past_runtimes (
     id uuid NOT NULL,
     release text,
@@ -2522,6 +2532,8 @@ ALTER TABLE ONLY awa.granted_roles
     ADD CONSTRAINT granted_roles_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.handler_stacks
     ADD CONSTRAINT handler_stacks_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.held_ranges
+    ADD CONSTRAINT held_ranges_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.http_sessions
     ADD CONSTRAINT http_sessions_pkey PRIMARY KEY (digest);
 ALTER TABLE ONLY awa.job_changes

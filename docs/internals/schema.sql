@@ -1115,6 +1115,16 @@ CREATE TABLE awa.workflow_inbox (
 )
 WITH (autovacuum_vacuum_scale_factor='0.05', autovacuum_vacuum_threshold='1000');
 ALTER TABLE ONLY awa.workflow_inbox REPLICA IDENTITY FULL;
+CREATE TABLE awa.held_ranges (
+    lane_id integer NOT NULL,
+    seqs int8multirange NOT NULL,
+    rules uuid[] NOT NULL,
+    keys bigint[] NOT NULL,
+    digest text NOT NULL,
+    seen pg_snapshot NOT NULL,
+    rested_at timestamp with time zone
+)
+WITH (fillfactor='30', autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='1000');
 CREATE TABLE awa.past_runtimes (
     id uuid NOT NULL,
     release text,
@@ -2026,16 +2036,10 @@ CREATE VIEW awa.lane_waiting AS
             h.queue,
             h.priority,
             h.enqueue_shard,
-            h.effective_priority,
-            h.claim_no,
             h.cursor,
             h.seen,
-            h.owed,
-            h.claimed_at,
-            h.slot,
+            awa.in_memory(h.owed) AS owed,
             h.last_dead,
-            h.total,
-            h.first_waiting,
             g.trusted_from
            FROM (awa.lane_heads h
              CROSS JOIN awa.ring g)
@@ -2210,16 +2214,10 @@ CREATE VIEW awa.lane_waiting_by_id AS
             h_1.queue,
             h_1.priority,
             h_1.enqueue_shard,
-            h_1.effective_priority,
-            h_1.claim_no,
             h_1.cursor,
             h_1.seen,
-            h_1.owed,
-            h_1.claimed_at,
-            h_1.slot,
+            awa.in_memory(h_1.owed) AS owed,
             h_1.last_dead,
-            h_1.total,
-            h_1.first_waiting,
             g.trusted_from
            FROM (awa.lane_heads h_1
              CROSS JOIN awa.ring g)
@@ -2911,6 +2909,8 @@ ALTER TABLE ONLY awa.granted_roles
     ADD CONSTRAINT granted_roles_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY awa.handler_stacks
     ADD CONSTRAINT handler_stacks_pkey PRIMARY KEY (job_id);
+ALTER TABLE ONLY awa.held_ranges
+    ADD CONSTRAINT held_ranges_pkey PRIMARY KEY (lane_id);
 ALTER TABLE ONLY awa.http_sessions
     ADD CONSTRAINT http_sessions_pkey PRIMARY KEY (digest);
 ALTER TABLE ONLY awa.job_changes
