@@ -278,6 +278,20 @@ async def test_limit_lets_nothing_through_while_its_flood_is_being_read(stage: S
     assert await actor.fetch(query) == (0,)
 
 
+@pytest.mark.parametrize(("action", "is_swept"), [("limit", True), ("hold", False)])
+async def test_only_a_limit_gets_parked_jobs_while_its_flood_is_being_read(
+    stage: Stage, action: str, is_swept: bool
+) -> None:
+    actor = await new_actor(stage)
+    await stage.rewrite([HURRIED])
+    await actor.enqueue(FLOOD, kind="news")
+    spec = {"max_running": 1, "per": "kind"} if action == "limit" else None
+    await create(actor, action, spec, kind="news")
+    for _ in range(2):
+        await actor.claim(SLOTS)
+    assert (len(await held(actor)) > 250) is is_swept
+
+
 async def test_job_that_an_overruled_rule_matches_starts(stage: Stage) -> None:
     actor = await new_actor(stage)
     await actor.enqueue(FLOOD, kind="news")

@@ -194,6 +194,15 @@ MUTATIONS = (
         floods.test_limit_lets_nothing_through_while_its_flood_is_being_read,
     ),
     Mutation(
+        "a limit keeps parked jobs while its flood is being read",
+        (Rewrite(RANGES, "rule.action = 'limit'", "false"),),
+        partial(
+            floods.test_only_a_limit_gets_parked_jobs_while_its_flood_is_being_read,
+            action="limit",
+            is_swept=True,
+        ),
+    ),
+    Mutation(
         "a claim reads on behind locked jobs",
         (Rewrite(CLAIM, "EXIT WHEN read_to IS NULL OR lane_limit = 0;", "EXIT;"),),
         floods.test_claim_reads_on_behind_locked_jobs,

@@ -54,7 +54,10 @@ BEGIN
         RETURN;
     END IF;
     is_unfinished := ahead.stop = 'time';
-    IF is_unfinished THEN  -- finding the flood's end is more urgent than a review
+    -- Finding the flood's end is more urgent than a review, unless a limit needs more parked jobs.
+    IF is_unfinished AND NOT EXISTS (SELECT FROM awa.rules rule
+                                      WHERE rule.id = ANY (held.rules) AND rule.action = 'limit')
+    THEN
         held.rested_at := clock_timestamp();
     END IF;
     INSERT INTO awa.held_ranges VALUES (held.*)
@@ -127,7 +130,7 @@ DECLARE
     page_max_rows constant int := 20000;
     is_first boolean := true;
     until constant timestamptz := clock_timestamp() + interval '0.1 s';
-    page_rows int := greatest(2 * least(p_wanted, page_max_rows) + 16,
+    page_rows int := greatest(least(2 * p_wanted::bigint + 16, page_max_rows),
                               CASE WHEN p_is_search THEN search_rows END);
     began timestamptz;
     page record;
