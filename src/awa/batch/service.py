@@ -362,7 +362,7 @@ async def preview_missing(target: Target, operation_id: UUID | str, **limits: An
         if masked_filter is not None:
             part.pop("unmatched", None)
     preview = still_starting.for_choice(  # the parts take the option from the operation
-        preview, is_held=operation["hold_jobs"], advice=still_starting.ADVISES_PAUSE
+        preview, is_held=operation["hold_jobs"], remedy=None
     )
     return with_limit(preview, parts.jobs_left(operation))
 

@@ -49,6 +49,7 @@ class Code(Enum):
     # When the operation runs
     ADVISES_HOLD = auto()
     ADVISES_PAUSE = auto()
+    JOBS_BEHIND = auto()
     OVERLAP = auto()
     JOBS_TAKEN = auto()
     TURN_TO_CHOOSE = auto()

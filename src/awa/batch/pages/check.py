@@ -58,9 +58,6 @@ REASON_FIELD: Final = "reason"
 ALL_FIELD: Final = "all"
 PLAN_FIELD: Final = "plan"
 _TOO_OLD: Final = "the preview has expired"
-_ADVISES_CHECKBOX: Final = (
-    f"{still_starting.FACT} To prevent that, select “Keep the jobs from starting” below."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +77,9 @@ class Check:
     def with_hold(self, is_wanted: bool) -> "Check":
         """Return the check with the checkbox in this state, and the warnings that follow."""
         is_held = is_wanted and self.can_hold
-        preview = still_starting.for_choice(self.preview, is_held=is_held, advice=_ADVISES_CHECKBOX)
+        preview = still_starting.for_choice(
+            self.preview, is_held=is_held, remedy=still_starting.BY_CHECKBOX
+        )
         return replace(self, preview=preview, is_held=is_held)
 
     @property

@@ -10,6 +10,7 @@ from awa.batch.previewing import (
     advice,
     groups,
     indirect_stops,
+    jobs_behind,
     moves,
     older_leader,
     overlaps,
@@ -94,6 +95,7 @@ async def preview_candidates(
         of_workers = await still_starting.warning(
             conn, change, jobs, changing, partial(rows_if_quick, conn)
         )
+        has_jobs_behind = await jobs_behind.would_start(conn, change, changing)
     if not change.is_rule:
         warnings += await advice.about_freeze(conn)
     warnings = await overlaps.warnings(conn, change, jobs, priority) + warnings
@@ -128,7 +130,9 @@ async def preview_candidates(
         "plan_token": token,
         "plan_expires_at": token_expires_at,
     }
-    return Part(summary, change, jobs, tally.counted, warnings, why, of_queues, of_workers)
+    return Part(
+        summary, change, jobs, tally.counted, warnings, why, of_queues, of_workers, has_jobs_behind
+    )
 
 
 async def _count(conn: Connection, change: Change, jobs: Candidates) -> _Tally:

@@ -29,6 +29,8 @@ class Part:
     """Why the jobs would wait in their new queues."""
     of_workers: str | None = None
     """The warning that workers keep starting the jobs."""
+    has_jobs_behind: bool = False
+    """True if a hold would let other jobs start, which wait behind these."""
     cancelled_by: Sequence[Row] = ()
     """For a cancellation, the operations that have already cancelled some matching jobs."""
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from awa.batch.previewing import advice, already_cancelled, limit, lists
+from awa.batch.previewing import advice, already_cancelled, limit, lists, still_starting
 from awa.batch.previewing.approvals import with_approval
 from awa.batch.previewing.part import Part
 from awa.batch.previewing.searching import preview_part
@@ -111,5 +111,6 @@ async def whole_preview(
         warnings = without(warnings, Code.LARGE_ARGS)
     are_held = any(part.change.spec.name == "hold" for part in parts.values())
     warnings += unchecked.warnings(summary["unchecked"], are_held=are_held)
-    warnings += dict.fromkeys(part.of_workers for part in parts.values() if part.of_workers)
+    is_limited = max_jobs is not None and max_jobs < summary["total_matched"]
+    warnings += still_starting.added_up(parts.values(), is_limited=is_limited)
     return summary | {"warnings": warnings + summary["warnings"]}

@@ -1,6 +1,9 @@
-"""Warn that workers keep starting the jobs that an operation is to stop, postpone or repair."""
+"""Warn that workers keep starting the jobs that an operation is to stop, postpone or repair.
 
-from collections.abc import Awaitable, Callable, Sequence
+If other jobs wait behind them, one warning says both, also for a move.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import Final
 
@@ -8,19 +11,30 @@ from psycopg import sql
 
 from awa.batch import holds
 from awa.batch.consequences.change import Change
+from awa.batch.previewing.part import Part
 from awa.batch.rows import Preview
 from awa.batch.selecting.candidates import Candidates
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
-from awa.core.warning_codes import Code, Coded, code_of, reworded, without
+from awa.core.warning_codes import Code, Coded, code_of, without
 
 FACT: Final = "Workers keep starting these jobs until the operation reaches them."
-ADVISES_HOLD: Final = Coded(
-    Code.ADVISES_HOLD,
-    f"{FACT} To prevent that, submit it with {holds.OPTION} (hold_jobs in Python and HTTP).",
-)
+BY_OPTION: Final = f"submit it with {holds.OPTION} (hold_jobs in Python and HTTP)"
+BY_CHECKBOX: Final = "check the box “Keep the jobs from starting” below"
+_REASONS_TO_HOLD: Final = {
+    Code.ADVISES_HOLD: f"{FACT} To prevent that",
+    Code.JOBS_BEHIND: f"{FACT} To prevent that, and let the jobs behind them start at once",
+}
+
+
+def _advice(code: Code, remedy: str) -> Coded:
+    return Coded(code, f"{_REASONS_TO_HOLD[code]}, {remedy}.")
+
+
+ADVISES_HOLD: Final = _advice(Code.ADVISES_HOLD, BY_OPTION)
+JOBS_BEHIND: Final = _advice(Code.JOBS_BEHIND, BY_OPTION)
 ADVISES_PAUSE: Final = Coded(
     Code.ADVISES_PAUSE, f"{FACT} It can't hold them, so pause their queues first if none may start."
 )
@@ -58,13 +72,25 @@ def _must_not_start(change: Change, group: Row) -> bool:
     return group["state"] == JobState.AVAILABLE and (is_repair or group["new_timing"] != "now")
 
 
-def for_choice(preview: Preview, *, is_held: bool, advice: str = ADVISES_HOLD) -> Preview:
-    """Return a preview without the warning if a hold is chosen, and otherwise with this advice."""
+def added_up(parts: Collection[Part], *, is_limited: bool) -> list[str]:
+    """Return the warnings of all databases. A limited operation leaves jobs in the others' way."""
+    if not is_limited and any(part.has_jobs_behind for part in parts):
+        return [JOBS_BEHIND]
+    return list(dict.fromkeys(part.of_workers for part in parts if part.of_workers))
+
+
+def for_choice(preview: Preview, *, is_held: bool, remedy: str | None = BY_OPTION) -> Preview:
+    """Return a preview without the advice if a hold is chosen, and otherwise with this remedy.
+
+    `remedy` says how to choose a hold, and is None if it is too late for that.
+    """
     if is_held:
-        warnings = without(preview["warnings"], Code.ADVISES_HOLD)
-    else:
-        warnings = [
-            reworded(warning, advice) if code_of(warning) is Code.ADVISES_HOLD else warning
-            for warning in preview["warnings"]
-        ]
-    return preview | {"warnings": warnings}
+        return preview | {"warnings": without(preview["warnings"], *_REASONS_TO_HOLD)}
+    return preview | {"warnings": [_with_remedy(text, remedy) for text in preview["warnings"]]}
+
+
+def _with_remedy(warning: str, remedy: str | None) -> str:
+    code = code_of(warning)
+    if code is None or code not in _REASONS_TO_HOLD:
+        return warning
+    return _advice(code, remedy) if remedy else ADVISES_PAUSE

@@ -54,9 +54,6 @@ T = TypeVar("T")
 
 OPERATIONS_MAX_ROWS: Final = 5
 _STATES: Final = ("available", "scheduled", "retryable", "running", "failed")
-_ADVISES_CHECKBOX: Final = (
-    f"{still_starting.FACT} To prevent that, select “Keep the jobs from starting” below."
-)
 
 
 class _Pages(admin.ModelAdmin):
@@ -169,7 +166,9 @@ class JobAdmin(_Pages):
             plan = _run(preview, *operation, plan_limits=Settings.from_env().plan_limits)
             can_hold = _can_hold(form.spec, plan["filter"])
             is_held = can_hold and _wants_hold(request, kind)
-            plan = still_starting.for_choice(plan, is_held=is_held, advice=_ADVISES_CHECKBOX)
+            plan = still_starting.for_choice(
+                plan, is_held=is_held, remedy=still_starting.BY_CHECKBOX
+            )
             page |= {"can_hold": can_hold, "is_held": is_held}
             command = form.spec.command(plan["total_matched"])
             idempotency_key = uuid4()  # sending the form twice submits one operation
