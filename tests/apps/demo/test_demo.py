@@ -66,9 +66,10 @@ def test_demo_runs_and_its_totals_agree() -> None:
     assert counts["moved"] >= counts["restored"] > 0
     assert counts["rescued"] > 0
     assert [check["check"] for check in end["checks"] if not check["ok"]] == []
-    assert [line["operation"]["op_kind"] for line in events if "operation" in line] == [
-        "move_queue",
-        "undo",
+    operations = [line["operation"] for line in events if "operation" in line]
+    assert [(row["op_kind"], row["hold_jobs"]) for row in operations] == [
+        ("move_queue", True),
+        ("undo", False),
     ]
 
 

@@ -17,9 +17,12 @@ from awa.apps.demo import accounts
 from awa.apps.demo.demo_output import DemoOutput
 from awa.apps.demo.load import FLOOD, PACE_VARIABLE, QUEUE, URGENT_KINDS, Plan, deliveries, jobs
 from awa.apps.demo.processes import Children
+from awa.batch import holds
 from awa.batch.cli.preview import preview_page
 from awa.batch.cli.render import result_page
 from awa.batch.operation import FINAL_OPERATION_STATES
+from awa.batch.previewing import preview as previews
+from awa.batch.previewing import still_starting
 from awa.batch.records.short_ids import short
 from awa.batch.rows import Operation
 from awa.core.db import run
@@ -93,30 +96,34 @@ class Demo:
     async def _move(self) -> Operation:
         self._stage.step(
             "Move the flood to a queue with a limit",
-            "The preview shows what changes for these jobs. The worker keeps running.",
+            "The worker keeps running. A hold lets it pass the flood before the move has ended.",
         )
         self._stage.command(f"awa queue limit {SLOW_QUEUE} --rate {SLOW_JOBS_PER_S}/s")
         await self._client.set_queue_limits(SLOW_QUEUE, rate_limit=SLOW_JOBS_PER_S)
-        change = "move_queue", {"queue": SLOW_QUEUE}, {"tag": FLOOD}
-        command = f"awa bulk move tag:{FLOOD} --to {SLOW_QUEUE}"
+        spec, job_filter = {"queue": SLOW_QUEUE}, {"tag": FLOOD}
+        command = f"awa bulk move tag:{FLOOD} --to {SLOW_QUEUE} {holds.OPTION}"
         self._stage.command(f"{command} --preview")
-        preview = await self._client.preview_batch_operation(*change)
+        async with self._client.connection() as conn:
+            preview = await previews.preview(conn, "move_queue", job_filter, spec)
+        preview = still_starting.for_choice(preview, is_held=True)
         brief = preview | {"sample": [], "breakdown": {"priority": {}}}
         self._stage.page({"preview": preview}, preview_page(brief))
         self._stage.command(f"{command} --yes --watch")
-        move = await self._watch(await self._client.submit_batch_operation(*change))
         began = time.monotonic()
+        move = await self._client.submit_batch_operation(
+            "move_queue", spec, job_filter, hold_jobs=True
+        )
         done = await self._wait("Advisories", self._urgent, self._plan.urgent)
-        self._stage.say(f"{time.monotonic() - began:.1f} s later, all {done} advisories have run.")
-        return move
+        self._stage.say(f"After {time.monotonic() - began:.1f} s, all {done} advisories have run.")
+        return await self._watch(move)
 
     async def _kill(self, worker: int) -> int:
         self._stage.step("Kill the worker", "It gets no chance to finish its jobs.")
+        await self._wait("Waiting", self._held, 1)  # it may be between two claims
         self._stage.command(f"kill -9 -- -{worker}")
         self._children.kill("worker")
         await asyncio.sleep(SETTLE_S)
-        async with self._client.connection() as conn:
-            held = int(await run.value(conn, "demo/demo_held"))
+        held = await self._held()
         self._start_worker(SECOND_WORKER_PACE_S)
         self._stage.say(
             f"It held {quantity(held)}. A faster worker starts, and gets them after {STALE_S:g} s."
@@ -150,7 +157,7 @@ class Demo:
         )
         checks = accounts.checks(final)
         self._stage.totals(accounts.figures(final), checks)
-        return all(holds for _, holds in checks)
+        return all(passed for _, passed in checks)
 
     async def _watch(self, row: Operation) -> Operation:
         """Show the result of an operation when it has ended."""
@@ -173,6 +180,10 @@ class Demo:
     async def _ended(self) -> int:
         endings = await self._endings()
         return sum(endings.get(name, 0) for name in ("completed", "recorded", "failed"))
+
+    async def _held(self) -> int:
+        async with self._client.connection() as conn:
+            return int(await run.value(conn, "demo/demo_held"))
 
     async def _urgent(self) -> int:
         async with self._client.connection() as conn:
