@@ -116,6 +116,31 @@ async def test_hold_that_has_gone_first_keeps_its_jobs(conn, runner, taking, cha
     assert (await now(conn, other))["state"] == "completed"
 
 
+@EACH_CHANGE
+async def test_change_is_warned_that_it_takes_jobs_from_a_paused_hold(conn, change):
+    request, search = CHANGES[change]
+    await add_jobs(conn, 3, tags=["acme"], args={"n": 1})
+    held = await submit(conn, "cancel", QUEUE if change == "undo" else search, {}, hold_jobs=True)
+    await control.pause(conn, held["id"])
+    (warning,) = naming(held, await preview(conn, *request))
+    assert warning.startswith("This can take jobs out of the hold")
+
+
+async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, runner, command):
+    await add_jobs(conn, 30)
+    move = await submit(conn, *MOVE, max_rows_per_second=10)
+    while not (await now(conn, move))["processed"]:
+        await runner.step()
+    taken = (await now(conn, move))["processed"]
+    _, warning = naming(move, await preview(conn, "cancel", QUEUE, {}))
+    assert f"already changed {taken} job" in warning
+    await control.cancel(conn, move["id"])
+    await run_to_end(runner)
+    await command(f"{warning.rpartition(': awa ')[2]} --yes")
+    await run_to_end(runner)
+    assert await jobs_by(conn, "state") == {"cancelled": taken, "available": 30 - taken}
+
+
 async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, taking):
     move, search = await taking()
     cancel = await submit(conn, "cancel", search, {}, hold_jobs=True, priority=1)

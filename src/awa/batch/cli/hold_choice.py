@@ -14,7 +14,10 @@ from awa.toolkit.fleet import Target
 NOTICE: Final = (
     "The submission holds the jobs, so that no more of them start. --no-hold-jobs turns that off."
 )
-NOTICE_FOR_THE_REST: Final = "The submission holds the other jobs. --no-hold-jobs turns that off."
+NOTICE_FOR_THE_REST: Final = (
+    "The submission holds and cancels only the jobs that aren't taken away, which may be none. "
+    "--no-hold-jobs turns the hold off."
+)
 # Scripts keep their default. With the other options, a hold would last for a long time, or stop
 # jobs that the operation leaves alone.
 _WITHOUT_PROPOSAL: Final = ("yes", "not_before", "max_jobs", "trial")

@@ -6,6 +6,7 @@ the consequence, and ends with the way to avoid it.
 
 from dataclasses import dataclass, replace
 
+from awa.batch import holds
 from awa.batch.kinds import KINDS, Kind
 from awa.batch.kinds.cancel import Cancel
 from awa.batch.kinds.effects import Effect
@@ -13,7 +14,9 @@ from awa.batch.previewing.other_operations import OtherOperation
 from awa.batch.records.short_ids import short
 from awa.batch.selecting.footprint import Footprint
 from awa.core.checks import PRIORITY_FIRST
+from awa.core.command import Command
 from awa.core.states import JobState
+from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code
 
 
@@ -82,6 +85,19 @@ class Overlap:
             text += f"pause it: {other.command('pause')}"
         return other.warning(code, text)
 
+    def about_jobs_taken_earlier(self) -> list[str]:
+        """Warn that a cancellation misses the jobs that the other operation has taken so far."""
+        operation = self.other.operation
+        if not (isinstance(self.spec, Cancel) and operation.processed):
+            return []
+        search = f"operation:{short(operation.id)}"
+        text = (
+            f"Even if it goes first, this misses the jobs that {self.other.name} has taken by "
+            f"then: it has already changed {quantity(operation.processed)}. To cancel its jobs "
+            f"too, run afterwards: {Command.of('bulk', 'cancel', search, holds.OPTION)}"
+        )
+        return [self.other.warning(Code.JOBS_TAKEN, text)]
+
     def after_submission(self) -> str:
         """Return that warning for a change that has been submitted, and `waits`."""
         text = (
@@ -92,7 +108,9 @@ class Overlap:
 
     def about_shared_jobs(self) -> str:
         """Return the warning about jobs that both select."""
-        if self.other.footprint.stops_jobs and not self.own.stops_jobs:
+        if self._frees_held_jobs:
+            text = self._freeing()
+        elif self.other.footprint.stops_jobs and not self.own.stops_jobs:
             text = self._with_stop()
         elif self.waits:
             text = self._waiting()
@@ -128,6 +146,14 @@ class Overlap:
             "that, because it searches for a hidden value."
         )
         return self.other.warning(Code.OVERLAP, text)
+
+    def _freeing(self) -> str:
+        other = self.other
+        return (
+            f"This can take jobs out of the hold of {other.name}. They can then start, and that "
+            "operation skips them. To prevent that, let it finish before you submit this: "
+            f"{other.command('resume' if other.is_paused else 'watch')}"
+        )
 
     def _with_stop(self) -> str:
         """Advise against starting the jobs that the other operation is to stop."""
@@ -186,6 +212,13 @@ class Overlap:
             f"This change can be overwritten by {self.other.name}. To prevent that, stop it: "
             f"{self.other.command('stop')}"
         )
+
+    @property
+    def _frees_held_jobs(self) -> bool:
+        """True if the change goes first, and can take jobs out of the other operation's hold."""
+        other = self.other
+        takes_jobs = other.operation.hold_jobs and self.own.can_take_from(other.footprint)
+        return takes_jobs and not self.waits
 
     @property
     def _has_two_readings(self) -> bool:

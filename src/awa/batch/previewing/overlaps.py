@@ -84,7 +84,7 @@ async def _about(
         )
     except TooSlow:
         return [overlap.about_taken_jobs() if may_take else overlap.about_timeout()]
-    texts = [overlap.about_taken_jobs()] if takes else []
+    texts = [overlap.about_taken_jobs(), *overlap.about_jobs_taken_earlier()] if takes else []
     if has_hidden_search(other):
         if shares and not takes and (restarts or overlap.waits or overlap.is_overwritten):
             texts.append(overlap.about_hidden_search())

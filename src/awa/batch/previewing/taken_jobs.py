@@ -76,10 +76,13 @@ async def _from_restriction(
 ) -> list[str]:
     def about(other: OtherOperation) -> str:
         takes = "takes" if other.is_under_way else "will take"
+        if other.operation.processed:
+            takes = f"has taken or {takes}"
+        kept = "the rest" if other.operation.processed else "them"
         verb = "stop" if other.is_paused else "pause"
         text = (
             f"The {restriction} doesn't cover the jobs that {other.name} {takes} out of {place}. "
-            f"To keep them, {verb} it: {other.command(verb)}"
+            f"To keep {kept}, {verb} it: {other.command(verb)}"
         )
         return other.warning(Code.JOBS_TAKEN, text)
 

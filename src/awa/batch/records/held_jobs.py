@@ -33,7 +33,10 @@ _HOLDS: Final = (
     "even during a pause. Later arrivals aren't held, nor are jobs that another change takes out "
     "of its search."
 )
-_HOLDS_NONE: Final = "It doesn't hold its jobs, so workers can start those that are waiting."
+_HOLDS_NONE: Final = (
+    "It doesn't hold its jobs, so workers can start those that are waiting, unless a rule or a "
+    "paused queue stops them."
+)
 _HAVE_ENDED: Final = "The jobs that it hasn't changed have ended, so they don't start."
 _CHANGED_CAN_START: Final = "Jobs that it has already changed can start."
 _CAN_START: Final = "can start, unless something else holds them"

@@ -45,7 +45,7 @@ class Rivals:
     @property
     def to_go_first(self) -> str:
         """The answer that makes the cancellation go first."""
-        return "Go first, and cancel those jobs too."
+        return "Go first, and cancel those jobs too. Jobs that have already been taken can start."
 
     @property
     def to_wait(self) -> str:
