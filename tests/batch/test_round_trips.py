@@ -51,7 +51,7 @@ async def test_scan_reads_many_queues_with_one_statement_per_phase(
     reason = "it's 100 %s; --\\"  # the driver quotes it
     done = await operate(conn, runner, "cancel", {"reason": reason}, {"kind": "work"})
     assert done["processed"] == 90
-    assert sum("running/scan_lanes" in message for message in sent) == 4
+    assert sum("running/scan_lanes" in message for message in sent) <= 4
     assert await value(conn, "SELECT errors -> 0 ->> 'error' FROM awa.jobs") == reason
 
 

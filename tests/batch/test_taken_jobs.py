@@ -126,7 +126,7 @@ async def test_change_is_warned_that_it_takes_jobs_from_a_paused_hold(conn, chan
     assert warning.startswith("This can take jobs out of the hold")
 
 
-async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, runner, command):
+async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, runner, follow):
     await add_jobs(conn, 30)
     move = await submit(conn, *MOVE, max_rows_per_second=10)
     while not (await now(conn, move))["processed"]:
@@ -136,9 +136,8 @@ async def test_cancellation_names_the_jobs_that_have_already_been_taken(conn, ru
     assert f"already changed {taken} job" in warning
     await control.cancel(conn, move["id"])
     await run_to_end(runner)
-    await command(f"{warning.rpartition(': awa ')[2]} --yes")
-    await run_to_end(runner)
-    assert await jobs_by(conn, "state") == {"cancelled": taken, "available": 30 - taken}
+    moved = await value(conn, "SELECT ARRAY(SELECT id FROM awa.jobs WHERE queue = 'slow')")
+    await follow(warning, source="batch/previewing/overlap_words.py", changes=moved, runner=runner)
 
 
 async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, taking):

@@ -17,6 +17,7 @@ from awa.batch.selecting.candidates import matching
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.query.filter import JobFilter
+from awa.core.query.finding import suspects
 from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded, Mention
@@ -42,7 +43,9 @@ async def read(
     conn: Connection, spec: Kind, job_filter: JobFilter, max_ms: int | None = None
 ) -> list[Row] | None:
     """Return the operations that have cancelled matching jobs, or None if that takes too long."""
-    jobs = replace(matching(spec, job_filter), jobs=run.statement("previewing/cancelled_jobs"))
+    cancelled = run.statement("previewing/cancelled_jobs")
+    relation = suspects.relation_for(job_filter, by_id=cancelled, by_walk=cancelled)
+    jobs = replace(matching(spec, job_filter), jobs=relation)
     query = partial(jobs.read, conn, "previewing/cancelled_by", limit=EXAMINED_MAX_JOBS)
     return await rows_if_quick(conn, query, max_ms)
 
