@@ -233,6 +233,47 @@ async def test_late_jobs_that_become_pending_during_the_scan_are_listed_once(
         await conn.execute("DELETE FROM awa.batch_operation_items")
 
 
+async def test_job_that_is_late_for_the_window_and_then_pending_is_listed(
+    conn: Conn, connect: Connect
+) -> None:
+    slow = await connect(autocommit=False)
+    (late,) = await add_jobs(slow, 1)
+    await add_jobs(conn, 3)
+    await claim_jobs(conn, "default", 2)
+    await slow.commit()
+    other = await connect()
+
+    async def claim_around_it() -> None:
+        async with other.transaction():
+            await engine.lock_waiting(other, [late])
+            await claim_jobs(conn, "default", 1)
+
+    operation_id = await begin(conn, {"kind": "work"})
+    listed, _ = await walk(conn, operation_id, before={"late": claim_around_it})
+    assert late in listed
+
+
+@pytest.mark.lanes
+@pytest.mark.parametrize("is_taken_over", [False, True])
+async def test_pending_jobs_are_read_once_unless_an_older_leader_has_begun_the_scan(
+    conn: Conn, connect: Connect, is_taken_over: bool
+) -> None:
+    ids = await add_jobs(conn, 6)
+    other = await connect()
+    async with other.transaction():
+        await engine.lock_waiting(other, ids[:3])
+        await claim_jobs(conn, "default", 1)
+    operation_id = await begin(conn, {"kind": "work"})
+    if is_taken_over:  # that leader has walked from the cursor to the fifth job, which has left
+        async with conn.transaction():
+            await engine.cancel_waiting(conn, await engine.lock_waiting(conn, ids[4:5]))
+        position = f"jsonb_build_object('phase', 'window', 'lane', 1, 'seq', {ids[4]})"
+        await conn.execute(f"UPDATE awa.batch_operations SET cursor = cursor || {position}")
+    listed, walked = await walk(conn, operation_id, size=2)
+    assert listed == ids[:3] + ids[5 if is_taken_over else 4 :]
+    assert walked == len(listed)
+
+
 async def test_scan_skips_jobs_that_were_cancelled_or_moved_away_before(
     conn: Conn, runner: Runner
 ) -> None:
