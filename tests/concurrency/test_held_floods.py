@@ -428,6 +428,7 @@ async def test_sweep_leaves_a_flood_to_its_operation(stage: Stage) -> None:
     assert await held(actor) == news[:SLOTS] + resets
 
 
+@pytest.mark.lanes
 async def test_claims_wait_for_the_front_once_there_are_many_ranges(stage: Stage) -> None:
     actor = await new_actor(stage)
     await stage.rewrite([Rewrite(RANGES, "ranges_max constant int := 500", "ranges_max int := 5")])
