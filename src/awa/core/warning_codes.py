@@ -13,7 +13,7 @@ R = TypeVar("R", bound=Mapping[str, Any])
 
 
 class Code(Enum):
-    """What a warning of a preview is about."""
+    """The subject of a preview's warning."""
 
     # The search
     SEARCH = auto()

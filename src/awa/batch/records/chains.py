@@ -38,7 +38,7 @@ class StepPart:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Who has stopped an operation, when and why."""
+    """The actor, time and reason of an operation's stop."""
 
     operation_id: UUID
     actor: str
