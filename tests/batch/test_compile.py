@@ -26,7 +26,7 @@ NOON = datetime(2026, 6, 1, 12, tzinfo=UTC)
 
 async def fill(conn: Conn) -> list[Row]:
     """Create jobs of all kinds, and return them as awa.jobs shows them."""
-    metadata = {"n": 1, "_awa_context": {"n": 2}}
+    metadata = {"n": 1, "_awa_context": {"n": 2, "a.b": 3}}
     await add_jobs(
         conn, 3, queue="email", kind="send_email", tags=["a", "b"], args={"to": {"x": 1}}
     )
@@ -78,6 +78,7 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ({"args_match": '$[*].k like_regex "^v"'}, lambda j: j["args"] == [1, {"k": "v"}]),
     ({"metadata_in": {"path": "n", "values": [1]}}, lambda j: j["kind"] == "send_text"),
     ({"context_in": {"path": "n", "values": [2]}}, lambda j: j["kind"] == "send_text"),
+    ({"context_in": {"path": "a.b", "values": [3]}}, lambda j: j["kind"] == "send_text"),
     ({"tag_prefix": "c"}, lambda j: "c" in j["tags"]),
     ({"concurrency_key": "report-retryable"}, lambda j: j["state"] == "retryable"),
     ({"concurrency_keys": ["report-scheduled", "report"]}, lambda j: j["state"] == "scheduled"),
@@ -93,6 +94,13 @@ CASES: list[tuple[dict[str, Any], Callable[[Row], bool]]] = [
     ({"errored_at_lt": NOON}, lambda j: False),
     ({"queue": "bulk", "kind": "send_email", "priority": 4}, lambda j: j["id"] in {6, 7}),
     ({"queue": "email", "kind": "report"}, lambda j: False),
+    (
+        {
+            "priority": 1,
+            "context_in": [{"path": "n", "values": [2]}, {"path": "a.b", "values": [3]}],
+        },
+        lambda j: j["kind"] == "send_text",
+    ),
     ({"ids": []}, lambda j: False),
     ({}, lambda j: True),
     (

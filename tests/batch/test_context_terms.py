@@ -1,7 +1,5 @@
 """`context:` and `meta:` in searches, counts, operations, rules and erasures."""
 
-from datetime import UTC, datetime
-
 import pytest
 from psycopg.errors import InvalidParameterValue
 from psycopg.types.json import Jsonb
@@ -14,8 +12,7 @@ from awa.core.errors import Forbidden, ValidationError
 from awa.core.query.filter import JobFilter
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, masking
 from awa.core.query.redaction.stored_filters import masked_filter
-from awa.core.query.searching.search import parse
-from awa.jobs.causes.groups import count_by
+from tests.batch.context_terms import counts, ids_of, where
 from tests.batch.kit import operate, pictures, run_to_end, undone, value
 from tests.rules import kit as rules
 
@@ -24,28 +21,19 @@ pytestmark = pytest.mark.storage
 WORK = {"queue": "default"}
 
 
-def where(search):
-    return parse(search, now=datetime.now(UTC)).filter.to_json()
-
-
-@pytest.fixture(params=["context:", "meta:celery."])
+@pytest.fixture(params=["context:", "meta:celery.", "context:app.", "meta:celery.app."])
 def prefix(request):
     return request.param
 
 
 @pytest.fixture
 def add(world, prefix):
-    key = "_awa_context" if prefix == "context:" else "celery"
-    return lambda count=1, **values: world.enqueue(count, metadata={key: values})
-
-
-async def ids_of(client, search):
-    return sorted(job.id for job in await client.list_jobs(search))
-
-
-async def counts(conn, by):
-    groups = await count_by(conn, JobFilter(), by, mask=DEFAULT_MASK)
-    return {group["value"]: group["jobs"] for group in groups["items"]}
+    """Enqueue jobs with values below the prefix. Its `app.` becomes a part of their keys."""
+    root = "_awa_context" if prefix.startswith("context:") else "celery"
+    start = "app." if prefix.endswith("app.") else ""
+    return lambda count=1, **values: world.enqueue(
+        count, metadata={root: {start + name: stored for name, stored in values.items()}}
+    )
 
 
 async def test_values_are_compared_like_arguments(client, world):
@@ -205,7 +193,7 @@ async def test_job_page_links_each_visible_value_of_the_context(client, console,
     first, _ = await world.enqueue(2, metadata={"_awa_context": context})
     await world.enqueue()
     links = list((await console.get(f"/jobs/{first}")).all("a", class_="tag"))
-    assert {link.text for link in links} == {"tenant=<a> & b", "user.id=7", "paid=true"}
+    assert {link.text for link in links} == {"tenant=<a> & b", "user.id=7", "paid=true", "a.b=1"}
     for link in links:
         page = await console.get(link.attributes["href"])
         assert page.one(class_="lede").text.startswith("2 jobs")

@@ -64,6 +64,8 @@ async def test_rules_select_the_jobs_that_the_compiled_filter_selects(world):
     pick = random.Random(7)
     for number in range(60):
         labels = {"_awa_context": {"n": number % 3}, "is": {"even": number % 2 == 0}}
+        if number % 4 == 0:
+            labels["is.even"] = labels.pop("is")["even"]
         await world.enqueue(
             queue=pick.choice(QUEUES),
             kind=pick.choice(KINDS),

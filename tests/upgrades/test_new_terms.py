@@ -4,6 +4,7 @@ import pytest
 from psycopg.types.json import Jsonb
 
 import awa
+from tests.batch.context_terms import ids_of, where
 from tests.batch.kit import add_jobs, value
 from tests.fixtures.waiting import eventually
 from tests.upgrades.releases import RELEASES, Version, check_out
@@ -119,3 +120,48 @@ async def test_release_0_11_never_ignores_the_context_or_the_metadata(database_u
         assert [job.context["t"] for job in waiting] == ["globex"] * 2
         assert (await ended(client.bulk.dedupe(WHERE, per="kind")))["processed"] == 1
     assert "Cancel" in older.run("-m", "awa", "rule", "list")
+
+
+async def test_release_1_0_never_widens_several_paths_or_a_key_with_a_dot(
+    database_url, conn, client
+):
+    async def add(tenant, route):
+        context = {"t": tenant, "http.route": route, "api.key": "hunter-22"}
+        await add_jobs(conn, 1, metadata={"_awa_context": context}, **WHERE)
+        return await value(conn, "SELECT max(id) FROM awa.jobs")
+
+    async def ended(submitting):
+        return await client.wait_batch_operation((await submitting)["id"], timeout=120)
+
+    async def check_refused(submitting):
+        operation = await ended(submitting)
+        assert (operation["state"], operation["processed"]) == ("failed", 0)
+        assert "finish the upgrade" in operation["last_error"]
+
+    acme_pay, acme_home = await add("acme", "/pay"), await add("acme", "/home")
+    globex_pay, globex_home = await add("globex", "/pay"), await add("globex", "/home")
+    both = WHERE | where("context:t=acme context:http.route=/pay")
+    not_paying = WHERE | where("-context:http.route=/pay")
+    older = Version(check_out(RELEASES[15]), database_url)
+    older.run("-m", "awa", "migrate")  # as a rollback does
+    with older.working():
+        first = (await ended(client.set_priority(1, WHERE)))["id"]
+        await check_refused(client.bulk.cancel(both, hold_jobs=True))
+        await check_refused(client.undo_batch_operation(first, both))
+
+        await ended(client.undo_batch_operation(first, not_paying))
+        assert await ids_of(client, "priority:1") == [acme_pay, globex_pay]
+        await ended(client.set_priority(4, not_paying, hold_jobs=True))
+        assert await ids_of(client, "priority:4") == [acme_home, globex_home]
+
+        await client.create_rule("cancel", {}, both)
+        await eventually(lambda: ids_of(client, "state:cancelled"))
+        assert await ids_of(client, "state:cancelled") == [acme_pay]
+        await client.create_rule("move_queue", {"queue": "other"}, not_paying)
+        await eventually(lambda: ids_of(client, "queue:other"))
+        assert await ids_of(client, "queue:unserved state:available") == [globex_pay]
+
+        await ended(client.bulk.erase(where("-context:http.route=/pay")))
+        assert await ids_of(client, {}) == [acme_pay, globex_pay]
+    assert "Cancel" in older.run("-m", "awa", "rule", "list")
+    assert "hunter" not in older.run("-m", "awa", "job", "count", "--by", "context:api.key")

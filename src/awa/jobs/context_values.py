@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from awa.core.context import KEY as CONTEXT_KEY
 from awa.core.query.listed import key_of
+from awa.core.query.paths import keys_at
 from awa.core.query.redaction.masking import MASKED
 from awa.core.query.rule_values import one_line
 from awa.core.query.searching.narrowing import narrowed
@@ -27,7 +28,8 @@ def context_values(metadata: Any) -> list[ContextValue]:
     context = metadata.get(CONTEXT_KEY) if isinstance(metadata, dict) else None
     if not isinstance(context, dict):
         return []
-    return [_described(keys, value) for keys, value in islice(leaves(context), SHOWN_MAX_VALUES)]
+    shown = islice(leaves(context), SHOWN_MAX_VALUES)
+    return [_described(context, keys, value) for keys, value in shown]
 
 
 def leaves(part: Any, keys: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -39,10 +41,10 @@ def leaves(part: Any, keys: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, .
         yield keys, part
 
 
-def _described(keys: tuple[str, ...], value: str | float) -> ContextValue:
+def _described(context: Any, keys: tuple[str, ...], value: str | float) -> ContextValue:
     path = ".".join(keys)
     text = value if isinstance(value, str) else json.dumps(value)
-    if MASKED in path + text or any("." in key for key in keys):
+    if MASKED in path + text or keys_at(context, path) != keys:
         return ContextValue(path, one_line(text), None)
     compared = value if isinstance(value, bool) else key_of(value)
     return ContextValue(path, one_line(text), narrowed("", f"context:{path}", compared))

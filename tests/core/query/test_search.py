@@ -86,6 +86,7 @@ def refused(text: str) -> list[dict[str, Any]]:
         ("operation:*", {"tag_prefix": "operation:"}),
         ('-error:"a*"', {"exclude": [{"error_contains": "a*"}]}),
         ('context:a.b="x y",2', {"context_in": {"path": "a.b", "values": ["x y", "2"]}}),
+        ("meta:a=1 meta:b=1", {"metadata_in": [{"path": name, "values": ["1"]} for name in "ab"]}),
         ("-meta:a=1", {"exclude": [{"metadata_in": {"path": "a", "values": ["1"]}}]}),
         ("context:* tag:a,meta:b", {"tag_prefix": "context:", "tags_any": ["a", "meta:b"]}),
         ("meta:* @context:a", {"tag_prefix": "meta:", "text": "@context:a"}),

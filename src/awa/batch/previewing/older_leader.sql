@@ -11,3 +11,11 @@ SELECT coalesce((SELECT r.version FROM awa.leases l JOIN awa.runtimes r ON r.id 
 -- bound: the matching jobs
 -- params: the parameters of the filter
 SELECT j.id FROM {jobs} j WHERE {filter} AND j.metadata ? '_awa_sequential' LIMIT 1
+
+
+-- name: job_with_dotted_key
+-- Returns one of the matching jobs that has no nested value at a path of the filter.
+-- index: the indexes of {jobs}
+-- bound: the matching jobs
+-- params: nested_path, and the parameters of the filter
+SELECT j.id FROM {jobs} j WHERE {filter} AND j.metadata #>> %(nested_path)s::text[] IS NULL LIMIT 1

@@ -285,6 +285,8 @@ def _canonical(name: str, value: Any) -> Any:
         return value.astimezone(UTC).isoformat()
     if name == "exclude":
         return sorted({digest_of_filter(JobFilter.parse(part)) for part in value})
+    if name in PATH_FIELDS and isinstance(value, list):
+        return sorted(_canonical(name, listed) for listed in value)
     if name in PATH_FIELDS:
         return [value["path"], value.get("list") or sorted(value.listed)]
     return sorted(set(value)) if name in _SETS else value

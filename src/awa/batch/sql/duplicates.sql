@@ -29,7 +29,7 @@ LANGUAGE sql STABLE
     RETURN CASE WHEN p_per = 'kind' THEN ''
                 WHEN starts_with(p_per, 'tag:') THEN awa.tag_values(p_tags, substr(p_per, 5))
                 WHEN awa.metadata_path(p_per) IS NOT NULL
-                     THEN nullif(awa.metadata_value(p_metadata, p_per), '')
+                     THEN nullif(awa.metadata_text(p_metadata, p_per), '')
                 WHEN NOT awa.args_are_small(p_args) THEN NULL
                 WHEN p_per = 'args'
                      THEN sha256(convert_to(awa.compared_args(awa.readable_args(p_args))::text,

@@ -9,6 +9,10 @@ LANGUAGE sql IMMUTABLE AS $$
                WHEN f.key = 'args_match' THEN to_jsonb('$.value == "(erased)"'::text)
                WHEN f.key = 'exclude' THEN (SELECT jsonb_agg(awa.erased_values(x))
                                               FROM jsonb_path_query(f.value, '$[*]') x)
+               WHEN f.key IN ('context_in', 'metadata_in') AND jsonb_typeof(f.value) = 'array'
+                   THEN (SELECT jsonb_agg(jsonb_build_object('path', x -> 'path',
+                                                             'values', ARRAY['(erased)']))
+                           FROM jsonb_path_query(f.value, '$[*]') x)
                WHEN f.key IN ('args_in', 'context_in', 'metadata_in')
                    THEN jsonb_build_object('path', f.value -> 'path', 'values', ARRAY['(erased)'])
                WHEN f.key IN ('args_contains', 'set') THEN coalesce(
@@ -31,7 +35,7 @@ LANGUAGE sql STABLE AS $$
       FROM jsonb_each(awa.erased_values(p_doc)) f
      CROSS JOIN LATERAL jsonb_path_query(
            CASE WHEN f.key IN ('args_in', 'context_in', 'metadata_in')
-                THEN p_doc -> f.key -> 'values' ELSE p_doc -> f.key END,
+                THEN jsonb_path_query_array(p_doc -> f.key, '$[*].values') ELSE p_doc -> f.key END,
            'strict $.** ? (@.type() == "string" || @.type() == "number")') v
      WHERE f.value <> p_doc -> f.key AND f.key NOT IN ('args_match', 'exclude')
     UNION ALL

@@ -6,7 +6,8 @@ for an admin, and outside of such a block.
 
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.query.filter import JobFilter
-from awa.core.query.paths import METADATA_FIELDS, stored_path
+from awa.core.query.paths import METADATA_FIELDS, each_path
+from awa.core.query.redaction.hidden_paths import is_hidden_path, may_be_hidden_path
 from awa.core.query.redaction.masking import (
     Mask,
     hidden_from_filters,
@@ -43,7 +44,7 @@ def refuse_hidden_fields(job_filter: JobFilter) -> None:
         field = "args_contains"
     elif names_hidden_key(mask, job_filter.args_match):
         field = "args_match"
-    elif _is_hidden_path(mask, job_filter.args_in):
+    elif job_filter.args_in and is_hidden_path(mask, "arg", job_filter.args_in["path"]):
         field = "args_in"
     elif hidden := _hidden_metadata_field(mask, job_filter):
         field = hidden
@@ -64,11 +65,7 @@ def shown_value(value: str) -> str:
 
 def _hidden_metadata_field(mask: Mask, job_filter: JobFilter) -> str | None:
     for name, source in METADATA_FIELDS.items():
-        listed = getattr(job_filter, name)
-        if listed and mask.may_hide(stored_path(source, listed["path"])):
+        paths = [listed["path"] for listed in each_path(getattr(job_filter, name))]
+        if any(may_be_hidden_path(mask, source, path) for path in paths):
             return name
     return None
-
-
-def _is_hidden_path(mask: Mask, args_in: object) -> bool:
-    return isinstance(args_in, dict) and any(map(mask.hides, str(args_in.get("path")).split(".")))

@@ -118,16 +118,18 @@ def _time(
 
 
 def _in_metadata(name: str, term: Word, topic: str) -> dict[str, FilterField]:
-    """Return a field that compares a value of the metadata, as `args_in` compares an argument."""
+    """Return a field that compares a value of the metadata, as `args_in` compares an argument.
+
+    `sql.py` repeats the condition for each path of the field, and fills in `$path`.
+    """
     field = FilterField(
-        f"$value::jsonb ? awa.metadata_key(j.metadata, %(f_{name}_path)s::text[])",
+        "$value::jsonb ? awa.metadata_key(j.metadata, $path::text[])",
         term=term,
         traits=Trait.PERSONAL | Trait.SCOPE | Trait.SCHEDULES,
         columns=["metadata"],
         rule_type="jsonb",
         rule_sql=f"awa.metadata_verdict('{term.name}', $value, j.metadata)",
         topic=topic,
-        parameter=lambda value: value.as_keys,
     )
     return {name: field}
 

@@ -160,6 +160,8 @@ def _exclusion(value: object) -> dict[str, Any]:
     max_fields = 2 if is_one_attempt else 1
     if len(value) > max_fields:  # a search negates single terms
         raise refused("expected one field; to exclude by several, list a filter for each")
+    if any(isinstance(getattr(excluded, name), list) for name in METADATA_FIELDS):
+        raise refused("expected one path; to exclude by several, list a filter for each")
     listed_values = [*(excluded.ids or ()), *(excluded.args_in or {}).get("values", ())]
     if excluded.stored_lists() or len(listed_values) > NAMES_MAX_COUNT:
         raise refused(
@@ -251,7 +253,9 @@ class JobFilter(BaseModel):
         args_match: The arguments satisfy this SQL/JSON path predicate, such as `$.amount > 100`.
         args_in: An argument has one of these values: `{"path": "order.id", "values": [7, 8]}`.
         context_in: A value of `job.context` is one of these: `{"path": "tenant", "values": ["a"]}`.
+            In a list of such objects, all must match.
         metadata_in: A value of the metadata is one of these: `{"path": "run.id", "values": [7]}`.
+            In a list of such objects, all must match.
         near_matches: Whether to "accept" or "ignore" values that almost match the values of
             `args_in`.
         large_args: With "include", conditions on arguments also check arguments above 1 MiB (256

@@ -21,6 +21,8 @@ from awa.core.query.redaction.masking import is_placeholder
 LIST_MAX_COUNT: Final = 100_000
 # These lists stay in the filter, which every chunk of an operation reads.
 METADATA_MAX_VALUES: Final = 1_000
+# As in `awa.is_filter_value`.
+METADATA_MAX_PATHS: Final = 20
 # More ids are stored as a list, and shown by its name. `awa.take_list` has the same number.
 SHOWN_IDS_MAX_COUNT: Final = 1_000
 VALUE_MAX_CHARS: Final = 500
@@ -43,7 +45,7 @@ SCHEMA: Final = {
         "list": {"type": "string", "pattern": NAME_PATTERN},
     },
 }
-METADATA_SCHEMA: Final = {
+_ONE_PATH_SCHEMA: Final = {
     "type": "object",
     "required": ["path", "values"],
     "additionalProperties": False,
@@ -55,6 +57,12 @@ METADATA_SCHEMA: Final = {
             "maxItems": METADATA_MAX_VALUES,
         },
     },
+}
+METADATA_SCHEMA: Final = {
+    "anyOf": [
+        _ONE_PATH_SCHEMA,
+        {"type": "array", "items": _ONE_PATH_SCHEMA, "minItems": 1, "maxItems": METADATA_MAX_PATHS},
+    ]
 }
 
 _WHOLE: Final = re.compile(r"-?(0|[1-9][0-9]*)\.0+")
@@ -144,8 +152,24 @@ def check_args_in(args_in: object) -> ArgsIn:
     return ArgsIn(path=path, list=args_in["list"])
 
 
-def check_metadata_in(source: str, given: object) -> ArgsIn:
-    """As `check_args_in`, for the source "context" or "meta", which take no stored list."""
+def check_metadata_in(source: str, given: object) -> ArgsIn | list[ArgsIn]:
+    """As `check_args_in`, for the source "context" or "meta": no stored list, but several paths.
+
+    A single path is never returned in a list. Release 1.0.0 reads only that form, and refuses the
+    other.
+    """
+    if not isinstance(given, list | tuple):
+        return _one_path(source, given)
+    if not 0 < len(given) <= METADATA_MAX_PATHS:
+        raise refused(f"expected 1 to {METADATA_MAX_PATHS} paths, got {len(given):,}")
+    conditions = [_one_path(source, part) for part in given]
+    paths = [listed["path"] for listed in conditions]
+    if repeated := [path for path in paths if paths.count(path) > 1]:
+        raise refused(f"the path {repeated[0]} is repeated; list all of its values in one object")
+    return conditions if len(conditions) > 1 else conditions[0]
+
+
+def _one_path(source: str, given: object) -> ArgsIn:
     if not isinstance(given, Mapping) or set(given) != {"path", "values"}:
         raise refused('expected an object such as {"path": "tenant", "values": ["acme"]}')
     path = _path(given["path"], "a name, such as tenant or user.id")

@@ -1,7 +1,7 @@
 """The paths to a value in a job's arguments, context or metadata, such as `context:tenant`."""
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from awa.core.context import KEY as CONTEXT_KEY
 
@@ -27,7 +27,25 @@ def stored_path(source: str, path: object) -> str:
     return f"{CONTEXT_KEY}.{path}" if source == "context" else str(path)
 
 
-def path_of(per: object) -> str | None:
-    """Return the stored path that a `per` or `by` names, or None if it names something else."""
-    source, _, path = str(per).partition(":")
-    return stored_path(source, path) if source in FIELD_OF_SOURCE else None
+def keys_at(document: Any, path: str) -> tuple[str, ...] | None:
+    """Return the keys of the value that a path reads in a context or in metadata, or None.
+
+    A dot can separate two keys or be part of one. Of the readings that lead to a value other than
+    null, the one with the shortest first key wins. As `awa.value_at`.
+    """
+    if isinstance(document, list):
+        document = {str(index): item for index, item in enumerate(document)}
+    if not isinstance(document, dict):
+        return None
+    for dot in re.finditer(r"\.", path):
+        key, rest = path[: dot.start()], path[dot.end() :]
+        if inner_keys := keys_at(document.get(key), rest):
+            return (key, *inner_keys)
+    return None if document.get(path) is None else (path,)
+
+
+def each_path(value: Any) -> list[Any]:
+    """Return the conditions in a field of `PATH_FIELDS`, each with a `path` and its values."""
+    if value is None:
+        return []
+    return value if isinstance(value, list) else [value]

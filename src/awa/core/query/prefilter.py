@@ -16,7 +16,8 @@ from awa.core.db import run
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS, IN_LIST, fields_with
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
-from awa.core.query.listed import key_of_json, length_of
+from awa.core.query.listed import ArgsIn, key_of_json, length_of
+from awa.core.query.paths import METADATA_FIELDS, each_path, stored_path
 from awa.core.query.sql import ERRORED_FIELDS, LANE_FIELDS, RAW_FIELDS, Predicate, compile_filter
 from awa.core.query.text_hints import TextHint
 from awa.core.query.ties import CANVAS, TIES
@@ -25,6 +26,8 @@ from awa.core.query.ties import CANVAS, TIES
 SEARCHED_MAX_VALUES: Final = 4
 # Each statement reads a stored list up to this length, instead of probing it for each row.
 LOADED_MAX_VALUES: Final = 10_000
+# Each dot doubles the ways to read a path of the metadata, so longer paths get no hint.
+HINTED_MAX_DOTS: Final = 3
 
 _KEYS: Final = fields_with(Trait.KEY)
 _ENDED: Final = frozenset({"finalized_at_gte", "finalized_at_lt"})
@@ -92,10 +95,9 @@ class _Builder:
             case "ids_in":
                 return _in_stored_list("j.id::text", value).replace("$value", "%(f_ids_in)s")
             case "context_in" | "metadata_in":
-                # The spellings of one value, such as 17 and 17.0, only differ after the point.
-                starts = self._bind([key.partition(".")[0] for key in value.listed])
-                start = f"split_part(j.metadata #>> %(f_{name}_path)s::text[], '.', 1)"
-                return _in_turn(f"{start} = ANY ({starts}::text[])", exact)
+                source = METADATA_FIELDS[name]
+                hints = [self._metadata_hint(source, listed) for listed in each_path(value)]
+                return _in_turn(*hints, self._exact(**{name: value}))
             case "release":
                 return _of_release(exact)
             case "ties":
@@ -149,6 +151,18 @@ class _Builder:
             return _in_turn(may_pass, f"{exact} OR {unchecked}")
         is_odd = f"NOT ({_IS_SHORT}) OR {_IS_ENCODED} OR {_HAS_HUGE_NUMBER}"
         return f"({_in_turn(*hints, exact)} OR {_in_turn(is_odd, unchecked)})"
+
+    def _metadata_hint(self, source: str, listed: ArgsIn) -> str:
+        if listed["path"].count(".") > HINTED_MAX_DOTS:
+            return "true"
+        *root, _ = stored_path(source, "").split(".")
+        texts = ", ".join(
+            f"j.metadata #>> {self._bind([*root, *keys])}::text[]"
+            for keys in _readings(listed["path"].split("."))
+        )
+        # The spellings of one value, such as 17 and 17.0, only differ after the point.
+        starts = self._bind([key.partition(".")[0] for key in listed.listed])
+        return f"split_part(coalesce({texts}), '.', 1) = ANY ({starts}::text[])"
 
     def _list_hints(self) -> list[str]:
         if (listed := self._filter.args_in) is None:
@@ -219,6 +233,14 @@ def _in_turn(*conditions: str) -> str:
     *hints, last = conditions
     refusals = " ".join(f"WHEN ({hint}) IS NOT TRUE THEN false" for hint in hints)
     return f"CASE {refusals} ELSE {last} END"
+
+
+def _readings(names: list[str]) -> Iterator[list[str]]:
+    """Yield each way to join names into keys, in the order in which `awa.value_at` tries them."""
+    for length in range(1, len(names)):
+        for inner_keys in _readings(names[length:]):
+            yield [".".join(names[:length]), *inner_keys]
+    yield [".".join(names)]
 
 
 def _in_stored_list(text: str, name: str) -> str:

@@ -10,8 +10,9 @@ from uuid import UUID
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
-from awa.core.query.paths import INTERNAL_REFUSAL, is_internal, path_of
+from awa.core.query.paths import FIELD_OF_SOURCE, INTERNAL_REFUSAL, is_internal
 from awa.core.query.redaction import copies
+from awa.core.query.redaction.hidden_paths import is_hidden_path, may_be_hidden_path
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
 from awa.core.query.redaction.url_secrets import without_open_password
 from awa.core.units.formatting import quantity
@@ -64,19 +65,19 @@ def check_per(
 
 def is_hidden(per: object, mask: Mask) -> bool:
     """Return whether `per` names a hidden value."""
-    path = path_of(per)
-    return path is not None and any(map(mask.hides, path.split(".")))
+    source, _, path = str(per).partition(":")
+    return source in FIELD_OF_SOURCE and is_hidden_path(mask, source, path)
 
 
 def may_be_hidden(per: object, mask: Mask) -> bool:
     """Return whether `per` names a hidden value, or one that may be positional."""
-    path = path_of(per)
-    return path is not None and mask.may_hide(path)
+    source, _, path = str(per).partition(":")
+    return source in FIELD_OF_SOURCE and may_be_hidden_path(mask, source, path)
 
 
 def is_job_data(per: str) -> bool:
     """Return whether the values of `per` come from the application, and so can repeat a secret."""
-    return per.startswith("tag") or path_of(per) is not None
+    return per.startswith("tag") or per.partition(":")[0] in FIELD_OF_SOURCE
 
 
 def hide_with_prefix(per: str, value: str, hide: Callable[[str], str]) -> str:

@@ -25,7 +25,7 @@ from awa.core.query.fields import (
     fields_with,
 )
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
-from awa.core.query.paths import METADATA_FIELDS, PATH_FIELDS, stored_path
+from awa.core.query.paths import METADATA_FIELDS, each_path, stored_path
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 
@@ -88,15 +88,12 @@ _KEY_OF_MANY: Final = (
 _KEY_OF_FEW: Final = "(SELECT {0} FROM awa.stored_keys(j.id) j) IS TRUE"
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
+_AS_KEYS: Final = "jsonb_object(awa.list_keys({0}), awa.list_keys({0}))"
 # Values that may be secret, and how a statement reads them from the operation %(id)s instead.
 _STORED: Final = {
     "%(f_args_contains)s": "o.filter -> 'args_contains'",
     "awa.json_predicate(%(f_args_match)s)": "awa.json_predicate(o.filter ->> 'args_match')",
-    **{
-        f"%(f_{name})s::jsonb": f"jsonb_object(awa.list_keys(o.filter -> '{name}' -> 'values'),"
-        f" awa.list_keys(o.filter -> '{name}' -> 'values'))"
-        for name in PATH_FIELDS
-    },
+    "%(f_args_in)s::jsonb": _AS_KEYS.format("o.filter -> 'args_in' -> 'values'"),
     "%(f_error_contains)s": "o.filter ->> 'error_contains'",
     "%(f_anywhere)s": "o.filter ->> 'anywhere'",
 }
@@ -182,13 +179,15 @@ def _conditions(
     for name, value in fields.items():
         if name == "exclude":
             continue
+        if name in METADATA_FIELDS:
+            texts[name], path_params = _path_conditions(name, value, source)
+            params |= path_params
+            continue
         field = FIELDS[name]
         text = sql_of(name)
         if name == "args_in":
             text = IN_LIST.format(ARG_KEY) if "list" in value else text
             params["f_args_in_path"] = value["path"]
-        elif name in METADATA_FIELDS:
-            params[f"f_{name}_path"] = stored_path(METADATA_FIELDS[name], value["path"]).split(".")
         texts[name] = _with_stored_values(_with_parameter(text, name), source)
         params[f"f_{name}"] = field.parameter(value) if field.parameter else value
     # Separate conditions would match a job with one error before the period, and one after it.
@@ -196,6 +195,24 @@ def _conditions(
         texts["errored_at_gte"] = _ERRORED_BETWEEN
         del texts["errored_at_lt"]
     return texts, params
+
+
+def _path_conditions(name: str, value: Any, source: str | None) -> tuple[str, dict[str, Any]]:
+    """Return the condition for all paths of `context_in` or `metadata_in`, and its parameters."""
+    texts = []
+    params: dict[str, Any] = {}
+    for at, listed in enumerate(each_path(value)):
+        parameter = f"f_{name}_{at}"
+        params[parameter] = listed.as_keys
+        params[f"{parameter}_path"] = stored_path(METADATA_FIELDS[name], listed["path"]).split(".")
+        values = f"%({parameter})s"
+        if source is not None:
+            # For a JSON path, a single object is also a list of one.
+            stored = f"jsonb_path_query_first(o.filter -> '{name}', '$[{at}].values')"
+            values = _from_operation(_AS_KEYS.format(stored), source)
+        text = FIELDS[name].sql.replace("$path", f"%({parameter}_path)s")
+        texts.append(text.replace("$value", values))
+    return " AND ".join(texts), params
 
 
 def _negated(
@@ -222,11 +239,13 @@ def _with_stored_values(text: str, source: str | None) -> str:
     if source is None:
         return text
     for sent, read in _STORED.items():
-        value = read.replace("o.filter", source)
-        text = text.replace(
-            sent, f"(SELECT {value} FROM awa.batch_operations o WHERE o.id = %(id)s)"
-        )
+        text = text.replace(sent, _from_operation(read, source))
     return text
+
+
+def _from_operation(read: str, source: str) -> str:
+    value = read.replace("o.filter", source)
+    return f"(SELECT {value} FROM awa.batch_operations o WHERE o.id = %(id)s)"
 
 
 LANE_FIELDS = frozenset({"queue", "queues", "priority"})

@@ -67,7 +67,7 @@ def names_in(jobs: Sequence[Row], mask: Mask, *, only_metadata: bool = False) ->
 
 def _metadata_names(job: Row) -> Iterator[str]:
     for keys, _ in leaves(job["metadata"]):
-        if not keys or any("." in key for key in keys):
+        if not keys:
             continue
         if keys[0] == CONTEXT_KEY:
             yield f"context:{'.'.join(keys[1:])}"

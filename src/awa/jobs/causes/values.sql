@@ -29,8 +29,8 @@ CASE WHEN length(a.text) > %(short_chars)s THEN jsonb_build_array(
 -- name: key_of_metadata
 -- params: name (context:PATH or meta:PATH), and the parameters of {text_key}
 coalesce(
-    (SELECT {text_key} FROM (SELECT awa.metadata_value(j.metadata, %(name)s) OFFSET 0) a(text)),
-    jsonb_path_query_first(j.metadata #> awa.metadata_path(%(name)s),
+    (SELECT {text_key} FROM (SELECT awa.metadata_text(j.metadata, %(name)s) OFFSET 0) a(text)),
+    jsonb_path_query_first(awa.metadata_part(j.metadata, awa.metadata_path(%(name)s)),
                            'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
 
 

@@ -10,7 +10,7 @@ from awa.core.errors import FieldProblem, ValidationError, invalid_field, invali
 from awa.core.query.field import Trait
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter, filter_values
-from awa.core.query.paths import PATH_FIELDS
+from awa.core.query.paths import PATH_FIELDS, each_path
 from awa.core.query.redaction.marks import refuse_marks
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.rule_values import is_hidden
@@ -83,7 +83,7 @@ class Rule:
         ]
         problem = f"a rule takes 1 to {LIST_MAX_COUNT} values, and no stored list; use an operation"
         for name in PATH_FIELDS:
-            lists = filter_values(job_filter, name)
+            lists = [part for value in filter_values(job_filter, name) for part in each_path(value)]
             if any(not 0 < len(listed.get("values", ())) <= LIST_MAX_COUNT for listed in lists):
                 refused.append(FieldProblem(name, problem))
         refused += [

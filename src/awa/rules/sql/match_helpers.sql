@@ -40,7 +40,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                 WHEN starts_with(p_per, 'tag:') THEN (
                     SELECT substr(tag, length(p_name) + 2) FROM unnest(p_tags) tag
                      WHERE starts_with(tag, p_name || ':') LIMIT 1)
-                WHEN NOT starts_with(p_per, 'arg:') THEN awa.metadata_value(p_metadata, p_per)
+                WHEN NOT starts_with(p_per, 'arg:') THEN awa.metadata_text(p_metadata, p_per)
                 WHEN awa.args_are_small(p_args) THEN awa.arg_key(p_args, p_name) END;
 END;
 

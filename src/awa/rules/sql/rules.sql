@@ -64,6 +64,11 @@ BEGIN
     RETURN (CASE
         WHEN p_field = 'args_contains' THEN jsonb_typeof(operand) IN ('object', 'array')
                                             AND octet_length(words) <= 65536
+        WHEN p_field IN ('context_in', 'metadata_in') AND jsonb_typeof(operand) = 'array' THEN (
+            SELECT count(*) <= 20 AND count(DISTINCT element -> 'path') = count(*)
+                   AND bool_and(CASE WHEN jsonb_typeof(element) = 'object' THEN awa.is_filter_value(
+                                    jsonb_build_object(p_field, element), p_field) ELSE false END)
+              FROM jsonb_array_elements(operand) element)
         WHEN p_field = 'metadata_in' AND awa.is_internal_path('meta:' || (operand ->> 'path'))
             THEN false
         WHEN p_field IN ('args_in', 'context_in', 'metadata_in')
@@ -120,6 +125,7 @@ BEGIN
     PERFORM awa.check_predicate(p_excluded ->> 'args_match', true);
     IF cardinality(names) <> 1 + (is_one_attempt IS TRUE)::int
         OR names && awa.filter_fields('not_in_exclusions')
+        OR coalesce(p_excluded -> 'context_in', p_excluded -> 'metadata_in') -> 1 IS NOT NULL
         OR awa.wrong_rule_field(p_excluded - exempt) IS NOT NULL THEN
         RAISE EXCEPTION 'a rule or hold_jobs can''t exclude jobs by % with this value',
             quote_literal(array_to_string(names, ', ')) USING ERRCODE = '22023', COLUMN = 'filter';

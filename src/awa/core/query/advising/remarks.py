@@ -19,7 +19,7 @@ from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
 from awa.core.query.advising import django_arguments, exclusions
 from awa.core.query.filter import JobFilter
-from awa.core.query.paths import PATH_FIELDS
+from awa.core.query.paths import PATH_FIELDS, each_path
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
 from awa.core.query.searching import search_operators
 from awa.core.units.formatting import quantity
@@ -183,7 +183,8 @@ def about_spelling(job_filter: JobFilter) -> list[str]:
         for text, instead in advice.items()
         if instead and " " not in text  # it was quoted
     ]
-    if words and any("values" in (getattr(job_filter, name) or ()) for name in PATH_FIELDS):
+    lists = [listed for name in PATH_FIELDS for listed in each_path(getattr(job_filter, name))]
+    if words and any("values" in listed for listed in lists):
         free = f"{shortened(' '.join(words), 60)!r} is searched for in kinds, queues and tags."
         remarks.append(f"{free} If it is part of a value, quote that value.")
     if job_filter.tag_prefix == "key:":

@@ -5,7 +5,8 @@ from typing import Any
 from awa.core.db.run import Row
 from awa.core.errors import ValidationError
 from awa.core.query.json_path import keys_named
-from awa.core.query.paths import PATH_FIELDS, stored_path
+from awa.core.query.paths import PATH_FIELDS
+from awa.core.query.redaction.hidden_paths import may_be_hidden_path
 from awa.core.query.redaction.masking import (
     MASKED,
     Mask,
@@ -47,10 +48,18 @@ def masked_filter(stored: Any, mask: Mask) -> Any:
         masked["args_match"] = f'"{MASKED}"'
     for name, source in PATH_FIELDS.items():
         listed = masked.get(name)
-        if isinstance(listed, dict) and mask.may_hide(stored_path(source, listed.get("path"))):
-            masked[name] = {"path": listed.get("path"), "values": [MASKED]}
+        if isinstance(listed, list):
+            masked[name] = [_masked_values(part, source, mask) for part in listed]
+        elif listed is not None:
+            masked[name] = _masked_values(listed, source, mask)
     cleaned: dict[str, Any] = mask.urls(masked)
     return cleaned
+
+
+def _masked_values(listed: Any, source: str, mask: Mask) -> Any:
+    if isinstance(listed, dict) and may_be_hidden_path(mask, source, listed.get("path")):
+        return {"path": listed.get("path"), "values": [MASKED]}
+    return listed
 
 
 def masked_spec(spec: Any, mask: Mask | None = None) -> Any:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from awa.core.errors import ValidationError
-from awa.core.query.paths import FIELD_OF_SOURCE, METADATA_FIELDS
+from awa.core.query.paths import FIELD_OF_SOURCE, METADATA_FIELDS, each_path
 from awa.core.query.searching.search import Search, parse
 from awa.core.query.searching.search_text import write
 from awa.core.query.searching.search_words import word
@@ -39,10 +39,10 @@ def _candidates(search: Search, by: str, value: Value) -> Iterator[str]:
         yield f"{search.text} {word('tag', f'{name}:{value}' if name else value)}"
     elif sort in METADATA_FIELDS.values():
         field = FIELD_OF_SOURCE[sort]
-        listed = getattr(search.filter, field)
-        if listed is None or listed["path"] == name:  # the term can't be repeated
-            text = value if isinstance(value, str) else json.dumps(value)
-            yield search.having(sort, write({field: {"path": name, "values": [text]}}))
+        text = value if isinstance(value, str) else json.dumps(value)
+        by_path = {listed["path"]: listed for listed in each_path(getattr(search.filter, field))}
+        by_path[name] = {"path": name, "values": [text]}
+        yield search.having(sort, write({field: list(by_path.values())}))
     elif sort != "arg":
         yield search.having(by, word(by, value))
     else:

@@ -25,6 +25,7 @@ from awa.core.pydantic_errors import field_problems
 from awa.core.query.field import Word
 from awa.core.query.filter import REVERSED_BOUNDS, TIMES, JobFilter
 from awa.core.query.listed import doubt_about
+from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.searching.search_reader import (
     NO_WILDCARDS,
     Problem,
@@ -186,11 +187,25 @@ class _FilterBuilder:
             self.fields[name] += value
         elif name == "text" and name in self.fields:
             self.fields[name] += f" {value}"
+        elif name in METADATA_FIELDS:
+            self._add_path(name, value, term)
         elif name in self.fields:
             raise _InvalidValue(_repetition_message(term, self.origin[name]))
         else:
             self.fields[name] = value
             self.origin[name] = term
+
+    def _add_path(self, name: str, value: Any, term: SearchTerm) -> None:
+        """Add a `context:` or `meta:` term. It is checked alone, so that an error points to it."""
+        try:
+            listed = getattr(JobFilter.parse({name: value}), name)
+        except ValidationError as refused:
+            raise _InvalidValue(f"{term.word.name}: {refused.fields[0].message}") from None
+        first = self.origin.setdefault(f"{name}:{listed['path']}", term)
+        if first is not term:
+            raise _InvalidValue(_repetition_message(term, first))
+        self.fields.setdefault(name, []).append(listed)
+        self.origin[name] = term
 
     def filter(self) -> JobFilter | None:
         """Return the filter, or None after assigning its errors to the terms."""
@@ -454,6 +469,8 @@ def _repetition_message(term: SearchTerm, before: SearchTerm) -> str:
     if word.takes in {"names", "state"} and word.name not in {"tag", "-tag"}:
         either = ",".join([before.text, term.text.partition(":")[2]])
         return f"{message}; to match either value, write {either}"
+    if word.name in METADATA_FIELDS.values():
+        return f"{message}; to match either value, separate the values by commas in one term"
     if word.name == "in":
         return f'{message}; to compare several arguments, write args:{{"a":1,"b":"x"}}'
     return f"{message}; keep one of them"

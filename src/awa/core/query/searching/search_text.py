@@ -10,7 +10,7 @@ from awa.core.query.field import Word
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
 from awa.core.query.listed import doubt_about, key_of, length_of
-from awa.core.query.paths import NOUNS, PATH_FIELDS
+from awa.core.query.paths import NOUNS, PATH_FIELDS, each_path
 from awa.core.query.searching.search_words import NO_IDS, instant, quoted, word
 from awa.core.query.ties import TIES
 from awa.core.states import state_in_words
@@ -57,8 +57,10 @@ def _phrase(name: str, value: Any, *, singular: bool, whole_seconds: bool) -> st
     that_is = "that is" if singular else "that are"
     template = (singular and FIELDS[name].singular) or FIELDS[name].phrase
     match name:
-        case "ids" | "ids_in" | "args_in" | "context_in" | "metadata_in":
+        case "ids" | "ids_in" | "args_in":
             return _of_list(name, value)
+        case "context_in" | "metadata_in":
+            return ", ".join(_of_list(name, listed) for listed in each_path(value))
         case "exclude":
             without = "other than" if singular else "except"
             exclusions = [phrases(part, whole_seconds=whole_seconds) for part in value]
@@ -182,8 +184,10 @@ def _words(job_filter: JobFilter) -> Iterator[str]:
                 yield from (f"-{write(part)}" for part in value)
             case "tags_none":
                 yield f"-tag:{','.join(quoted(tag) for tag in value)}"
-            case "ids" | "ids_in" | "args_in" | "context_in" | "metadata_in":
+            case "ids" | "ids_in" | "args_in":
                 yield _list_word(name, value)
+            case "context_in" | "metadata_in":
+                yield from (_list_word(name, listed) for listed in each_path(value))
             case "is_workflow":
                 yield "is:workflow" if value else "-is:workflow"
             case "ties" | "ties_none":

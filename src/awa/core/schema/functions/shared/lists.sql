@@ -44,7 +44,7 @@ LANGUAGE sql IMMUTABLE
     RETURN ARRAY(SELECT DISTINCT awa.list_key(v.value) COLLATE "C"
                    FROM jsonb_array_elements(p_values) v ORDER BY 1);
 
--- Returns the keys that lead to context:PATH or meta:PATH in a job's metadata. Null for any other
+-- Returns the names that lead to context:PATH or meta:PATH in a job's metadata. Null for any other
 -- `per`. As stored_path in core/query/paths.py.
 CREATE OR REPLACE FUNCTION awa.metadata_path(p_per text) RETURNS text[]
 LANGUAGE sql IMMUTABLE
@@ -52,20 +52,51 @@ LANGUAGE sql IMMUTABLE
         CASE WHEN starts_with(p_per, 'context:') THEN '_awa_context.' || substr(p_per, 9)
              WHEN starts_with(p_per, 'meta:') THEN substr(p_per, 6) END, '.');
 
--- As awa.arg_key, for a `per` that names a value of the context or the metadata.
-CREATE OR REPLACE FUNCTION awa.metadata_value(p_metadata jsonb, p_per text) RETURNS text
+-- Returns the value that the names of a path read in a context or in metadata, or null. A key can
+-- be one name, or several with dots between them. Of the readings that lead to a value other than
+-- null, the one with the shortest first key wins. As keys_at in core/query/paths.py.
+-- bound: one call for each object on the way, which it reaches by a key that exists
+CREATE OR REPLACE FUNCTION awa.value_at(p_document jsonb, p_names text[]) RETURNS jsonb
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    part constant jsonb := p_metadata #> awa.metadata_path(p_per);
+    part jsonb;
+BEGIN
+    FOR taken IN 1 .. cardinality(p_names) - 1 LOOP
+        part := p_document #> ARRAY[array_to_string(p_names[:taken], '.')];
+        CONTINUE WHEN part IS NULL;
+        part := awa.value_at(part, p_names[taken + 1:]);
+        IF part IS NOT NULL THEN RETURN part; END IF;
+    END LOOP;
+    RETURN nullif(p_document #> ARRAY[array_to_string(p_names, '.')], 'null');
+END $$;
+
+-- As awa.value_at, for the result of awa.metadata_path. It is inlined, so a nested value and a path
+-- without a dot cost no call.
+CREATE OR REPLACE FUNCTION awa.metadata_part(p_metadata jsonb, p_path text[]) RETURNS jsonb
+LANGUAGE sql IMMUTABLE
+    RETURN coalesce(
+        nullif(p_metadata #> p_path, 'null'),
+        CASE WHEN p_path[2] IS NULL THEN NULL
+             WHEN p_path[1] <> '_awa_context' THEN awa.value_at(p_metadata, p_path)
+             WHEN p_path[3] IS NOT NULL THEN awa.value_at(p_metadata -> '_awa_context', p_path[2:])
+        END);
+
+-- As awa.arg_key, for a `per` that names a value of the context or the metadata.
+CREATE OR REPLACE FUNCTION awa.metadata_text(p_metadata jsonb, p_per text) RETURNS text
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    path constant text[] := awa.metadata_path(p_per);
+    part constant jsonb := awa.metadata_part(p_metadata, path);
 BEGIN
     RETURN awa.list_key(part);
 END $$;
 
--- As awa.listed_key, for a value of the metadata.
+-- As awa.listed_key, for a value of the metadata. The leader of release 1.0.0 calls it too, so a
+-- negated term spares the same jobs under that leader.
 CREATE OR REPLACE FUNCTION awa.metadata_key(p_metadata jsonb, p_path text[]) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    part constant jsonb := p_metadata #> p_path;
+    part constant jsonb := awa.metadata_part(p_metadata, p_path);
 BEGIN
     RETURN CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
 END $$;
@@ -81,15 +112,31 @@ LANGUAGE sql IMMUTABLE
 
 -- Returns whether a job matches a rule's context_in or metadata_in. It never raises an error, not
 -- even for the hold of an invalid operation that was submitted with SQL.
--- params: context or meta; the value of the field; the job's metadata
+-- params: context or meta; the value of the field, which is a path with its values, or an array of
+--         them that must all match; the job's metadata
 CREATE OR REPLACE FUNCTION awa.metadata_verdict(p_source text, p_listed jsonb, p_metadata jsonb)
 RETURNS boolean
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     per constant text := p_source || ':' || (p_listed ->> 'path');
-    wanted constant text := awa.metadata_key(p_metadata, awa.metadata_path(per));
+    path constant text[] := awa.metadata_path(per);
+    part constant jsonb := awa.metadata_part(p_metadata, path);
+    -- As awa.metadata_key, whose call would slow down claims.
+    wanted constant text :=
+        CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
 BEGIN
-    RETURN awa.is_listed(wanted, p_listed -> 'values');
+    IF per IS NOT NULL THEN
+        RETURN awa.is_listed(wanted, p_listed -> 'values');
+    ELSIF p_listed -> 0 ->> 'path' IS NULL THEN  -- neither a path nor an array of paths
+        RETURN false;
+    END IF;
+    FOR n IN 0 .. jsonb_array_length(p_listed) - 1 LOOP
+        IF jsonb_typeof(p_listed -> n) <> 'object'
+           OR NOT awa.metadata_verdict(p_source, p_listed -> n, p_metadata) THEN
+            RETURN false;
+        END IF;
+    END LOOP;
+    RETURN true;
 END $$;
 
 -- Returns the name of a list. It depends on the path, so that the values of a hidden argument can't
