@@ -36,6 +36,14 @@ class WorkerProblems(NamedTuple):
     """For how many of the last `BLOCKED_WINDOW_S` seconds the event loop was blocked."""
     blocked_by: str | None = None
     """The kind and the line that blocked it for longest."""
+    abandoned_threads: int = 0
+    """The number of calls in threads that outlive their attempts, and take up no slot."""
+    abandoned_by: tuple[str, ...] = ()
+    """A job and its line for each of their kinds."""
+    is_retiring: bool = False
+    """Its supervisor has told it to claim no more jobs, and to finish the running ones."""
+    replacement_waits: str | None = None
+    """The reason why its supervisor can't replace it yet."""
 
 
 async def page(
@@ -207,8 +215,8 @@ async def heartbeat(
 
 async def report_trouble(conn: Connection, runtime_id: UUID, trouble: WorkerProblems) -> None:
     """Record what keeps a runtime from running jobs."""
-    values = {**trouble._asdict(), "lost_kinds": list(trouble.lost_kinds)}
-    await run.rows(conn, "engine/report_trouble", {"id": runtime_id, **values})
+    arrays = {"lost_kinds": list(trouble.lost_kinds), "abandoned_by": list(trouble.abandoned_by)}
+    await run.rows(conn, "engine/report_trouble", {"id": runtime_id, **trouble._asdict(), **arrays})
 
 
 async def stop(conn: Connection, runtime_id: UUID) -> None:
