@@ -342,6 +342,7 @@ CREATE TABLE awa.lanes (
     enqueue_shard smallint DEFAULT 0 NOT NULL,
     copy smallint DEFAULT 0 NOT NULL,
     effective_priority smallint NOT NULL,
+    is_closed boolean DEFAULT false NOT NULL,
     CONSTRAINT lanes_effective_priority_check CHECK (((effective_priority >= 1) AND (effective_priority <= 4))),
     CONSTRAINT lanes_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
     CONSTRAINT lanes_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200)))

@@ -21,6 +21,7 @@ from uuid import UUID
 
 from typing_extensions import TypeVar
 
+from awa.core import interruptions
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.checks import JOB_ID_MAX
 from awa.core.context import KEY as CONTEXT_KEY
@@ -36,7 +37,9 @@ ENQUEUED_BY_KEY: Final = "_awa_enqueued_by"  # the id of the job whose handler e
 WORKFLOW_PARENT_KEY: Final = "_awa_parent"  # the id of the workflow that awaits it
 KEEP_KEY: Final = "_awa_keep"  # the seconds of the task's option `keep`
 CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
-_ADDED_KEYS: Final = frozenset({CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY})
+_ADDED_KEYS: Final = frozenset(
+    {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, interruptions.RESUMES_KEY, interruptions.TIMES_KEY}
+)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -267,6 +270,15 @@ class Job(Generic[A]):
         existing job, as with the role of a producer.
         """
         return idempotency_key_of(self.id, self.created_at)
+
+    @property
+    def interruptions(self) -> int:
+        """The number of times that a shutdown has cut the job off after its handler had started.
+
+        An interruption uses no attempt and adds no error. A handler that stops by itself when
+        `should_stop()` is true isn't interrupted.
+        """
+        return interruptions.count_in(self.metadata)
 
     @property
     def callback_result(self) -> Any:

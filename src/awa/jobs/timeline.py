@@ -10,6 +10,7 @@ from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
 from awa import batch, workflows
+from awa.core import interruptions
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
 from awa.core.tasks.prepare import WORKFLOW_KEY
@@ -59,6 +60,7 @@ MARKS: Final = {
     "attempt_failed": "failed",
     "cancelled": "cancelled",
     "snoozed": "scheduled",
+    "interrupted": "undo",
     "returned": "undo",
     "moved": "move",
     "operation": "move",
@@ -104,6 +106,7 @@ def events(
                 happened.clear()
         history += happened
     history += _old_errors(errors, listed_attempts)
+    history += _of_interruptions(job["metadata"])
     history += _of_operations(operations)
     history += _of_callbacks(callbacks)
     history += map(_of_change, changes)
@@ -228,6 +231,11 @@ def _old_errors(errors: Sequence[Row], listed_attempts: set[Any]) -> Iterator[Ev
             event_type = "returned"
             text = _why_returned(error)
         yield _event(at, event_type, text, attempt=attempt, **_error_fields(error))
+
+
+def _of_interruptions(metadata: Mapping[str, Any]) -> Iterator[Event]:
+    for at in filter(None, map(_moment, interruptions.times_in(metadata))):
+        yield _event(at, "interrupted", "Interrupted by a shutdown while its handler was running")
 
 
 def _of_operations(operations: Sequence[Row]) -> Iterator[Event]:

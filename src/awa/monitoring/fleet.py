@@ -23,6 +23,7 @@ from awa.toolkit.fleet import Target, takes_target
 # These come from the application, which all databases have in common.
 _SHARED_CAUSES: Final = (
     "jobs_failed",
+    "jobs_keep_being_interrupted",
     "jobs_keep_failing",
     "many_failures",
     "unserved_queue",

@@ -259,7 +259,9 @@ def test_blocked_process_hands_back_its_jobs_and_is_killed_after_the_shutdown_ti
     assert ran.code == 0
     assert f"pid {pid}) didn't stop in time and was killed" in ran.err
     assert "Worker process 1 didn't stop in time" in ran.out
-    assert rows("SELECT state, attempt FROM awa.jobs") == [("available", 0)]
+    assert "(block) was interrupted by the shutdown" in ran.err
+    stored = "SELECT state, attempt, metadata -> '_awa_interruptions' FROM awa.jobs"
+    assert rows(stored) == [("available", 0, 1)]
 
 
 @pytest.mark.long

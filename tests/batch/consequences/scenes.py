@@ -169,6 +169,21 @@ class Later(Plain):
         return app.has_run_since(place)
 
 
+class Interrupted(Plain):
+    states = ("waiting",)
+    dedupe_must_keep = None
+
+    async def before_change(self, app, places):
+        await app.conn.execute(
+            "UPDATE awa.ready_entries SET metadata = %s WHERE job_id = ANY (%s)",
+            ['{"_awa_interruptions": 1, "_awa_resumes": true}', [place.job for place in places]],
+        )
+
+    async def is_harmed(self, app, place):
+        job = await app.job(place.job)
+        return job is not None and job.interruptions != 1
+
+
 class Checkpointed(Plain):
     states = ("waiting",)
     dedupe_must_keep = None
@@ -412,6 +427,7 @@ SCENES = {
         *(Untied, Held, Later, Expiring, Labelled, Tick, Debounced, Chained, Grouped, Child),
         *(Started, Callback, Compensation, Duplicate, Cancelled, Unique, Limited, Ordered),
         Checkpointed,
+        Interrupted,
         Copy,
         Copied,
         Sequential,

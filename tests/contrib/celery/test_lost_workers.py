@@ -38,6 +38,8 @@ def test_only_a_task_with_acks_late_starts_again(idle, end):
             early.get(timeout=WAIT_S)
         # The result can be read before the task's hooks run, and so before its job ends.
         until(lambda: idle.job(early) == "failed", invariant=True)
+    counts = [idle.job(task, "metadata -> '_awa_interruptions'") for task in (early, late)]
+    assert counts == [1 if end == signal.SIGTERM else None] * 2
 
 
 def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts
 from awa.apps.worker.crashes.suspects import Suspects
+from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.support.lifetime import Lifetime
@@ -26,6 +27,7 @@ class WorkerContext(Protocol):
     tasks: Tasks
     settings: Settings
     threads: Threads
+    processes: Processes
     barrier: ClaimBarrier
     hooks: Hooks | None
     finisher: Finisher

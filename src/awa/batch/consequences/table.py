@@ -292,6 +292,7 @@ TABLE: Final[dict[str, Row]] = {
         ),
         STOPS | MERGES | DELETES | RERUNS | RESTORES | MOVES | TIMES: CARRIES,
     },
+    "interrupted": {STOPS | MERGES | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES},
     "tick": {
         MERGES: (
             Case(

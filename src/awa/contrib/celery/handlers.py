@@ -34,6 +34,7 @@ from awa.contrib.celery.start_checks import RateLimit, RevokedAndProbes, StartRe
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound
+from awa.core.interruptions import COUNT_KEY, RESUMES_KEY
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.outcome import Cancel, Snooze
 from awa.core.states import JobState
@@ -56,6 +57,8 @@ _SHARED_FIELDS: Final = (
     "created_at",
     "parent_id",
 )
+# A task reads its schedule's tick and its interruptions from awa.current_job().
+_SHARED_KEYS: Final = ("_awa_cron", COUNT_KEY)
 
 
 class Handlers:
@@ -216,8 +219,8 @@ class Handlers:
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind = KEY
         sent.args = tuple(call)
-        if "_awa_cron" in job.metadata:  # a periodic task reads its tick from awa.current_job()
-            sent.metadata = {"_awa_cron": job.metadata["_awa_cron"]}
+        metadata = job.metadata
+        sent.metadata = {key: metadata[key] for key in _SHARED_KEYS if key in metadata} or None
         assert attempt.ledger.processes is not None
         in_pool: Any = InPool(attempt.runner, attempt.ledger.processes, begin)
         attempt.run_in(in_pool)
@@ -285,6 +288,8 @@ def _report_later(job: Job[Any]) -> Draft[Any] | None:
 
 
 def _is_expired(attempt: Attempt, meta: Mapping[str, Any]) -> bool:
+    if RESUMES_KEY in (attempt.row.metadata or ()):
+        return False
     if "expires_s" in meta:  # from a schedule of an older release
         return bool(time() > attempt.row.created_at_s + meta["expires_s"])
     return "expires" in meta and time() > time_of(meta["expires"]).timestamp()

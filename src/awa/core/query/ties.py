@@ -51,6 +51,7 @@ HARMLESS_KEYS: Final = {
     "_awa_original_priority": "records a change for the job's history",
     "_awa_original_queue": "records a change for the job's history",
     "_awa_progress": "is what an earlier attempt has reported",
+    "_awa_resumes": "lets a job that a shutdown has stopped go first, and keeps it from expiring",
     "_awa_trace": "links the job to a trace",
 }
 """The other keys that Awa writes into the metadata, and why no operation has to consider them."""
@@ -84,7 +85,7 @@ TIES: Final[dict[str, Tie]] = {
     "expiring": Tie(
         "set to expire",
         "(j.metadata ? '_awa_expires' OR j.metadata -> 'celery' ?| '{expires,expires_s}')"
-        " AND NOT awa.continues_work(j.metadata)",
+        " AND NOT awa.outlives_expiry(j.metadata)",
         keys=("_awa_expires",),
     ),
     "labelled": Tie(
@@ -97,6 +98,11 @@ TIES: Final[dict[str, Tie]] = {
         "j.metadata ? '_awa_checkpoint'",
         singular="partly done, with a checkpoint in its metadata",
         keys=("_awa_checkpoint",),
+    ),
+    "interrupted": Tie(
+        "interrupted by a shutdown at least once",
+        "j.metadata ? '_awa_interruptions'",
+        keys=("_awa_interruptions", "_awa_interrupted_at"),
     ),
     "tick": Tie(
         "ticks of a schedule",

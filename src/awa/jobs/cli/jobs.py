@@ -90,6 +90,7 @@ def job_page(job: Job[Any], unique: UniqueKey | None = None, **more: str) -> Ren
     document["id"] = str(document["id"])
     del document["attempt"], document["max_attempts"]
     document["attempt"] = attempts(job)
+    document["interruptions"] = job.interruptions or None
     fields = {name: value for name, value in document.items() if value not in (None, {}, ())}
     is_omitted = isinstance(args, dict) and "_awa_omitted" in args
     parts: list[RenderableType] = [

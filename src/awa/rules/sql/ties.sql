@@ -48,9 +48,10 @@ LANGUAGE sql IMMUTABLE
     RETURN p_metadata - ARRAY[
         -- generated: awa_keys
         '_awa_awaits', '_awa_call', '_awa_callback', '_awa_checkpoint', '_awa_compensates',
-            '_awa_continued', '_awa_cron', '_awa_enqueued_by', '_awa_expires', '_awa_keep',
-            '_awa_original_priority', '_awa_original_queue', '_awa_parent', '_awa_progress',
-            '_awa_rerun_of', '_awa_sequential', '_awa_trace', '_awa_workflow'
+            '_awa_continued', '_awa_cron', '_awa_enqueued_by', '_awa_expires',
+            '_awa_interrupted_at', '_awa_interruptions', '_awa_keep', '_awa_original_priority',
+            '_awa_original_queue', '_awa_parent', '_awa_progress', '_awa_rerun_of', '_awa_resumes',
+            '_awa_sequential', '_awa_trace', '_awa_workflow'
         -- end generated
         ] - 'celery' || CASE jsonb_typeof(p_metadata -> 'celery') WHEN 'object' THEN
         -- These describe the message, or a trace, and differ between equal calls.
@@ -69,7 +70,7 @@ DECLARE
                                      p_metadata #> '{celery,expires_s}',
                                      p_metadata #> '{celery,expires}');
 BEGIN
-    IF awa.continues_work(p_metadata) THEN RETURN NULL; END IF;
+    IF awa.outlives_expiry(p_metadata) THEN RETURN NULL; END IF;
     RETURN CASE jsonb_typeof(expiry)
            WHEN 'number' THEN p_created_at
                 + make_interval(secs => greatest(0, least(expiry::numeric, 1e11)))
@@ -290,10 +291,11 @@ BEGIN
                    AND NOT awa.continues_work(j.metadata)
                WHEN 'expiring' THEN (j.metadata ? '_awa_expires'
                    OR j.metadata -> 'celery' ?| '{expires,expires_s}')
-                   AND NOT awa.continues_work(j.metadata)
+                   AND NOT awa.outlives_expiry(j.metadata)
                WHEN 'labelled' THEN (j.tags <> '{}' OR j.metadata <> '{}'
                    AND awa.own_metadata(j.metadata) <> '{}')
                WHEN 'checkpointed' THEN j.metadata ? '_awa_checkpoint'
+               WHEN 'interrupted' THEN j.metadata ? '_awa_interruptions'
                WHEN 'tick' THEN j.metadata ? '_awa_cron'
                WHEN 'debounced' THEN awa.is_debounced((awa.stored_keys(j.id)).unique_key)
                WHEN 'chained'

@@ -447,6 +447,7 @@ class HeldAttempts(Ledger[Attempt]):
     __slots__ = (
         "callbacks",
         "confirmed_s",
+        "cut_off_s",
         "flush_progress",
         "journals",
         "kinds",
@@ -477,6 +478,7 @@ class HeldAttempts(Ledger[Attempt]):
         self.processes: ProcessPool | None = None
         self.journals: workflow_parts.Store | None = None
         self.stopping: bool = False  # the worker is shutting down
+        self.cut_off_s: dict[Attempt, float] = {}  # monotonic clock; see interruptions.py
         self.steps_until_s: float = math.inf  # monotonic clock; workflows start no step after it
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []

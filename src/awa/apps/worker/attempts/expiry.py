@@ -12,12 +12,13 @@ from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.support.workflow_parts import AWAITS_KEY
 from awa.core.callback import RESULT_KEY
 from awa.core.errors import ValidationError
+from awa.core.interruptions import RESUMES_KEY
 from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
 from awa.core.units.formatting import format_span
 
-# A job with one of these keys in its metadata continues its work after a wait.
-STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY})
+# A job with one of these keys in its metadata continues its work after a wait or a shutdown.
+STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY, RESUMES_KEY})
 
 
 class Expired(Cancel):

@@ -22,6 +22,7 @@ from time import monotonic
 from typing import Final, NamedTuple
 
 from awa.apps.worker.attempts.attempt import HeldAttempts
+from awa.apps.worker.attempts.interruptions import cut_off, log_interruption, returned
 from awa.apps.worker.attempts.stacks import line_of_thread
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.context import WorkerContext
@@ -29,7 +30,7 @@ from awa.apps.worker.health.heartbeat import allow_starts
 from awa.apps.worker.health.stuck_handlers import TroubleWatch
 from awa.core.engine.observing import metrics
 from awa.core.engine.working import runtimes
-from awa.core.engine.working.finish import Ending, finish
+from awa.core.engine.working.finish import finish
 from awa.core.engine.working.runtimes import WorkerProblems
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -103,8 +104,9 @@ class Watchdog:
         if not self.blocked_s:
             return 0
         ledger = self._worker.ledger
-        rows = [attempt.row for attempt in ledger]
-        endings = [Ending(row.lane_id, row.claim_no, row.lane_seq, "returned") for row in rows]
+        for attempt in cut_off(self._worker.running(), self._worker.processes.waiting):
+            log_interruption(attempt, "returned")
+        endings = [returned(attempt) for attempt in ledger]
         async with self._worker.reserved.from_thread() as conn:
             return len(await finish(conn, ledger.runtime_id, endings))
 

@@ -6,6 +6,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, cast
 
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.interruptions import shutdown_notes
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.reporting.failures import Failure
 from awa.apps.worker.running.execution import is_final
@@ -86,6 +87,9 @@ def ending_of(attempt: Attempt) -> Ending:
     still_runs = (
         ending is RETURNED and row.sequential and (attempt.executor or attempt.calling_thread())
     )
+    metadata = attempt.carried(ending.outcome)
+    if attempt.ledger.stopping and (notes := shutdown_notes(attempt, ending.outcome)):
+        metadata = (metadata or {}) | notes
     return Ending(
         row.lane_id,
         row.claim_no,
@@ -93,7 +97,7 @@ def ending_of(attempt: Attempt) -> Ending:
         ending.outcome,
         ending.delay_s,
         _STILL_RUNS if still_runs else ending.error,
-        attempt.carried(ending.outcome),
+        metadata,
         ending.callback_id,
         RecordedSteps(row.job_id, list(attempt.latest_keys)) if attempt.latest_keys else None,
     )

@@ -49,7 +49,7 @@ BEGIN
     -- 1. Read the queue's lanes and settings. The tables are locked first, so that
     -- awa.confirm_rule and awa.bypass_foreign_locks can wait for this claim.
     LOCK TABLE awa.rules, awa.bypassed_locks IN ROW SHARE MODE;
-    SELECT ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue),
+    SELECT ARRAY(SELECT l FROM awa.lanes l WHERE l.queue = p_queue AND NOT l.is_closed),
            EXISTS (SELECT FROM awa.active_rules WHERE queues IS NULL OR p_queue = ANY (queues)),
            EXISTS (SELECT FROM awa.releases WHERE paused_at IS NOT NULL),
            EXISTS (SELECT FROM awa.bypassed_locks),
@@ -191,20 +191,28 @@ END;
 -- Returns lanes in the order of a claim. The first `aged_lanes` get `aged_share` jobs together.
 -- Lanes raised by ageing get a fifth of each claim first, so that nothing can starve them. Those
 -- that were raised equally far take turns. The rest of the claim ignores ageing.
+-- Within a priority, resume lanes come first.
 CREATE OR REPLACE FUNCTION awa.order_lanes(
     p_lanes awa.lanes[], p_limit int, OUT lanes awa.lanes[], OUT aged_lanes int, OUT aged_share int)
 LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    has_resume_lane boolean;
 BEGIN
     -- A claim of fewer than five jobs gives one job to aged lanes, at random, so that they still
     -- get a fifth on average.
     aged_share := CASE WHEN random() * 5 < p_limit THEN greatest(1, p_limit / 5) ELSE 0 END;
     -- An aged lane is listed twice: at the front, and at its own priority.
     SELECT array_agg(l ORDER BY aged.first DESC,
-                     CASE WHEN aged.first THEN l.effective_priority ELSE l.priority END, random()),
-           count(*) FILTER (WHERE aged.first)
-      INTO lanes, aged_lanes
+                     CASE WHEN aged.first THEN l.effective_priority ELSE l.priority END,
+                     l.copy <> awa.resume_copy(), random()),
+           count(*) FILTER (WHERE aged.first),
+           bool_or(l.copy = awa.resume_copy())
+      INTO lanes, aged_lanes, has_resume_lane
       FROM unnest(p_lanes) l CROSS JOIN (VALUES (true), (false)) aged(first)
      WHERE NOT aged.first OR l.effective_priority < l.priority;
+    IF has_resume_lane THEN
+        PERFORM awa.close_empty_resume_lanes(p_lanes);
+    END IF;
 END $$;
 
 DROP FUNCTION IF EXISTS awa.claim_lane(int, int, uuid, timestamptz, timestamptz);

@@ -145,7 +145,8 @@ BEGIN
            CASE WHEN j.outcome = 'snoozed' AND j.error ->> 'kind' = 'UnknownJobKind'
                 THEN n.run_at END
       FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
-           awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m,
+           awa.metadata_after(j.lane_seq, j.claim_no, awa.after_resuming(r.metadata, j.error),
+                              j.new_metadata) m,
            awa.errors_after(r.errors, j.error, j.attempt, p_runtime, j.claimed_at, p_at) e,
            LATERAL (SELECT CASE WHEN j.outcome = 'waiting' THEN j.expires_at
                                 ELSE p_at + make_interval(
@@ -154,23 +155,37 @@ BEGIN
      WHERE j.outcome IN ('retried', 'snoozed', 'waiting');
 END $$;
 
--- Puts the jobs that their worker has handed back at the end of their lanes, and wakes workers.
+-- Puts the jobs that their worker has handed back at the end of their lanes, or of their resume
+-- lanes, and wakes workers.
 -- index: as awa.store_deferred
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.store_returned(
     p_ended awa.ended_attempt[], p_slot smallint, p_txid xid8) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
+    WITH returned AS MATERIALIZED (
+        SELECT r.*, j.attempt - 1 AS counted, m.metadata AS merged,
+               -- The resume lane from which a job came may have been closed since.
+               m.metadata ? '_awa_resumes' OR (SELECT l.copy = awa.resume_copy() FROM awa.lanes l
+                                                WHERE l.lane_id = j.lane_id) AS resumes
+          FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
+               awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m
+         WHERE j.outcome = 'returned'
+    ), resume_lanes AS MATERIALIZED (
+        SELECT l.lane_id, awa.open_resume_lane(l.queue, l.priority, l.enqueue_shard) AS resume_lane
+          FROM awa.lanes l
+         WHERE l.lane_id = ANY (ARRAY(SELECT r.lane_id FROM returned r WHERE r.resumes))
+         ORDER BY l.queue, l.priority, l.enqueue_shard
+    )
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
             max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
     SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.ready_at, k.created_at, k.run_at,
-           k.lane_id, (SELECT g.current_slot FROM awa.ring g), k.counted, k.max_attempts,
-           k.route_shard, k.kind, k.args, k.tags, k.merged, k.errors, k.kept_columns
-      FROM (SELECT r.*, j.attempt - 1 AS counted, m.metadata AS merged
-              FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
-                   awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m
-             WHERE j.outcome = 'returned' ORDER BY j.lane_seq OFFSET 0) k;
+           coalesce(k.resume_lane, k.lane_id), (SELECT g.current_slot FROM awa.ring g), k.counted,
+           k.max_attempts, k.route_shard, k.kind, k.args, k.tags, k.merged, k.errors, k.kept_columns
+      FROM (SELECT r.*, l.resume_lane
+              FROM returned r LEFT JOIN resume_lanes l ON l.lane_id = r.lane_id AND r.resumes
+             ORDER BY r.lane_seq OFFSET 0) k;
     PERFORM awa.announce_jobs(j.queue) FROM unnest(p_ended) j WHERE j.outcome = 'returned'
       GROUP BY j.queue;
 END $$;
@@ -187,7 +202,8 @@ BEGIN
                r.tags, r.kept_columns, m.metadata, e.errors, j.claimed_at, j.queue, j.priority,
                j.attempt, j.outcome, j.reported
           FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
-               awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m,
+               awa.metadata_after(j.lane_seq, j.claim_no, awa.after_resuming(r.metadata, j.error),
+                                  j.new_metadata) m,
                awa.errors_after(r.errors, j.error, j.attempt, p_runtime, j.claimed_at, p_at) e
          WHERE j.outcome IN ('failed', 'cancelled', 'recorded')
     ), dead_letters AS (

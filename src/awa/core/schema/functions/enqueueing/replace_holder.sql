@@ -55,7 +55,8 @@ RETURNS awa.deferred_jobs
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     job awa.deferred_jobs := p_job;
-    outdated text[] := '{_awa_call,_awa_progress,_awa_expires}';  -- describe the old arguments
+    -- These describe the old arguments.
+    outdated text[] := '{_awa_call,_awa_progress,_awa_expires,_awa_resumes}';
     shards int;
 BEGIN
     job.replaced_at := clock_timestamp();

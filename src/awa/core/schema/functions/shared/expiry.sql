@@ -7,6 +7,11 @@ CREATE OR REPLACE FUNCTION awa.continues_work(p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN (p_metadata ?| '{_awa_callback,_awa_awaits}') IS TRUE;
 
+-- Returns whether a job's next attempt goes on with work that has begun, so that it can't expire.
+CREATE OR REPLACE FUNCTION awa.outlives_expiry(p_metadata jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN awa.continues_work(p_metadata) OR (p_metadata ? '_awa_resumes') IS TRUE;
+
 -- Returns the time that a text names, or null unless it is in ISO 8601 with a UTC offset.
 CREATE OR REPLACE FUNCTION awa.iso_time(p_text text) RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
@@ -25,7 +30,7 @@ LANGUAGE sql STABLE
            WHEN 'number' THEN (p_metadata -> '_awa_expires')::numeric
                               <= extract(epoch FROM p_at) - extract(epoch FROM p_created_at)
            WHEN 'string' THEN awa.iso_time(p_metadata ->> '_awa_expires') <= p_at END IS TRUE
-       AND NOT awa.continues_work(p_metadata);
+       AND NOT awa.outlives_expiry(p_metadata);
 
 -- Returns a job's metadata with another limit, or without one if that is JSON's null.
 CREATE OR REPLACE FUNCTION awa.with_expiry(p_metadata jsonb, p_limit jsonb) RETURNS jsonb

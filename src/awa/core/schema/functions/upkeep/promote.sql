@@ -8,16 +8,26 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     due constant timestamptz := coalesce(p_now, clock_timestamp());
     ids bigint[];
+    resuming bigint[];  -- stopped at a checkpoint for a shutdown
     queues text[];
 BEGIN
     PERFORM awa.require_read_committed();
-    SELECT array_agg(k.job_id), array_agg(DISTINCT k.queue) INTO ids, queues
-      FROM (SELECT d.job_id, d.queue FROM awa.deferred_jobs d WHERE d.run_at <= due
-               AND d.state IN ('scheduled', 'retryable')
+    SELECT array_agg(k.job_id), array_agg(k.job_id) FILTER (WHERE k.resumes),
+           array_agg(DISTINCT k.queue)
+      INTO ids, resuming, queues
+      FROM (SELECT d.job_id, d.queue,
+                   d.concurrency_key IS NULL AND d.metadata ? '_awa_resumes' AS resumes
+              FROM awa.deferred_jobs d
+             WHERE d.run_at <= due AND d.state IN ('scheduled', 'retryable')
              ORDER BY d.run_at, d.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
     IF ids IS NULL THEN RETURN 0; END IF;
     PERFORM awa.pause_point('promote.after_locks');
-    PERFORM awa.make_ready(own_txid, ids);
+    IF resuming IS NULL THEN
+        PERFORM awa.make_ready(own_txid, ids);
+    ELSE
+        PERFORM awa.make_ready(own_txid, ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(resuming)));
+        PERFORM awa.enter_lanes(own_txid, resuming, p_resumes => true);
+    END IF;
     PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
     RETURN cardinality(ids);
 END $$;
@@ -70,11 +80,12 @@ END $$;
 -- moves: scheduled | retryable | available (parked) -> available
 -- index: deferred_jobs primary key
 -- bound: the given rows
--- params: as awa.make_ready
+-- params: as awa.make_ready; whether the jobs go to resume lanes
 -- Jobs with an ordering key keep their shard. Other jobs can go to any shard.
-DROP FUNCTION IF EXISTS awa.enter_lanes(xid8, bigint[]);
+DROP FUNCTION IF EXISTS awa.enter_lanes(xid8, bigint[]), awa.enter_lanes(xid8, bigint[], boolean);
 CREATE OR REPLACE FUNCTION awa.enter_lanes(p_txid xid8, p_ids bigint[],
-                                           p_ahead boolean DEFAULT false) RETURNS void
+                                           p_ahead boolean DEFAULT false,
+                                           p_resumes boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     WITH removed AS MATERIALIZED (
@@ -85,8 +96,9 @@ BEGIN
     ), lanes AS MATERIALIZED (
         SELECT k.queue, k.priority, k.shard,
                CASE WHEN p_ahead THEN awa.turn_lane(k.queue, k.priority)
+                    WHEN p_resumes THEN awa.open_resume_lane(k.queue, k.priority, k.shard)
                     ELSE awa.lane_for(k.queue, k.priority, k.shard) END AS lane_id
-          FROM (SELECT DISTINCT g.queue, g.priority, g.shard FROM routed g) k
+          FROM (SELECT DISTINCT g.queue, g.priority, g.shard FROM routed g ORDER BY 1, 2, 3) k
     ), keys AS MATERIALIZED (
         SELECT awa.follow_keys(array_agg(g.job_id), array_agg(g.unique_key), array_agg(g.queue),
                                array_agg(g.state),

@@ -1,0 +1,79 @@
+"""Record that a shutdown has stopped an attempt halfway, so that its job can be found and resumed.
+
+A handler that outlasts the shutdown timeout is *interrupted*. One that stops by itself at a
+checkpoint, or between the steps of a workflow, isn't. Both jobs resume ahead of their backlog.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable
+from datetime import UTC, datetime
+from time import monotonic
+from typing import Any
+
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.core import interruptions
+from awa.core.engine.working.finish import AttemptOutcome, Ending
+from awa.core.interruptions import COUNT_KEY, KEPT_MAX_TIMES, RESUMES_KEY, TIMES_KEY
+from awa.core.logs import Log
+from awa.core.units.formatting import format_span
+
+log = Log("awa.worker")
+
+
+def cut_off(running: Iterable[Attempt], waiting: Container[Attempt]) -> list[Attempt]:
+    """Note and return the attempts whose handlers the shutdown is about to stop.
+
+    Those in `waiting` have a slot, but no process yet.
+    """
+    begun = [a for a in running if not (a.ended or a.why is not None or a in waiting)]
+    for attempt in begun:
+        attempt.ledger.cut_off_s[attempt] = monotonic()
+    return begun
+
+
+def shutdown_notes(attempt: Attempt, outcome: AttemptOutcome) -> dict[str, Any]:
+    """Return the metadata to store with an attempt that ends during a shutdown."""
+    if _is_interrupted(attempt, outcome):
+        resumes = {RESUMES_KEY: True} if outcome == "returned" else {}
+        return _counted(attempt) | resumes
+    is_at_checkpoint = outcome == "snoozed" and attempt.saw_stop
+    is_between_steps = outcome == "returned" and bool(attempt.latest_keys)
+    return {RESUMES_KEY: True} if is_at_checkpoint or is_between_steps else {}
+
+
+def returned(attempt: Attempt) -> Ending:
+    """Return the end of an attempt that is handed back while the event loop is blocked."""
+    row = attempt.row
+    notes = shutdown_notes(attempt, "returned") or None
+    return Ending(row.lane_id, row.claim_no, row.lane_seq, "returned", metadata=notes)
+
+
+def log_interruption(attempt: Attempt, outcome: AttemptOutcome) -> None:
+    """Name the job, unless its handler has finished after all."""
+    if _is_interrupted(attempt, outcome):
+        log.warning(
+            "job %d (%s) was interrupted by the shutdown and %s; it had run for %s",
+            attempt.row.job_id,
+            attempt.row.kind,
+            "will start again" if outcome == "returned" else "has failed",
+            format_span(_ran_s(attempt)),
+        )
+
+
+def _is_interrupted(attempt: Attempt, outcome: AttemptOutcome) -> bool:
+    # A Celery task without acks_late fails instead of starting again.
+    return attempt in attempt.ledger.cut_off_s and outcome in {"returned", "failed"}
+
+
+def _ran_s(attempt: Attempt) -> float:
+    return attempt.ledger.cut_off_s[attempt] - attempt.claimed_s
+
+
+def _counted(attempt: Attempt) -> dict[str, Any]:
+    metadata = attempt.row.metadata or {}
+    at = datetime.fromtimestamp(attempt.row.claimed_at_s + _ran_s(attempt), UTC)
+    return {
+        COUNT_KEY: interruptions.count_in(metadata) + 1,
+        TIMES_KEY: [*interruptions.times_in(metadata), at.isoformat()][-KEPT_MAX_TIMES:],
+    }
