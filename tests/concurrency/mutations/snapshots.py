@@ -57,8 +57,8 @@ MUTATIONS = (
             ),
             Rewrite(
                 "lanes/claim_lane",
-                "p_limit, claim_snapshot,",
-                "p_limit, pg_current_snapshot(),",
+                "pending, p_limit, claim_snapshot,",
+                "pending, p_limit, pg_current_snapshot(),",
             ),
         ),
         test_open_transactions.test_late_job_committed_after_the_claims_snapshot_is_claimed_once,
