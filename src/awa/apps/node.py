@@ -13,7 +13,7 @@ from awa.apps.client.client import RunMethods
 from awa.apps.maintenance.maintenance import Maintenance
 from awa.apps.maintenance.rounds import leader_sleeper, runner_sleeper
 from awa.apps.worker.runtime import Worker
-from awa.apps.worker.support.options import QueueOptions, queue_options
+from awa.apps.worker.support.options import OtherQueues, QueueOptions, queue_options
 from awa.apps.worker.support.services import kept_alive
 from awa.core.db.migrate import check_schema
 from awa.core.db.pool import connection
@@ -65,6 +65,8 @@ class Node:
         if "worker" in self.roles and not options:
             raise invalid_field("queues", 'a worker needs a queue, such as [("email", 50)]')
         if "worker" not in self.roles and options:
+            if isinstance(options[-1], OtherQueues):
+                raise invalid_field("all_queues", "requires the role worker")
             raise invalid_field("queues", "require the role worker")
         self._client = client
         _warn_about_unused(options, client.tasks)
@@ -156,7 +158,8 @@ class Node:
 def _warn_about_unused(queues: Iterable[QueueOptions], tasks: Tasks) -> None:
     """Log a warning for each queue that no task uses, such as a misspelt one."""
     task_queues = tasks.queues()
-    unused = sorted({queue.queue for queue in queues} - task_queues)
+    named = {queue.queue for queue in queues if not isinstance(queue, OtherQueues)}
+    unused = sorted(named - task_queues)
     if not unused or not tasks.knows_all:
         return
     if not task_queues:

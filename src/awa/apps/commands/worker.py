@@ -38,7 +38,13 @@ from awa.apps.commands.worker_list import list_processes
 from awa.apps.commands.worker_replies import limit_lifetime, replies
 from awa.apps.fleet.fleet import Fleet
 from awa.apps.supervisor.link import CONFIG_VARIABLE, STAND_IN, ProcessConfig, SupervisorLink
-from awa.apps.worker.support.options import QueueOptions, queue_options
+from awa.apps.worker.support.options import (
+    MAX_WORKERS_MAX,
+    OtherQueues,
+    QueueOptions,
+    queue_options,
+)
+from awa.core.all_queues import with_all_queues
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db.own_pool import release_client_pools
 from awa.core.errors import ValidationError, nearest
@@ -114,6 +120,24 @@ Queues = Annotated[
         "started per second), deadline (seconds), and with --max-workers weight and min.",
     ),
 ]
+AllQueues = Annotated[
+    bool,
+    typer.Option(
+        "--all-queues",
+        help="Also serve every other queue that has jobs of this application's kinds, including "
+        "queues that appear later.",
+    ),
+]
+AllQueuesSlots = Annotated[
+    int | None,
+    typer.Option(
+        metavar="N",
+        min=1,
+        max=MAX_WORKERS_MAX,
+        help="Number of additional slots that those other queues share. Default: 10, or "
+        "--max-workers if that is lower.",
+    ),
+]
 Processes = Annotated[
     int,
     typer.Option(
@@ -169,6 +193,8 @@ def run(
     client: Application,
     *,
     queue: Queues = None,
+    all_queues: AllQueues = False,
+    all_queues_slots: AllQueuesSlots = None,
     max_workers: MaxWorkers = None,
     roles: Annotated[
         str,
@@ -195,6 +221,7 @@ def run(
     role_names = _roles(roles)
     if burst:
         _check_burst(role_names, reload=reload)
+    _check_all_queues(role_names, all_queues_slots, all_queues=all_queues)
     max_bytes = None if max_memory is None else memory_bytes(max_memory, "--max-memory")
     limits = max_jobs_per_process, max_bytes
     has_both = set(role_names) == set(ROLES)
@@ -217,7 +244,9 @@ def run(
         if link.config.number == STAND_IN:
             stand_in(application, link)
         prepare_for_crashes(application, link, load, options)
-        specs = _queues(application, queue_specs) if "worker" in role_names else []
+        specs = []
+        if "worker" in role_names:
+            specs = with_all_queues(_queues(application, queue_specs), all_queues, all_queues_slots)
         # Checked here for the output. The client checks it again.
         queues = queue_options(specs, max_workers)
         run_client(
@@ -333,6 +362,13 @@ def _check_burst(roles: Sequence[str], *, reload: bool) -> None:
         raise ValidationError("--burst needs the role worker", hint="add it to --roles")
 
 
+def _check_all_queues(roles: Sequence[str], slots: int | None, *, all_queues: bool) -> None:
+    if slots is not None and not all_queues:
+        raise ValidationError("--all-queues-slots needs --all-queues", hint="add that option")
+    if all_queues and "worker" not in roles:
+        raise ValidationError("--all-queues needs the role worker", hint="add it to --roles")
+
+
 def _queues(client: AsyncClient, specs: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the given queues, or the queues of the registered tasks."""
     if (complete := getattr(client, "_complete_queues", None)) is not None:  # Celery's defaults
@@ -359,16 +395,21 @@ def _announce(
 ) -> None:
     if config is not None and config.maintenance_apart:
         roles = ROLES
-    widths = {options.queue: options.max_workers for options in queues}
+    others = next((options for options in queues if isinstance(options, OtherQueues)), None)
+    named = [options for options in queues if options is not others]
+    widths = {options.queue: options.max_workers for options in named}
     running: dict[str, Any] = {"queues": widths, "roles": list(roles)}
     if max_workers is not None:
         running["max_workers"] = max_workers
-    activity = _activity(queues, roles, max_workers)
+    if others is not None:
+        running["all_queues_slots"] = others.max_workers
+    activity = _activity(named, others, roles, max_workers)
     words = f"{activity[:1].upper()}{activity[1:]}."
     if config is not None and config.processes > 1:
         running["processes"] = config.processes
         words = f"{config.processes} processes, each {activity}."
-    if "worker" in roles and (left_out := sorted(_own_queues(session.client) - widths.keys())):
+    is_selective = "worker" in roles and others is None
+    if is_selective and (left_out := sorted(_own_queues(session.client) - widths.keys())):
         running["left_out_queues"] = left_out
         words = f"{words} Left out by --queue: {', '.join(left_out)}."
     words = f"{words} Ctrl-C stops."
@@ -381,14 +422,20 @@ def _announce(
     session.out.event({"running": running}, words)
 
 
-def _activity(queues: Sequence[QueueOptions], roles: Sequence[str], max_workers: int | None) -> str:
+def _activity(
+    queues: Sequence[QueueOptions],
+    others: OtherQueues | None,
+    roles: Sequence[str],
+    max_workers: int | None,
+) -> str:
     parts = []
     if "worker" in roles:
         names = ", ".join(
             f"{options.queue} ({options.max_workers} at a time)" for options in queues
         )
         limit = f", {max_workers} together" if max_workers is not None else ""
-        parts.append(f"working on {names}{limit}")
+        rest = f", and on all other queues ({others.max_workers} at a time)," if others else ""
+        parts.append(f"working on {names}{limit}{rest}")
     if "maintenance" in roles:
         parts.append("running maintenance when elected")
-    return " and ".join(parts)
+    return " and ".join(parts).removesuffix(",")

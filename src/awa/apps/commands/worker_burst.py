@@ -7,6 +7,7 @@ from collections.abc import Collection
 from typing import Final
 
 from awa.apps.supervisor.supervisor import Supervisor
+from awa.apps.worker.claiming.other_queues import other_queues_loop
 from awa.apps.worker.runtime import Worker
 from awa.core.db import run
 from awa.core.db.pool import connection
@@ -47,7 +48,12 @@ async def claimed_if_done(workers: Collection[Worker], *, maintains: bool) -> in
     if any(worker.ledger.open for worker in workers):
         return None
     for worker in workers:
-        params = {"queues": [*worker.queues], "runtime": worker.runtime_id, "maintains": maintains}
+        others = other_queues_loop(worker.queues)
+        params = {
+            "queues": [queue for queue, loop in worker.queues.items() if loop is not others],
+            "runtime": worker.runtime_id,
+            "maintains": maintains,
+        }
         try:
             async with (
                 connection(worker.pool) as conn,
@@ -55,6 +61,9 @@ async def claimed_if_done(workers: Collection[Worker], *, maintains: bool) -> in
             ):
                 if await run.value(conn, "claiming/has_work", params) is not False:
                     return None
+            # Afterwards, so that it finds a deferred job that has entered its lane meanwhile.
+            if others is not None and await others.has_work():
+                return None
         except AwaError as problem:
             metrics.trouble("looking for due jobs", problem, CHECK_INTERVAL_S)
             return None

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
+from awa.apps.worker.claiming.other_queues import OtherQueuesLoop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.shared_slots import SharedSlots
 from awa.apps.worker.claiming.slots import Slots
@@ -23,7 +24,7 @@ from awa.apps.worker.crashes.suspects import Probation
 from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.running.runners import OnEnd, Runners, remove_from
 from awa.apps.worker.runtime import Worker
-from awa.apps.worker.support.options import QueueOptions
+from awa.apps.worker.support.options import OtherQueues, QueueOptions
 from awa.apps.worker.support.pacing import Rate
 from awa.apps.worker.support.threads import Threads
 from awa.core.engine.observing import metrics
@@ -80,9 +81,11 @@ class MemberWorker(Worker):
         shared.queues = shared.queues or {
             config.queue: SharedQueue(config, shared) for config in queues
         }
-        return {
-            config.queue: MemberLoop(self, config, shared.queues[config.queue]) for config in queues
-        }
+        loops: dict[str, QueueLoop] = {}
+        for config in queues:
+            new_loop = MemberOthersLoop if isinstance(config, OtherQueues) else MemberLoop
+            loops[config.queue] = new_loop(self, config, shared.queues[config.queue])
+        return loops
 
     async def _stop_executors(self) -> None:
         """Leave the threads and processes running. Other workers may still use them."""
@@ -101,7 +104,7 @@ class SharedQueue:
     """The slots and the rate of one queue. Reserved slots count as held."""
 
     def __init__(self, options: QueueOptions, shared: SharedCapacity) -> None:
-        self.total = shared.total
+        self.total = None if isinstance(options, OtherQueues) else shared.total
         self.slots = Slots(
             options.max_workers, self.total, weight=options.weight, least=options.min_workers
         )
@@ -308,3 +311,7 @@ class MemberLoop(QueueLoop):
         for attempt in attempts[runnable:]:
             self._ended(attempt, RETURNED, 0.0)
         return super()._keep_runnable(attempts[:runnable])
+
+
+class MemberOthersLoop(MemberLoop, OtherQueuesLoop):
+    """The loop of the queues that aren't named, in one database."""

@@ -17,7 +17,13 @@ from awa.apps.client.client import AsyncClient
 from awa.apps.node import Node
 from awa.apps.worker.attempts.attempt import StopReason
 from awa.apps.worker.runtime import Worker
-from awa.apps.worker.support.options import MAX_WORKERS_MAX, QueueOptions, queue_options
+from awa.apps.worker.support.options import (
+    MAX_WORKERS_MAX,
+    OtherQueues,
+    QueueOptions,
+    queue_options,
+    total_slots,
+)
 from awa.contrib.celery import process
 from awa.contrib.celery.database import database_url, uses_django
 from awa.contrib.celery.forks import Template
@@ -28,6 +34,7 @@ from awa.contrib.celery.internals.other_backend import (
     store_cancellations,
 )
 from awa.contrib.celery.threads import ThreadPool
+from awa.core.all_queues import with_all_queues
 from awa.core.checks import APP_DEFAULT
 from awa.core.db import run
 from awa.core.db.pool import connection
@@ -121,6 +128,14 @@ class CeleryClient(AsyncClient):
             self._handlers.add_tasks()  # receivers of the signals may have added some
             self._tick_queue = self._add_schedules()
 
+    def _without_common_kinds(self, options: QueueOptions) -> QueueOptions:
+        """Leave Celery's built-in tasks in other queues, such as ticks, to their application."""
+        if not isinstance(options, OtherQueues):
+            return options
+        built_in = {task.kind for task in self.tasks if task.kind.startswith("celery.")}
+        named = (*options.named, self._tick_queue) if self._tick_queue else options.named
+        return replace(options, named=named, common_kinds=frozenset(built_in))
+
     def _fork_template(self) -> None:
         if self._controller.pool.kind == "prefork":
             self._template = Template(partial(process.forked, self._celery))
@@ -161,13 +176,15 @@ class CeleryClient(AsyncClient):
         *,
         max_workers: int | None = None,
         roles: Iterable[str] | None = None,
+        all_queues: bool = False,
+        all_queues_slots: int | None = None,
     ) -> None:
         """Start the worker, with a process for each slot, and log what differs from Celery."""
-        options = queue_options(queues, max_workers)
+        options = queue_options(with_all_queues(queues, all_queues, all_queues_slots), max_workers)
         if not options or self._node is not None:  # only maintenance, or a mistake
             await super().start(options, max_workers=max_workers, roles=roles)
             return
-        slots = max_workers or sum(option.max_workers for option in options)
+        slots = total_slots(options, max_workers)
         if not self.settings.process_pool_size:
             self.settings = replace(self.settings, process_pool_size=min(slots, PROCESSES_MAX))
         await asyncio.to_thread(self._boot)
@@ -175,7 +192,9 @@ class CeleryClient(AsyncClient):
             slots = min(slots, self.settings.process_pool_size)
         elif self._controller.pool.kind == "solo":
             slots = 1
-        self._controller.consumer.select([option.queue for option in options])
+        named = [option.queue for option in options if not isinstance(option, OtherQueues)]
+        self._controller.consumer.select(named)
+        options = [self._without_common_kinds(option) for option in options]
         if self._tick_queue and all(option.queue != self._tick_queue for option in options):
             reserved = int(max_workers is not None)
             options.append(

@@ -3,10 +3,13 @@
 -- moves: available -> running, and as the rules say
 -- bound: p_limit jobs; 4 sweeps of 250 jobs, 10 releases, and the bound of awa.pass_held
 -- params: as awa.claim and awa.claim_lane; the result of awa.order_lanes; the note of a queue limit
+DROP FUNCTION IF EXISTS awa.claim_under_rules(
+    text, int, uuid, timestamptz, float8, boolean, boolean, awa.lanes[], int, int, awa.claimed_job);
 CREATE OR REPLACE FUNCTION awa.claim_under_rules(
     p_queue text, p_limit int, p_runtime uuid, p_claimed_at timestamptz, p_deadline_s float8,
     p_has_rate boolean, p_may_bypass boolean, p_lanes awa.lanes[], p_aged_lanes int,
-    p_aged_share int, p_note awa.claimed_job) RETURNS SETOF awa.claimed_job
+    p_aged_share int, p_note awa.claimed_job, p_kinds text[], p_read_to jsonb)
+RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     deadline constant timestamptz := p_claimed_at + make_interval(secs => p_deadline_s);
@@ -23,6 +26,7 @@ DECLARE
     lane_again_s float8;
     lane_claim record;
     released record;
+    own int8multirange;  -- the lane's next jobs of p_kinds; null if the claim takes all kinds
 
     -- The lane's held ranges: see held_ranges.sql
     has_ranges boolean;
@@ -59,12 +63,19 @@ BEGIN
                 IF must_sweep AND NOT has_ranges THEN
                     PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
                 END IF;
+                IF p_kinds IS NOT NULL THEN
+                    own := awa.own_positions(
+                        lane.lane_id, p_kinds,
+                        coalesce((p_read_to ->> lane.lane_id::text)::bigint, 0), lane_limit);
+                    EXIT WHEN isempty(own);
+                END IF;
                 lane_claim := awa.claim_lane(
                     p_runtime, lane.lane_id, lane_limit, p_claimed_at, deadline,
                     p_ruled => true, p_has_rate => p_has_rate, p_may_bypass => p_may_bypass,
-                    p_among => among);
-                -- Jobs in held ranges count as locked.
-                has_more := has_more OR CASE WHEN NOT has_ranges THEN lane_claim.o_more END;
+                    p_among => coalesce(among, own));
+                -- Jobs in held ranges count as locked, and those of other kinds don't count.
+                has_more := has_more OR CASE WHEN NOT has_ranges
+                                             THEN own IS NULL AND lane_claim.o_more END;
                 claimed_count := claimed_count + lane_claim.o_jobs;
                 lane_limit := lane_limit - lane_claim.o_jobs;
                 IF lane_claim.o_jobs > 0 THEN

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final
 
+from awa.apps.worker.claiming.other_queues import other_queues_loop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.context import WorkerContext
 from awa.apps.worker.processes.pool import Processes
@@ -34,6 +35,7 @@ class Controls:
     ) -> None:
         self._worker = worker
         self._loops = loops
+        self._others = other_queues_loop(loops)
         self._processes = processes
         self._check_wanted = asyncio.Event()
         self._is_listening = False
@@ -42,8 +44,8 @@ class Controls:
     def receive(self, message: Mapping[str, object]) -> None:
         """Handle a control message, which may come from awa.announce_control."""
         match message:
-            case {"paused_queue": str(queue)} if queue in self._loops:
-                self._loops[queue].runners.suspend(SUSPEND_MAX_S)
+            case {"paused_queue": str(queue)} if loop := self._loop_of(queue):
+                loop.runners.suspend(SUSPEND_MAX_S)
                 self._check_wanted.set()
             case {"paused_release": str(release)} if release == self._worker.settings.release:
                 for loop in self._loops.values():
@@ -51,6 +53,8 @@ class Controls:
                 self._check_wanted.set()
             case {"changed_rate": str(queue)} if queue in self._loops:
                 self._check_wanted.set()
+            case {"changed_rate": str(queue)} if self._others is not None:
+                self._others.rate_changed(queue)
 
     def listen(self, is_listening: bool) -> None:
         """Record whether notifications arrive. Some may have been missed in between."""
@@ -75,6 +79,9 @@ class Controls:
                 else:
                     retry.succeeded()
 
+    def _loop_of(self, queue: str) -> QueueLoop | None:
+        return self._loops.get(queue, self._others)
+
     def _may_start_jobs(self) -> bool:
         """Return whether a job could start without a new claim."""
         return bool(self._processes.waiting) or any(
@@ -83,15 +90,19 @@ class Controls:
 
     async def _check(self) -> None:
         ledger = self._worker.ledger
-        params = {"queues": list(self._loops), "runtime": ledger.runtime_id}
+        loops = dict(self._loops)
+        if self._others is not None:
+            in_use = {self._others.claims_from, *(attempt.row.queue for attempt in ledger)}
+            loops = dict.fromkeys(in_use, self._others) | loops
+        params = {"queues": list(loops), "runtime": ledger.runtime_id}
         async with connection(self._worker.pool) as conn:
             rows = await run.rows(conn, "worker/queue_controls", params)
         for row in rows:
-            self._loops[row["queue"]].note_rate_limit(exists=row["has_rate_limit"])
+            loops[row["queue"]].note_rate_limit(exists=row["has_rate_limit"])
         self._paused_queues = [row["queue"] for row in rows if row["is_paused"]]
         for queue in self._paused_queues:
             positions = {attempt.row.lane_seq for attempt in ledger if attempt.row.queue == queue}
-            self._loops[queue].hand_back_at_pause(positions)
+            loops[queue].hand_back_at_pause(queue, positions)
             self._processes.hand_back_these(ledger, positions)
         if not self._check_wanted.is_set():  # otherwise, a pause may be newer than this result
             for loop in self._loops.values():

@@ -32,7 +32,7 @@ from awa.core.checks import QUEUE_DEFAULT
 from awa.core.db.errors import RuntimeGone, may_have_committed
 from awa.core.db.pool import connection
 from awa.core.engine.observing import metrics
-from awa.core.engine.working.claim import Claimed, UnconfirmedClaim, claim
+from awa.core.engine.working.claim import Claimed, OwnKinds, UnconfirmedClaim, claim
 from awa.core.engine.working.idle import PollPolicy
 from awa.core.errors import AwaError
 from awa.core.logs import Log
@@ -62,6 +62,9 @@ class QueueLoop:
     ) -> None:
         self.queue: str = options.queue
         self.options = options
+        # These two differ from claim to claim in the loop of `other_queues.py`.
+        self.claims_from: str = options.queue
+        self._own_kinds: OwnKinds | None = None
         poll_s = worker.settings.poll_min_ms / 1e3, worker.settings.poll_max_ms / 1e3
         self.wake: RoundRobinSleeper = RoundRobinSleeper(options.queue, *poll_s, POLL_POLICY)
         self._handover = Handover(worker.pool)
@@ -211,14 +214,14 @@ class QueueLoop:
         self._return_unstarted(self.runners.remove(positions))
         self.admission.hand_back(positions)
 
-    def hand_back_at_pause(self, positions: Container[int]) -> None:
-        """Hand back the unstarted jobs at these positions, and those of a claim in flight."""
+    def hand_back_at_pause(self, queue: str, positions: Container[int]) -> None:
+        """Hand back a queue's unstarted jobs at these positions, and those of a claim in flight."""
         if self.options.max_workers == 1:
             # The job that has the only slot starts, because it would lose its place in the order.
             self.admission.hand_back(positions)
         else:
             self.hand_back_these(positions)
-            self._paused_during_claim = True
+            self._paused_during_claim |= queue == self.claims_from
 
     def hand_back(self, older_than_s: float = 0.0) -> int:
         """Hand back claimed jobs that haven't started for this long. Returns how many."""
@@ -255,7 +258,7 @@ class QueueLoop:
         since_s = self.claiming_since_s
         if monotonic() - since_s > STUCK_CLAIM_S and since_s != self._warned_about_s:
             self._warned_about_s = since_s
-            metrics.claim_stuck(self.queue, monotonic() - since_s)
+            metrics.claim_stuck(self.claims_from, monotonic() - since_s)
 
     async def _claim(self, limit: int) -> Claimed | None:
         """Claim jobs. Returns None after an error, which is kept in `_last_error`."""
@@ -280,12 +283,13 @@ class QueueLoop:
                 sent = True
                 claimed = await claim(
                     conn,
-                    self.queue,
+                    self.claims_from,
                     limit,
                     ledger.runtime_id,
                     self.options.deadline_seconds,
                     used_numbers=ledger.claim_numbers,
                     is_contended=self._contention.is_contended,
+                    only=self._own_kinds,
                 )
         except AwaError as problem:
             self._record_failed_claim(problem, ledger, claim_number, sent=sent)
@@ -315,7 +319,7 @@ class QueueLoop:
         self._take(attempts, ledger, claim_number, now_s - began_s)
         # Recorded after the first handler has started.
         asyncio.get_running_loop().call_soon(
-            metrics.claimed, self.queue, len(claimed.jobs), now_s - began_s
+            metrics.claimed, self.claims_from, len(claimed.jobs), now_s - began_s
         )
         return claimed
 

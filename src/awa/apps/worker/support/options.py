@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from typing import Any, Final, TypeAlias
 
+from awa.core.all_queues import OTHER_QUEUES, AllQueues
 from awa.core.checks import check_queue, check_whole_number
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
 
@@ -16,7 +17,7 @@ RATE_MIN_PER_S: Final = 0.001
 RATE_MAX_PER_S: Final = 100_000.0
 WEIGHT_MAX: Final = 1_000
 
-QueueSpec: TypeAlias = "str | tuple[str, int] | Mapping[str, Any] | QueueOptions"
+QueueSpec: TypeAlias = "str | tuple[str, int] | Mapping[str, Any] | QueueOptions | AllQueues"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +42,22 @@ class QueueOptions:
         check_whole_number(self.min_workers, "min_workers", 0, self.max_workers)
         _check_deadline(self.deadline_seconds)
         _check_rate(self.rate_limit)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OtherQueues(QueueOptions):
+    """All queues except the `named` ones. Their slots are no part of the worker's `max_workers`."""
+
+    named: tuple[str, ...]
+    common_kinds: frozenset[str] = frozenset()
+    """Kinds that other applications have too, and that the worker runs only in named queues."""
+
+
+def total_slots(queues: Sequence[QueueOptions], max_workers: int | None) -> int:
+    """Return how many handlers a worker with these queues may run at once."""
+    others = sum(queue.max_workers for queue in queues if isinstance(queue, OtherQueues))
+    named = sum(queue.max_workers for queue in queues) - others
+    return ((max_workers or named) if named else 0) + others
 
 
 def _check_deadline(seconds: Any) -> None:
@@ -77,6 +94,9 @@ def queue_options(specs: Iterable[QueueSpec], max_workers: int | None = None) ->
         raise invalid_field("queues", f"expected a list such as [('email', 50)], got {specs!r}")
     options: list[QueueOptions] = []
     for index, spec in enumerate(specs):
+        if isinstance(spec, AllQueues):  # the last item
+            options.append(_other_queues(spec.slots, options, max_workers))
+            continue
         try:
             options.append(_read_queue(spec, max_workers))
         except ValidationError as problem:
@@ -94,6 +114,24 @@ def queue_options(specs: Iterable[QueueSpec], max_workers: int | None = None) ->
     return options
 
 
+def _other_queues(slots: int | None, named: list[QueueOptions], total: int | None) -> OtherQueues:
+    """Return the options of the other queues. Without named queues, `total` is their slots."""
+    if slots is not None:
+        check_whole_number(slots, "all_queues_slots", 1, MAX_WORKERS_MAX)
+    if total is not None and not named:
+        if slots not in (None, total):
+            raise invalid_field(
+                "all_queues_slots",
+                f"is {slots}, but max_workers is {total}; without named queues, give only one",
+            )
+        slots = total
+    return OtherQueues(
+        queue=OTHER_QUEUES,
+        max_workers=slots or min(MAX_WORKERS_DEFAULT, total or MAX_WORKERS_DEFAULT),
+        named=tuple(queue.queue for queue in named),
+    )
+
+
 def _check_least(options: list[QueueOptions], max_workers: int) -> None:
     reserved = sum(queue.min_workers for queue in options)
     if reserved > max_workers:
@@ -104,6 +142,8 @@ def _check_least(options: list[QueueOptions], max_workers: int) -> None:
 
 def _read_queue(spec: Any, total: int | None) -> QueueOptions:
     match spec:
+        case OtherQueues():
+            return spec
         case QueueOptions():
             return _fitted(spec, total)
         case str(queue):

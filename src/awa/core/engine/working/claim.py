@@ -98,6 +98,13 @@ class Claimed(NamedTuple):
     locked: bool = False
 
 
+class OwnKinds(NamedTuple):
+    """Restricts a claim to `kinds`. In the lanes of `read_to`, they begin at that position."""
+
+    kinds: list[str]
+    read_to: Mapping[int, int]
+
+
 class UnconfirmedClaim(DatabaseError):
     """A claim was committed, but may not be durable. Its jobs must be handed back."""
 
@@ -111,6 +118,7 @@ async def claim(
     *,
     used_numbers: Mapping[int, int] | None = None,
     is_contended: bool = False,
+    only: OwnKinds | None = None,
 ) -> Claimed:
     """Claim up to `limit` jobs, and return once the claim is durable.
 
@@ -128,7 +136,13 @@ async def claim(
         "used_numbers": orjson.dumps(used_numbers or {}, option=orjson.OPT_NON_STR_KEYS).decode(),
         "confirms_later": is_contended,
     }
-    claimed = _read_rows(await run.frequent_tuples(conn, "engine/claim", params))
+    if only is None:
+        rows = await run.frequent_tuples(conn, "engine/claim", params)
+    else:
+        read_to = orjson.dumps(only.read_to, option=orjson.OPT_NON_STR_KEYS).decode()
+        restricted = {**params, "kinds": only.kinds, "read_to": read_to}
+        rows = await run.frequent_tuples(conn, "working/claim_kinds", restricted)
+    claimed = _read_rows(rows)
     if is_contended and claimed.jobs:
         await _confirm(conn, runtime_id, claimed.jobs[0])
     return claimed

@@ -2,7 +2,9 @@
 -- moves: available -> running
 -- index: the indexes of awa.claim_lane
 -- bound: p_limit jobs; lanes that another worker is claiming from are skipped
--- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null)
+-- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null);
+--         kinds (null: all; see awa.own_positions), read_to (by lane id, the position at which to
+--         look for those kinds; without one, the front of the lane)
 -- If the lanes have too few jobs, rules may release held jobs in the same call.
 --
 -- The last row may be a note without a job_id. Its `kind` tells the worker when to claim again:
@@ -13,8 +15,10 @@
 --                            queue limit has reduced this claim: see awa.limit_claim.
 --   rule                     After run_at - claimed_at, when a rule may release jobs, or an
 --                            operation may have changed the jobs that it holds.
+DROP FUNCTION IF EXISTS awa.claim(text, int, uuid, float8);
 CREATE OR REPLACE FUNCTION awa.claim(p_queue text, p_limit int, p_runtime uuid,
-                                     p_deadline_s float8 DEFAULT NULL)
+                                     p_deadline_s float8 DEFAULT NULL,
+                                     p_kinds text[] DEFAULT NULL, p_read_to jsonb DEFAULT NULL)
 RETURNS SETOF awa.claimed_job
 LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
@@ -71,7 +75,7 @@ BEGIN
     -- 2. Handle pauses, limits, priorities and rules. The outer condition repeats the inner ones,
     -- so that a plain queue evaluates only one expression before its job starts.
     IF is_paused OR has_paused_release OR is_limited OR has_rules OR cardinality(lanes) > 1
-       OR current_setting('transaction_isolation') <> 'read committed' THEN
+       OR p_kinds IS NOT NULL OR current_setting('transaction_isolation') <> 'read committed' THEN
         IF current_setting('transaction_isolation') <> 'read committed' THEN
             PERFORM awa.require_read_committed();
         END IF;
@@ -93,12 +97,14 @@ BEGIN
             aged_lanes := lane_order.aged_lanes;
             aged_share := lane_order.aged_share;
         END IF;
-        IF has_rules THEN
-            IF EXISTS (SELECT FROM awa.enforced_rules r
-                        WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) THEN
+        -- The loop for rules also knows how to pass the jobs of other kinds.
+        IF has_rules OR p_kinds IS NOT NULL THEN
+            IF p_kinds IS NOT NULL
+               OR EXISTS (SELECT FROM awa.enforced_rules r
+                           WHERE r.queues IS NULL OR p_queue = ANY (r.queues)) THEN
                 RETURN QUERY SELECT * FROM awa.claim_under_rules(
                     p_queue, p_limit, p_runtime, claim_time, p_deadline_s, has_rate, may_bypass,
-                    lanes, aged_lanes, aged_share, note);
+                    lanes, aged_lanes, aged_share, note, p_kinds, p_read_to);
                 -- That function has done phases 3 and 5, so skip them.
                 lanes := '{}';
                 note := NULL;

@@ -1,0 +1,259 @@
+"""Find the queues that have jobs of this worker's kinds, among those that it doesn't name.
+
+Producers notify only the workers that name a queue, so the search polls. One statement returns the
+lanes in which jobs have arrived, and a second one reads only those. Behind a backlog of other
+kinds, it continues where it has stopped. See core/schema/functions/claiming/own_kinds.sql.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import islice
+from time import monotonic
+from typing import Final, NamedTuple
+
+from awa.apps.worker.context import WorkerContext
+from awa.apps.worker.support.options import OtherQueues
+from awa.apps.worker.support.pacing import Retry
+from awa.core.db import run
+from awa.core.db.pool import connection
+from awa.core.db.run import Connection, Row
+from awa.core.engine.maintaining import maintenance_tasks
+from awa.core.engine.working.claim import OwnKinds
+from awa.core.errors import AwaError
+from awa.core.logs import Log
+from awa.core.support.waiting import Backoff, wait
+
+# The interval between two searches: after jobs have run, and when idle.
+POLL_MIN_S: Final = 0.1
+POLL_MAX_S: Final = 1.0
+CALL_MAX_LANES: Final = 250
+CALL_MAX_ROWS: Final = 20_000
+# An operation can change the kind of a job in its place. So the lanes of other kinds are read again
+# after this time, or later if that would take more than this share of the time.
+REREAD_AFTER_S: Final = 30.0
+REREAD_SHARE: Final = 0.002
+REMEMBERED_KINDS: Final = 10_000
+
+log = Log("awa.worker")
+
+
+class _Progress(NamedTuple):
+    """The jobs below `read_to` that the snapshot `seen` shows have other kinds."""
+
+    read_to: int = 0
+    seen: str | None = None
+
+
+@dataclass(slots=True)
+class _Arrivals:
+    """The state between two calls of awa.find_arrivals, which is valid for one run of a server."""
+
+    server_started_at: datetime | None = None
+    seen: str | None = None
+    settled: int = 0
+    mark: str | None = None
+    marked_position: int = 0
+
+    def advance(self, row: Row) -> None:
+        """Record the result of a call."""
+        self.server_started_at = row["server_started_at"]
+        self.seen = row["seen"]
+        if row["mark"] is not None:
+            self.settled = self.marked_position
+            self.mark = row["mark"]
+            self.marked_position = row["last_position"]
+
+
+@dataclass(slots=True)
+class _Lanes:
+    """The lanes, by what is known about them."""
+
+    unread: dict[int, None] = field(default_factory=dict)  # in order
+    paused: set[int] = field(default_factory=set)
+    with_other_kinds: set[int] = field(default_factory=set)
+    with_own_kinds: dict[str, set[int]] = field(default_factory=dict)  # by queue
+    progress: dict[int, _Progress] = field(default_factory=dict)
+
+    def read_later(self, lanes: Iterable[int]) -> None:
+        """Add lanes to the end of the unread ones."""
+        self.unread.update(dict.fromkeys(lanes))
+
+    def record(self, row: Row) -> None:
+        """Record a row of awa.search_lanes."""
+        lane, queue = row["lane_id"], row["queue"]
+        own = self.with_own_kinds.pop(queue, set()) - {lane}
+        if row["has_own"]:
+            own.add(lane)
+        if own:
+            self.with_own_kinds[queue] = own
+        if row["is_paused"]:
+            self.paused.add(lane)
+        if row["other_kinds"] or row["read_to"]:
+            self.with_other_kinds.add(lane)
+        if row["read_to"]:
+            self.progress[lane] = _Progress(row["read_to"], row["seen"])
+        if row["is_unfinished"]:
+            self.read_later([lane])
+
+    def reread_other_kinds(self) -> None:
+        """Read the lanes that had other kinds again, from their front."""
+        self.read_later(self.with_other_kinds)
+        self.with_other_kinds.clear()
+        self.progress.clear()
+
+
+class QueueSearch:
+    """The search of one worker. After each step, `on_found` gets all queues that have its jobs."""
+
+    def __init__(
+        self,
+        worker: WorkerContext,
+        options: OtherQueues,
+        on_found: Callable[[Collection[str]], None],
+    ) -> None:
+        self.retry: Retry = Retry("looking for queues with jobs")
+        self._worker = worker
+        self._named = list(options.named)
+        self._common_kinds = options.common_kinds
+        self._on_found = on_found
+        self._arrivals = _Arrivals()
+        self._lanes = _Lanes()
+        self._kinds: list[str] = []
+        self._unknown_kinds: set[str] = set()
+        self._reread_at_s = monotonic()
+        self._is_rereading = True  # until no lane is left to read
+        self._rereading_s = 0.0  # how long those reads have taken
+        self._poll = Backoff(POLL_MIN_S, POLL_MAX_S)
+        self._soon = asyncio.Event()
+        self._stepping = asyncio.Lock()
+
+    def own_kinds(self, queue: str) -> OwnKinds:
+        """Return the kinds for a claim from this queue, and where in its lanes they begin."""
+        lanes = self._lanes
+        deep = lanes.with_own_kinds.get(queue, set()) & lanes.progress.keys()
+        return OwnKinds(self._kinds, {lane: lanes.progress[lane].read_to for lane in deep})
+
+    def check_again(self, queue: str) -> None:
+        """Find out in the next step whether this queue still has jobs."""
+        self._lanes.read_later(self._lanes.with_own_kinds.get(queue, ()))
+
+    def soon(self) -> None:
+        """Search again shortly, because jobs that have just run often lead to others."""
+        self._soon.set()
+
+    async def run(self) -> None:
+        """Search until cancelled. It waits for at least as long as it works."""
+        while True:
+            began_s = monotonic()
+            self._soon.clear()
+            try:
+                is_complete = await self.step()
+            except AwaError as problem:
+                await self.retry.after(problem)
+                continue
+            self.retry.succeeded()
+            await asyncio.sleep(min(monotonic() - began_s, POLL_MAX_S))
+            if is_complete:
+                await asyncio.sleep(POLL_MIN_S)
+                if self._soon.is_set() or await wait(self._soon, self._poll.advance()):
+                    self._poll.reset()
+
+    async def step(self) -> bool:
+        """Read a bounded number of jobs. Returns False if more are left to read."""
+        async with self._stepping:
+            self._reread_if_due()
+            async with connection(self._worker.pool) as conn:
+                holding = await self._find_arrivals(conn)
+                unread = len(self._lanes.unread)
+                rows = await self._read_lanes(conn)
+            self._on_found(self._lanes.with_own_kinds.keys() | holding)
+            await self._learn_kinds({kind for row in rows for kind in row["other_kinds"]})
+            is_complete = len(rows) == unread and not any(row["is_unfinished"] for row in rows)
+            self._is_rereading = self._is_rereading and not is_complete
+            return is_complete and self._kinds == self._current_kinds()
+
+    def _current_kinds(self) -> list[str]:
+        return [kind for kind in self._worker.ledger.kinds if kind not in self._common_kinds]
+
+    def _reread_if_due(self) -> None:
+        """Read the jobs of other kinds again if this worker's kinds have changed, or theirs may."""
+        kinds = self._current_kinds()
+        interval_s = max(REREAD_AFTER_S, self._rereading_s / REREAD_SHARE)
+        is_due = not self._is_rereading and monotonic() - self._reread_at_s > interval_s
+        if is_due or kinds != self._kinds:
+            self._kinds = kinds
+            self._lanes.reread_other_kinds()
+            self._reread_at_s = monotonic()
+            self._rereading_s = 0.0
+            self._is_rereading = True
+
+    async def _find_arrivals(self, conn: Connection) -> set[str]:
+        """Note the lanes to read, and return the queues in which rules hold this worker's jobs."""
+        arrivals = self._arrivals
+        params = {
+            "runtime": self._worker.ledger.runtime_id,
+            "kinds": self._kinds,
+            "named": self._named,
+            "seen": arrivals.seen,
+            "settled": arrivals.settled,
+            "mark": arrivals.mark,
+            "paused": list(self._lanes.paused),
+        }
+        (row,) = await run.rows(conn, "claiming/arrivals", params)
+        if arrivals.server_started_at not in (None, row["server_started_at"]):
+            # After a failover, positions and transaction IDs may be given out a second time.
+            self._arrivals = _Arrivals()
+            self._lanes = _Lanes()
+            return await self._find_arrivals(conn)
+        arrivals.advance(row)
+        self._lanes.paused.difference_update(row["resumed"])
+        self._lanes.read_later([*row["lanes"], *row["resumed"]])
+        return set(row["holding"])
+
+    async def _read_lanes(self, conn: Connection) -> list[Row]:
+        """Read the first unread lanes, and return the rows of awa.search_lanes."""
+        lanes = self._lanes
+        first = list(islice(lanes.unread, CALL_MAX_LANES))
+        if not first:
+            return []
+        progress = [lanes.progress.get(lane, _Progress()) for lane in first]
+        params = {
+            "runtime": self._worker.ledger.runtime_id,
+            "kinds": self._kinds,
+            "max_rows": CALL_MAX_ROWS,
+            "lanes": first,
+            "read_to": [lane.read_to for lane in progress],
+            "seen": [lane.seen for lane in progress],
+        }
+        began_s = monotonic()
+        rows = await run.rows(conn, "claiming/search_lanes", params)
+        if self._is_rereading:
+            self._rereading_s += monotonic() - began_s
+        for row in rows:
+            del lanes.unread[row["lane_id"]]
+            lanes.record(row)
+        return rows
+
+    async def _learn_kinds(self, kinds: set[str]) -> None:
+        """Register those of these kinds that have a task here. Django finds its tasks by path."""
+        new_kinds = kinds - self._unknown_kinds - self._common_kinds
+        if own := {kind for kind in new_kinds if self._has_task(kind)}:
+            ledger = self._worker.ledger
+            all_kinds = sorted({*ledger.kinds, *own})
+            async with connection(self._worker.pool) as conn:
+                await maintenance_tasks.record_kinds(conn, ledger.runtime_id, all_kinds)
+            ledger.kinds = all_kinds
+        if len(self._unknown_kinds) > REMEMBERED_KINDS:
+            self._unknown_kinds.clear()
+        self._unknown_kinds |= new_kinds - own
+
+    def _has_task(self, kind: str) -> bool:
+        try:
+            return self._worker.tasks.get(kind) is not None
+        except Exception as problem:
+            log.debug("the kind %s belongs to another application: %s", kind, problem)
+            return False

@@ -1,0 +1,34 @@
+-- name: record_all_queues
+-- Records that a runtime also serves the queues that it doesn't name.
+-- index: runtimes primary key
+-- params: runtime, slots
+UPDATE awa.runtimes SET all_queues_slots = %(slots)s WHERE id = %(runtime)s
+
+
+-- name: arrivals
+-- Returns the lanes that a search has to read, and the queues in which rules hold its jobs.
+-- index: the indexes of awa.find_arrivals and awa.queues_holding_kinds
+-- bound: the bounds of these functions, and the paused lanes
+-- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes)
+SELECT found.last_position, found.mark::text, found.seen::text, found.lanes,
+       pg_postmaster_start_time() AS server_started_at,
+       ARRAY(SELECT lane.lane_id FROM awa.lanes lane
+              WHERE lane.lane_id = ANY (%(paused)s::int[])
+                AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = lane.queue AND m.paused)
+                AND NOT (SELECT awa.is_paused_runtime(%(runtime)s))) AS resumed,
+       ARRAY(SELECT held.queue FROM awa.queues_holding_kinds(%(kinds)s::text[]) held(queue)
+              WHERE held.queue <> ALL (%(named)s::text[])
+                AND NOT awa.is_paused_for(held.queue, %(runtime)s)) AS holding
+  FROM awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,
+                         %(mark)s::xid8) found
+
+
+-- name: search_lanes
+-- Searches lanes for a job of these kinds.
+-- index: the indexes of awa.search_lanes
+-- bound: the given lanes, and about max_rows rows
+-- params: runtime, kinds, max_rows; arrays of equal length: lanes, read_to, seen
+SELECT lane_id, queue, is_paused, has_own, coalesce(other_kinds, '{}') AS other_kinds, read_to,
+       seen::text, is_unfinished
+  FROM awa.search_lanes(%(runtime)s, %(kinds)s::text[], %(max_rows)s, %(lanes)s::int[],
+                        %(read_to)s::bigint[], %(seen)s::text[]::pg_snapshot[])

@@ -1,0 +1,84 @@
+"""The queues that share one set of slots take turns, so that none of them starves."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection
+from dataclasses import dataclass
+from time import monotonic
+from typing import Final
+
+from awa.apps.worker.support.pacing import LONGEST_S
+from awa.core.engine.working.claim import Claimed
+
+# A queue whose claims find nothing waits twice as long each time, within these limits.
+EMPTY_WAIT_MIN_S: Final = 0.01
+EMPTY_WAIT_MAX_S: Final = 1.0
+# If many queues wait for their rate limits, they check for a changed limit at most this often.
+RATE_CHECKS_PER_S: Final = 5
+
+
+@dataclass(slots=True)
+class _Turn:
+    ready_at_s: float = 0.0
+    empty_wait_s: float = 0.0
+    waits_for_rate: bool = False
+
+
+class QueueTurns:
+    """The queues that have jobs, in the order of their next claims."""
+
+    def __init__(self) -> None:
+        self._turns: dict[str, _Turn] = {}
+
+    def __len__(self) -> int:
+        return len(self._turns)
+
+    def keep(self, queues: Collection[str]) -> None:
+        """Keep only these queues. New ones join at the end."""
+        self._turns = {queue: turn for queue, turn in self._turns.items() if queue in queues}
+        self._turns |= {queue: _Turn() for queue in queues if queue not in self._turns}
+
+    def jobs_ended(self, queue: str) -> None:
+        """Give a queue a turn, because its next job may have waited for one that has ended."""
+        if not self._turns.setdefault(queue, _Turn()).waits_for_rate:
+            self._turns[queue] = _Turn()
+
+    def rate_changed(self, queue: str) -> None:
+        """End the wait of a queue, because its rate limit has changed."""
+        if queue in self._turns:
+            self._turns[queue] = _Turn()
+
+    def wait_s(self) -> float:
+        """Return the seconds until a queue may claim, which are infinite without a queue."""
+        ready_at_s = min((turn.ready_at_s for turn in self._turns.values()), default=math.inf)
+        return max(ready_at_s - monotonic(), 0.0)
+
+    def take(self, slots: int) -> tuple[str, int] | None:
+        """Return the queue whose turn it is and its share of the free slots, or None."""
+        now_s = monotonic()
+        ready = [queue for queue, turn in self._turns.items() if turn.ready_at_s <= now_s]
+        if not ready:
+            return None
+        queue = ready[0]
+        self._turns[queue] = self._turns.pop(queue)
+        return queue, math.ceil(slots / len(ready))
+
+    def claimed(self, queue: str, claimed: Claimed) -> None:
+        """Decide from the result of its claim when a queue may claim again."""
+        if (turn := self._turns.get(queue)) is None:
+            return
+        held = claimed.held
+        turn.waits_for_rate = held is not None and held.why == "rate"
+        if claimed.jobs or claimed.more:
+            turn.empty_wait_s = 0.0
+        else:
+            doubled_s = max(2 * turn.empty_wait_s, EMPTY_WAIT_MIN_S)
+            turn.empty_wait_s = min(doubled_s, EMPTY_WAIT_MAX_S)
+        if held is None or held.again_s is None:
+            wait_s = turn.empty_wait_s
+        elif turn.waits_for_rate:
+            wait_s = min(held.again_s, max(LONGEST_S, len(self._turns) / RATE_CHECKS_PER_S))
+        else:  # a rule may not apply to the next job that arrives
+            wait_s = min(held.again_s, EMPTY_WAIT_MAX_S)
+        turn.ready_at_s = monotonic() + wait_s

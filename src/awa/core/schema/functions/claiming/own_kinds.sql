@@ -1,0 +1,189 @@
+-- For a worker that serves all queues: finds the jobs of its own kinds among those of other
+-- applications. No index has the kind, so the worker reads the lanes in which jobs have arrived, and
+-- remembers how far it has read. See apps/worker/claiming/queue_search.py.
+
+-- The number of jobs that a search reads at the front of a lane, and the least that a claim reads.
+CREATE OR REPLACE FUNCTION awa.front_jobs() RETURNS int LANGUAGE sql IMMUTABLE RETURN 200;
+
+-- Reads the next unclaimed rows of a lane. Returns their number, the position at which to continue,
+-- the positions of the jobs of these kinds (null: none), and the other kinds.
+-- index: ready_entries (lane_id, lane_seq), the indexes of awa.unclaimed_among and awa.dead_between
+-- bound: p_limit rows
+-- Each range of `own` begins right after a job of another kind. So a claim among these ranges
+-- leaves no empty gaps pending.
+CREATE OR REPLACE FUNCTION awa.read_kinds(
+    p_lane int, p_kinds text[], p_from bigint, p_limit int,
+    OUT walked int, OUT next_seq bigint, OUT own int8multirange, OUT other_kinds text[])
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    spans constant int8multirange :=
+        awa.unclaimed_among(p_lane, int8multirange(int8range(p_from, NULL)));
+    seqs bigint[];
+    kinds text[];
+    dead int8multirange;
+BEGIN
+    SELECT count(*), coalesce(max(job.lane_seq) + 1, p_from),
+           array_agg(job.lane_seq), array_agg(job.kind)
+      INTO walked, next_seq, seqs, kinds
+      FROM (SELECT entry.* FROM unnest(spans) span CROSS JOIN LATERAL (
+                SELECT entry.lane_seq, entry.kind FROM awa.lane_rows entry
+                 WHERE entry.lane_id = p_lane AND entry.unclaimed
+                   AND entry.lane_seq >= lower(span) AND entry.lane_seq < upper(span)
+                 ORDER BY entry.lane_seq LIMIT p_limit) entry
+             LIMIT p_limit) job;
+    IF walked = 0 THEN
+        RETURN;
+    END IF;
+    dead := awa.dead_between(p_lane, seqs[1], next_seq);
+    SELECT range_agg(int8range(coalesce(job.previous + 1, p_from), job.seq + 1))
+               FILTER (WHERE job.kind = ANY (p_kinds)),
+           array_agg(DISTINCT job.kind) FILTER (WHERE job.kind <> ALL (p_kinds))
+      INTO own, other_kinds
+      FROM (SELECT entry.*, lag(entry.seq) OVER (ORDER BY entry.seq) AS previous
+              FROM unnest(seqs, kinds) entry(seq, kind)
+             WHERE (entry.seq <@ dead) IS NOT TRUE) job;
+END $$;
+
+-- Returns the positions that a claim for these kinds may take in a lane, or null for all.
+-- index: the indexes of awa.read_kinds and awa.lane_heads
+-- bound: p_limit or awa.front_jobs() rows
+-- The jobs that a claim passes stay in their place, as pending ranges in each later claim row. If
+-- nobody takes them, these rows would grow without end. So beyond a limit, the worker claims the
+-- other jobs too, and returns them as it does in a queue that it names.
+CREATE OR REPLACE FUNCTION awa.own_positions(p_lane int, p_kinds text[], p_from bigint, p_limit int)
+RETURNS int8multirange
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    pending_max_ranges constant int := 1000;
+    own constant int8multirange :=
+        (awa.read_kinds(p_lane, p_kinds, p_from, greatest(p_limit, awa.front_jobs()))).own;
+BEGIN
+    IF own IS NULL THEN
+        RETURN '{}';
+    END IF;
+    PERFORM FROM awa.lane_heads head, unnest(head.owed)
+      WHERE head.lane_id = p_lane OFFSET pending_max_ranges LIMIT 1;
+    RETURN CASE WHEN NOT FOUND THEN own END;
+END $$;
+
+-- Returns whether a queue is paused, or the release of a runtime.
+-- index: queue_meta primary key, the indexes of awa.is_paused_runtime
+CREATE OR REPLACE FUNCTION awa.is_paused_for(p_queue text, p_runtime uuid) RETURNS boolean
+LANGUAGE sql VOLATILE
+    RETURN EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = p_queue AND m.paused)
+        OR awa.is_paused_runtime(p_runtime);
+
+-- Returns the lanes, except those of the named queues, in which jobs have arrived since a snapshot.
+-- index: the indexes of awa.lanes_with_arrivals
+-- bound: one probe for each lane; none if no position was drawn after p_settled
+-- params:
+--   p_seen     the snapshot that the previous call has returned (null: find all lanes with jobs)
+--   p_settled  a position up to which that snapshot shows all jobs
+--   p_mark     a mark that an earlier call has returned, or null
+-- returns:
+--   mark       null until all transactions up to p_mark have ended. Then the last position of that
+--              earlier call is settled, and this is the mark for the last position of this call.
+CREATE OR REPLACE FUNCTION awa.find_arrivals(
+    p_named text[], p_seen pg_snapshot, p_settled bigint, p_mark xid8,
+    OUT last_position bigint, OUT mark xid8, OUT seen pg_snapshot, OUT lanes int[])
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    last_position := coalesce(pg_sequence_last_value('awa.job_positions'), 0);
+    seen := pg_current_snapshot();
+    IF last_position = p_settled THEN
+        lanes := '{}';
+        RETURN;
+    END IF;
+    -- A transaction gets its ID before it draws a position, so the IDs behind last_position are
+    -- lower than the one that this call gets now.
+    IF p_mark IS NULL OR p_mark < pg_snapshot_xmin(seen) THEN
+        mark := pg_current_xact_id();
+    END IF;
+    lanes := ARRAY(SELECT lane.lane_id FROM awa.lanes lane WHERE lane.queue <> ALL (p_named));
+    IF p_seen IS NULL THEN
+        lanes := ARRAY(SELECT awa.used_lanes(lanes));
+    ELSE
+        lanes := ARRAY(SELECT awa.lanes_with_arrivals(lanes, p_settled, p_seen));
+    END IF;
+END $$;
+
+-- Searches lanes for a job of these kinds, in the given order. Returns a row for each lane that it
+-- has reached.
+-- index: the indexes of awa.read_kinds and awa.late_among
+-- bound: the given lanes, until about p_max_rows rows were read
+-- params: runtime, kinds, max_rows; for each lane, `read_to` and `seen` of its previous search (0
+--         and null: read its front)
+-- returns:
+--   read_to        all waiting jobs below it that the snapshot `seen` shows have other kinds; 0 if
+--                  the front of the lane was enough
+--   is_unfinished  whether the search has to continue there
+CREATE OR REPLACE FUNCTION awa.search_lanes(
+    p_runtime uuid, p_kinds text[], p_max_rows int, p_lanes int[], p_read_to bigint[],
+    p_seen pg_snapshot[])
+RETURNS TABLE (lane_id int, queue text, is_paused boolean, has_own boolean, other_kinds text[],
+               read_to bigint, seen pg_snapshot, is_unfinished boolean)
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+DECLARE
+    rows_left int := p_max_rows;
+    page_rows int;
+    page record;
+BEGIN
+    FOR lane_id, queue, read_to, seen IN
+        SELECT given.id, (SELECT lane.queue FROM awa.lanes lane WHERE lane.lane_id = given.id),
+               given.read_to, given.seen
+          FROM unnest(p_lanes, p_read_to, p_seen) given(id, read_to, seen)
+    LOOP
+        EXIT WHEN rows_left <= 0;
+        is_paused := awa.is_paused_for(queue, p_runtime);
+        has_own := false;
+        other_kinds := NULL;
+        is_unfinished := false;
+        IF NOT is_paused THEN
+            page_rows := CASE WHEN read_to = 0 THEN awa.front_jobs() ELSE p_max_rows END;
+            -- An enqueue may have committed after the search had passed its position.
+            SELECT later, CASE WHEN read_to = 0 THEN 0 ELSE least(read_to, lower(awa.late_among(
+                       lane_id, int8multirange(int8range(0, read_to)), seen, later))) END
+              INTO seen, read_to FROM pg_current_snapshot() later;
+            page := awa.read_kinds(lane_id, p_kinds, read_to, page_rows);
+            rows_left := rows_left - page.walked;
+            has_own := page.own IS NOT NULL;
+            other_kinds := page.other_kinds;
+            is_unfinished := NOT has_own AND page.walked = page_rows;
+            IF is_unfinished OR read_to > 0 THEN
+                read_to := coalesce(lower(page.own), page.next_seq);
+            END IF;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+
+-- Returns the queues in which a limit or a fair rule holds jobs of these kinds. Only claims release
+-- such jobs, so their lanes may be empty.
+-- index: deferred_jobs_held
+-- bound: awa.front_jobs() jobs for each such rule and queue
+CREATE OR REPLACE FUNCTION awa.queues_holding_kinds(p_kinds text[]) RETURNS SETOF text
+LANGUAGE plpgsql VOLATILE
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
+SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    WITH RECURSIVE holding(rule_id, queue) AS (
+        SELECT rule.id, '' FROM awa.active_rules rule WHERE rule.action IN ('limit', 'fair')
+        UNION ALL
+        -- Skip to the rule's next queue in the index.
+        SELECT holding.rule_id, held.queue FROM holding CROSS JOIN LATERAL (
+            SELECT held.queue FROM awa.deferred_jobs held
+             WHERE held.held_by = holding.rule_id AND held.queue > holding.queue
+             ORDER BY held.queue, held.priority, held.run_at, held.job_id LIMIT 1) held
+    )
+    SELECT DISTINCT holding.queue FROM holding
+     WHERE EXISTS (SELECT FROM (SELECT held.kind FROM awa.deferred_jobs held
+                                 WHERE held.held_by = holding.rule_id AND held.queue = holding.queue
+                                 ORDER BY held.priority, held.run_at, held.job_id
+                                 LIMIT awa.front_jobs()) front
+                    WHERE front.kind = ANY (p_kinds));
+END $$;
