@@ -18,6 +18,7 @@ from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client.methods import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
+from awa.core.all_queues import with_all_queues
 from awa.core.checks import QUEUE_DEFAULT
 from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
@@ -161,6 +162,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
         *,
         max_workers: int | None = None,
         roles: Iterable[str] | None = None,
+        all_queues: bool = False,
+        all_queues_slots: int | None = None,
     ) -> None:
         """Start a worker, which runs jobs in the background until `shutdown`.
 
@@ -176,12 +179,17 @@ class RunMethods(ScheduleMethods, RuleMethods):
 
         Args:
             queues: The queues to work on. Each item is a name, a pair `(name, max_workers)`, or a
-                mapping. Without queues, the client runs only maintenance.
+                mapping. Without queues or `all_queues`, the client runs only maintenance.
             max_workers: The number of slots that all queues share. A slot runs one job at a time.
                 By default, each queue has its own slots.
             roles: "worker", "maintenance", or both (the default). Maintenance makes scheduled jobs
                 available, rescues the jobs of crashed workers, removes old jobs and runs bulk
                 operations. At least one process needs that role.
+            all_queues: Whether to also serve every other queue that has jobs of this client's
+                kinds, including queues that appear later. These queues take turns on slots of
+                their own.
+            all_queues_slots: The number of those slots. Defaults to 10, or to `max_workers` if
+                that is lower or no queue is named.
 
         Raises:
             ValidationError: If a queue or role is invalid.
@@ -200,7 +208,8 @@ class RunMethods(ScheduleMethods, RuleMethods):
         if self._node is not None:
             raise Conflict("this client has already been started", hint="shut it down first")
         checked_roles = None if roles is None else _roles(roles)
-        node = self._make_node(queues := list(queues), checked_roles, max_workers)
+        queues = with_all_queues(queues, all_queues, all_queues_slots)
+        node = self._make_node(queues, checked_roles, max_workers)
         if roles is None and not queues and (self.tasks.queues() or self.schedules):
             log.warning(
                 "start() without queues runs only maintenance, and no task or schedule of this "

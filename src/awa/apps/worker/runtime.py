@@ -22,9 +22,9 @@ from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.controls import Controls
 from awa.apps.worker.claiming.idle_check import check_idle_queues
 from awa.apps.worker.claiming.listening import Events, ListenerLoop
+from awa.apps.worker.claiming.other_queues import make_loops, other_queues_loop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
-from awa.apps.worker.claiming.shared_slots import SharedSlots
 from awa.apps.worker.crashes.suspects import Probation, Suspects
 from awa.apps.worker.health.heartbeat import Heartbeat, allow_starts
 from awa.apps.worker.health.watchdog import Watchdog
@@ -40,7 +40,7 @@ from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.lifetime import Lifetime
-from awa.apps.worker.support.options import QueueOptions
+from awa.apps.worker.support.options import QueueOptions, total_slots
 from awa.apps.worker.support.pacing import ClaimBarrier, Retry
 from awa.apps.worker.support.services import spawn
 from awa.apps.worker.support.status import WorkerStatus
@@ -115,6 +115,7 @@ class Worker:
         )
         self._max_workers = max_workers
         self.queues: dict[str, QueueLoop] = self._make_queues(queues)
+        self.other_queues = other_queues_loop(self.queues)
         self._new_rules = NewRules(self, self.queues.values(), self.processes)
         self._controls = Controls(self, self.queues, self.processes)
         self._sleepers = {
@@ -150,7 +151,7 @@ class Worker:
         queues = tuple(loop.status(self.settings.cancel_grace_s) for loop in self.queues.values())
         return WorkerStatus(
             self.runtime_id if hasattr(self, "ledger") else None,
-            self._max_workers or sum(queue.slots for queue in queues),
+            total_slots([loop.options for loop in self.queues.values()], self._max_workers),
             sum(queue.busy for queue in queues),
             sum(queue.lost for queue in queues),
             self.watchdog.blocked_s,
@@ -322,15 +323,15 @@ class Worker:
         self.finisher.end(attempt, ending, 0.0)
 
     def _make_queues(self, queues: Sequence[QueueOptions]) -> dict[str, QueueLoop]:
-        shared = None if self._max_workers is None else SharedSlots(self._max_workers)
-        return {options.queue: QueueLoop(self, options, shared) for options in queues}
+        return make_loops(self, queues, self._max_workers)
 
     async def _stop_executors(self) -> None:
         self.threads.stop()
         await self.processes.close(self.end_s - monotonic())
 
     async def _register(self, runtime_id: UUID) -> HeldAttempts:
-        queues = {loop.queue: loop.options.max_workers for loop in self.queues.values()}
+        named = [loop for loop in self.queues.values() if loop is not self.other_queues]
+        queues = {loop.queue: loop.options.max_workers for loop in named}
         app, schedules = self._declares
         on_failed = kinds_with_on_failed(self.tasks) if self.queues else []
         published = self.tasks.published()
@@ -354,6 +355,8 @@ class Worker:
                 release=self.settings.release,
             )
             await self._connections.record(conn, runtime_id)
+            if self.other_queues is not None:
+                await self.other_queues.register(conn, runtime_id)
             await declare_tasks(conn, runtime_id, published)
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed = on_failed
@@ -422,6 +425,8 @@ class Worker:
         for queue in queues:
             if (loop := self.queues.get(queue)) is not None:
                 loop.attempts_ended()
+            elif self.other_queues is not None:
+                self.other_queues.jobs_ended(queue)
 
     def _control(self, message: str) -> None:
         """Verify a notification in the database, because any role can send one."""
