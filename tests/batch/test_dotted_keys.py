@@ -19,6 +19,7 @@ from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.rule_values import is_hidden
 from tests.batch.context_terms import counts, ids_of, where
 from tests.batch.kit import value
+from tests.fixtures.api import TOKENS
 from tests.rules import kit as rules
 
 pytestmark = pytest.mark.storage
@@ -124,6 +125,19 @@ async def test_key_that_only_its_whole_name_hides_cannot_be_probed(client, conn,
         await counts(conn, by)
     with pytest.raises(ValidationError, match="hidden"):
         await client.create_rule("fair", {"per": by}, {"queue": "default"})
+
+
+async def test_only_admins_can_filter_by_a_hidden_key_over_http(new_api, add, source):
+    (job_id,) = await add({"http.route": "/pay", "api.key": "hunter-22"})
+    visible = f"{source}:http.route=/pay"
+    both = json.dumps(where(f"{visible} {source}:api.key=hunter-22"))
+    viewer, admin = (new_api(tokens=TOKENS, token=role) for role in ("viewer", "admin"))
+    seen = await viewer.get("/api/jobs", params={"q": visible})
+    assert [job["id"] for job in seen.json()["items"]] == [job_id]
+    assert "hunter" not in seen.text
+    assert (await viewer.get("/api/jobs", params={"filter": both})).status_code == 403
+    seen = await admin.get("/api/jobs", params={"filter": both})
+    assert [job["id"] for job in seen.json()["items"]] == [job_id]
 
 
 def test_names_are_only_joined_where_a_key_can_join_them():
