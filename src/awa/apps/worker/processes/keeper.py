@@ -7,6 +7,7 @@ when the worker writes to its stdin, or when stdin ends because the worker has d
 """
 
 import ctypes
+import io
 import mmap
 import os
 import select
@@ -40,6 +41,8 @@ def main(socket_fd: int, import_path: list[str], module: str = POOL_MODULE) -> N
         _keep(pid, began_s)
     os.setpgid(0, 0)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(line_buffering=True)  # a killed process can't empty its buffer
     sys.path[:] = import_path
     import_module(module).serve(socket_fd, partial(_job, began_s))
 
