@@ -355,10 +355,12 @@ SELECT count(*) AS alive, count(*) FILTER (WHERE NOT t.fresh) AS stale,
 -- bound: the live runtimes; max_rows come back
 -- params: stale_s (seconds without a heartbeat), max_rows
 SELECT t.host, t.pid, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
+       t.abandoned_threads, t.abandoned_by, t.is_retiring, t.replacement_waits,
        t.silent_s > %(stale_s)s AS stale, t.silent_s
   FROM (SELECT r.*, extract(epoch FROM clock_timestamp() - r.heartbeat_at)::float8 AS silent_s
           FROM awa.runtimes r WHERE r.state = 'alive') t
  WHERE t.lost_slots > 0 OR t.blocked_s > 0 OR t.silent_s > %(stale_s)s
+    OR t.abandoned_threads > 0 OR t.replacement_waits IS NOT NULL
  ORDER BY stale DESC, t.lost_slots DESC, t.blocked_s DESC, t.silent_s DESC, t.id
  LIMIT %(max_rows)s
 

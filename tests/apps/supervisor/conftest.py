@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from awa.apps.supervisor.supervisor import Policy, Supervisor
+from awa.apps.supervisor.policy import Policy
+from awa.apps.supervisor.supervisor import Supervisor
 from tests.apps.supervisor.supervised import MODULE, WAIT_S, Run
 from tests.fixtures.commands import with_limits
 

@@ -14,7 +14,7 @@ FAST = {
     "AWA_SHUTDOWN_TIMEOUT_S": "0",
 }
 MODULE = """
-import asyncio, os, threading, awa
+import asyncio, atexit, concurrent.futures, os, threading, awa
 client = awa.AsyncClient()
 
 def record(step):
@@ -32,6 +32,17 @@ async def wait(job):
 def hang(job):
     record("hanging")
     threading.Event().wait()
+
+@client.task(dict, kind="abandon", timeout=0.01)
+async def abandon(job):
+    await asyncio.to_thread(threading.Event().wait)
+
+pool = concurrent.futures.ThreadPoolExecutor(1)
+
+@client.task(dict, kind="fill_pool", timeout=0.5)
+async def fill_pool(job):
+    atexit.register(record, "exit")
+    await asyncio.get_running_loop().run_in_executor(pool, threading.Event().wait)
 
 @client.task(dict, kind="leak")
 def leak(job, kept=[]):

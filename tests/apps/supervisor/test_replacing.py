@@ -3,58 +3,152 @@
 import asyncio
 import os
 import signal
+import sys
+from dataclasses import replace
+from http import HTTPStatus
 from pathlib import Path
-from time import monotonic
+from subprocess import PIPE, STDOUT
 from typing import Any
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 import awa
-from awa.apps.supervisor.process import WorkerProcess
-from awa.apps.supervisor.supervisor import Policy, Supervisor
+from awa.apps.supervisor.health import UNHEALTHY_AFTER_S, Health, serve_health
+from awa.apps.supervisor.policy import Policy
+from awa.monitoring.diagnosing.diagnosis import examine
+from awa.monitoring.findings import Finding
 from tests.apps.supervisor.supervised import WAIT_S, Run, steps_reached
+from tests.fixtures.commands import with_limits
+from tests.fixtures.waiting import eventually
+
+QUICK = Policy(check_interval_s=0.05, lost_slots_max_s=0.0, replacement_wait_s=0.5)
 
 
-async def loses_a_slot(process: WorkerProcess) -> None:
-    """Wait until a process has lost a slot."""
-    until_s = monotonic() + WAIT_S
-    while True:
-        status = await process.status()
-        if status is not None and status.lost:
-            return
-        assert monotonic() < until_s, status
-        await asyncio.sleep(0.01)
+async def lose_a_slot(client: awa.AsyncClient, *steps_before: str) -> None:
+    """Lose the only slot of the queue `risky`."""
+    hanging = await client.insert({}, kind="hang", queue="risky", max_attempts=1)
+    await steps_reached(*steps_before, "hanging")
+    await client.cancel(hanging.id)
+
+
+async def pid_of_next_job(client: awa.AsyncClient, queue: str, size: int = 0) -> Any:
+    job = await client.insert({"bytes": size}, kind="leak", queue=queue)
+    return await client.result(job, timeout=WAIT_S)
+
+
+async def finding(client: awa.AsyncClient, code: str) -> Finding:
+    """Wait until the doctor has a finding."""
+    found: list[Finding] = []
+
+    async def is_found() -> bool:
+        async with client.connection() as conn:
+            found.extend(one for one in await examine(conn) if one.code == code)
+        return bool(found)
+
+    await eventually(is_found)
+    return found[0]
 
 
 @pytest.mark.long
-async def test_process_with_lost_slots_is_replaced_and_finishes_its_other_jobs(
-    run: Run, database_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+async def test_successor_is_replaced_while_its_predecessors_finish_long_jobs(
+    run: Run, client: awa.AsyncClient, tmp_path: Path
 ) -> None:
-    supervisor = await run(Policy(check_interval_s=0.05, lost_slots_max_s=0.0))
-    async with awa.AsyncClient(database_url) as client:
-        (old,) = supervisor.processes
-        healthy: awa.Job[Any] = await client.insert({}, kind="wait")
-        await steps_reached("begun")
-        hanging = await client.insert({}, kind="hang", queue="risky", max_attempts=1)
-        await steps_reached("begun", "hanging")
-        await client.cancel(hanging.id)
-        # The first process has no free slot for this job.
-        await client.insert({}, kind="wait")
-        pids = await steps_reached("begun", "hanging", "begun")
-        assert pids[0] == pids[1] == old.pid != pids[2]
-        assert not old.exited.done()
-        # The second process loses a slot too. It isn't replaced while the first one has jobs.
-        hanging = await client.insert({}, kind="hang", queue="risky", max_attempts=1)
-        await steps_reached("begun", "hanging", "begun", "hanging")
-        await client.cancel(hanging.id)
-        await loses_a_slot(supervisor.current[1])
-        (tmp_path / "go").touch()
-        assert await asyncio.wait_for(old.exited, WAIT_S) == 0
-        assert pids[2] in [process.pid for process in supervisor.processes]
-        job = await client.get_job(healthy.id)
-        assert (job.state, job.attempt) == ("completed", 1)
-        assert caplog.text.count("Replacing it") <= 2
+    supervisor = await run(QUICK)
+    (first,) = supervisor.processes
+    long: list[awa.Job[Any]] = [await client.insert({}, kind="wait") for _ in range(2)]
+    await steps_reached("begun")
+    await lose_a_slot(client, "begun")
+    await steps_reached("begun", "hanging", "begun")
+    await lose_a_slot(client, "begun", "hanging", "begun")
+    third = await pid_of_next_job(client, "risky")
+    pids = await steps_reached("begun", "hanging", "begun", "hanging")
+    assert first.pid == pids[0] == pids[1] != pids[2] == pids[3]
+    assert {process.pid for process in supervisor.processes} == {pids[0], pids[2], third}
+    (tmp_path / "go").touch()
+    assert await asyncio.wait_for(first.exited, WAIT_S) == 0
+    assert [(await client.wait_job(job)).attempt for job in long] == [1, 1]
+
+
+@pytest.mark.long
+async def test_checks_and_doctor_report_a_lost_queue_whose_replacement_waits(
+    run: Run, client: awa.AsyncClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AWA_RUN_DIR", str(tmp_path))
+    supervisor = await run(replace(QUICK, predecessors_max_processes=0))
+    (process,) = supervisor.processes
+    await client.insert({}, kind="wait")
+    await steps_reached("begun")
+    await lose_a_slot(client, "begun")
+    assert "limit of 0 old processes" in (await finding(client, "replacement_waits")).detail
+    assert "can't replace" in (await finding(client, "lost_slots")).next_step
+    health = Health(supervisor)
+    assert b"has lost all slots of queue risky" in (await health.readyz()).body
+    async with serve_health(supervisor, None):
+        check = await asyncio.create_subprocess_exec(
+            sys.executable, "-m", "awa", "worker", "check", stdout=PIPE, stderr=STDOUT
+        )
+        output = (await check.communicate())[0].decode()
+    assert check.returncode == 0
+    assert "Healthy" not in output
+    assert "all slots of queue risky" in output
+    supervisor.healthy_s -= UNHEALTHY_AFTER_S
+    await supervisor._check(process)
+    assert (await health.healthz()).status == HTTPStatus.SERVICE_UNAVAILABLE
+    (tmp_path / "go").touch()
+    assert await pid_of_next_job(client, "risky") != process.pid
+
+
+@pytest.mark.long
+async def test_process_with_too_many_abandoned_threads_is_replaced(
+    run: Run, client: awa.AsyncClient
+) -> None:
+    supervisor = await run(QUICK)
+    (old,) = supervisor.processes
+    await client.insert({}, kind="abandon", max_attempts=1)
+    assert "1 thread" in (await finding(client, "abandoned_threads")).title
+    assert await pid_of_next_job(client, "default") == old.pid
+    await client.insert({}, kind="abandon", max_attempts=1)
+    assert await asyncio.wait_for(old.exited, WAIT_S) == 0
+    assert await pid_of_next_job(client, "default") != old.pid
+    assert b'replaced_total{reason="abandoned_threads"} 1' in supervisor.metrics_text()
+
+
+@pytest.mark.long
+async def test_process_whose_pool_hangs_is_replaced_and_exits_by_itself(
+    run: Run, client: awa.AsyncClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limits = with_limits({"awa.apps.commands.worker_exit.HUNG_AFTER_S": 0.0})
+    monkeypatch.setenv("TEST_LIMITS", limits["TEST_LIMITS"])
+    (old,) = (await run(QUICK)).processes
+    for _ in range(2):
+        await client.insert({}, kind="fill_pool", max_attempts=1)
+    assert await asyncio.wait_for(old.exited, WAIT_S) == 0
+    assert await steps_reached("exit", "exit") == [old.pid] * 2
+
+
+@pytest.mark.long
+async def test_job_limit_yields_to_long_jobs_but_the_memory_limit_does_not(
+    run: Run, client: awa.AsyncClient, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    limits = "--max-jobs-per-process=1", "--max-memory=250MB", "--queue=a=5"
+    supervisor = await run(replace(QUICK, draining_max_processes=1), *limits)
+    for _ in range(2):
+        await client.insert({}, kind="wait", queue="a")
+    _, second = await steps_reached("begun", "begun")
+    assert [await pid_of_next_job(client, "a") for _ in range(3)] == [second] * 3
+    assert caplog.text.count("--max-jobs-per-process yields") == 1
+    assert len(supervisor.processes) == 2
+    assert (await Health(supervisor).readyz()).status == HTTPStatus.OK
+
+    async def is_stalled() -> bool:
+        return b"more than --max-memory" in (await Health(supervisor).readyz()).body
+
+    assert await pid_of_next_job(client, "a", 250_000_000) == second
+    await eventually(is_stalled)
+    assert "takes no new jobs" in caplog.text
+    waiting = await client.insert({"bytes": 0}, kind="leak", queue="a")
+    (tmp_path / "go").touch()
+    assert await client.result(waiting, timeout=WAIT_S) != second
 
 
 @pytest.mark.long
@@ -99,15 +193,3 @@ async def test_process_is_recycled_above_its_memory_limit(
     assert [await leak(0), await leak(0), await leak(250_000_000)] == [old.pid] * 3
     assert await old.exited == 0
     assert await leak(0) != old.pid
-
-
-@pytest.mark.parametrize(
-    ("busy", "older", "starts"),
-    [(9, [], True), (10, [], False), (5, [5], False), (1, [1, 1, 1], False), (0, [1, 1, 8], True)],
-)
-async def test_long_jobs_do_not_multiply_the_processes(
-    busy: int, older: list[int], *, starts: bool
-) -> None:
-    retiring = [Mock(running_jobs=AsyncMock(return_value=jobs)) for jobs in older]
-    status = Mock(slots=10, busy=busy, lost=0)
-    assert await Supervisor([], 1)._has_room(status, retiring) is starts

@@ -9,7 +9,8 @@ import pytest
 
 import awa
 from awa.apps.commands.worker import _activity
-from awa.apps.supervisor.supervisor import Policy, Supervisor
+from awa.apps.supervisor.policy import Policy
+from awa.apps.supervisor.supervisor import Supervisor
 from awa.apps.worker.support.options import queue_options
 from awa.core.db import run as statements
 from awa.monitoring.diagnosing.crash_findings import about_crashes

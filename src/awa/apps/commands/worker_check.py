@@ -45,15 +45,17 @@ def check(
     page = "/readyz" if ready else "/healthz"
     healthy = []
     problems = []
+    warnings = []
     for path in sorted(run_dir().glob(f"worker-{'*' if pid is None else pid}.sock")):
         try:
-            problem = _problem(path, page)
+            problem, its_warnings = _ask(path, page)
         except ConnectionRefusedError:  # left by a killed supervisor
             path.unlink(missing_ok=True)
             continue
         worker = int(path.stem.removeprefix("worker-"))
         if problem is None:
             healthy.append(worker)
+            warnings += [f"worker {worker}: {warning}." for warning in its_warnings]
         else:
             problems.append(f"worker {worker}: {problem}")
     if problems:
@@ -62,13 +64,19 @@ def check(
         raise WorkerUnhealthy("no worker is running on this host")
     names = ", ".join(map(str, healthy))
     noun = "process" if len(healthy) == 1 else "processes"
-    Output(as_json=options_of(context).as_json).result(
-        {"healthy": healthy}, f"Healthy ({noun} {names})."
-    )
+    out = Output(as_json=options_of(context).as_json)
+    if warnings:
+        document = {"healthy": healthy, "warnings": warnings}
+        out.result(document, f"Running, but with problems ({noun} {names}).")
+    else:
+        out.result({"healthy": healthy}, f"Healthy ({noun} {names}).")
 
 
-def _problem(path: Path, page: str) -> str | None:
-    """Return why a worker isn't healthy, or None. Raises ConnectionRefusedError."""
+def _ask(path: Path, page: str) -> tuple[str | None, list[str]]:
+    """Return why a worker isn't healthy or None, and its warnings.
+
+    Raises ConnectionRefusedError.
+    """
     connection = HTTPConnection("localhost")
     connection.sock = socket.socket(socket.AF_UNIX)
     try:
@@ -76,10 +84,11 @@ def _problem(path: Path, page: str) -> str | None:
         connection.sock.connect(str(path))
         connection.request("GET", page)
         response = connection.getresponse()
+        document = orjson.loads(response.read())
         if response.status == HTTPStatus.OK:
-            return None
-        return str(orjson.loads(response.read())["error"]["message"])
+            return None, document.get("warnings", [])
+        return document["error"]["message"], []
     except (TimeoutError, HTTPException, ConnectionResetError):
-        return "the supervisor doesn't respond"
+        return "the supervisor doesn't respond", []
     finally:
         connection.close()

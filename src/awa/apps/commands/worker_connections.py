@@ -8,6 +8,7 @@ from time import monotonic
 from typing import Any, Final, TypeVar
 
 from awa.apps.client.client import AsyncClient
+from awa.apps.commands.worker_exit import limit_exit
 from awa.apps.supervisor.link import MAINTENANCE, SupervisorLink
 from awa.apps.worker.running.event_loop import run_worker_loop
 from awa.core.db.budget import LAYOUT, Layout
@@ -37,10 +38,12 @@ def run_within_budget(client: AsyncClient, link: SupervisorLink, main: Coroutine
         return await main
 
     try:
-        return run_worker_loop(start())
+        result = run_worker_loop(start())
     except AwaError:
         main.close()  # it may not have begun
         raise
+    limit_exit()
+    return result
 
 
 async def _wait_for_room(client: AsyncClient) -> None:

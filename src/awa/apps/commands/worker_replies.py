@@ -49,9 +49,6 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     def workers() -> Mapping[str, Worker]:
         return running.workers if isinstance(running, FleetNode) else {"": running}
 
-    def stop_claiming() -> None:
-        loop.call_soon_threadsafe(running.stop_claiming)
-
     def stopping() -> None:
         for worker in workers().values():
             worker.announce_shutdown(client.settings.shutdown_timeout_s)
@@ -80,7 +77,7 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
 
     return {
         "status": lambda: asdict(running.status()),
-        "stop_claiming": stop_claiming,
+        **_replacement_replies(running, workers, loop),
         "stopping": stopping,
         "handed_back": lambda: asyncio.run(_hand_back_if_blocked(workers())),
         "metrics": metrics,
@@ -89,6 +86,33 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
         "sees_database": sees_database,
         "is_locked_out": is_locked_out,
         "why_unwritable": lambda: _why_unwritable(workers(), loop),
+    }
+
+
+def _replacement_replies(
+    running: Worker | FleetNode,
+    workers: Callable[[], Mapping[str, Worker]],
+    loop: asyncio.AbstractEventLoop,
+) -> dict[str, Callable[..., Any]]:
+    def stop_claiming() -> None:
+        loop.call_soon_threadsafe(running.stop_claiming)
+        for worker in workers().values():
+            worker.watchdog.note_retirement()
+
+    def replacement_waits(reason: str | None) -> None:
+        for worker in workers().values():
+            worker.watchdog.note_replacement_wait(reason)
+
+    def waive_job_limit(is_waived: bool) -> bool:
+        lifetime = next(iter(workers().values())).lifetime  # a fleet's workers share it
+        assert lifetime is not None
+        lifetime.waive_job_limit(is_waived=is_waived)
+        return True
+
+    return {
+        "stop_claiming": stop_claiming,
+        "replacement_waits": replacement_waits,
+        "waive_job_limit": waive_job_limit,
     }
 
 

@@ -123,6 +123,9 @@ class FleetNode:
             busy=sum(status.busy for status in statuses),
             lost=sum(status.lost for status in statuses),
             loop_blocked_s=max(status.loop_blocked_s for status in statuses),
+            longest_s=max(status.longest_s for status in statuses),
+            abandoned=sum(status.abandoned for status in statuses),
+            abandoned_block_a_pool=any(status.abandoned_block_a_pool for status in statuses),
             queues=queues,
         )
 

@@ -2,7 +2,8 @@
 
 The supervisor replaces crashed and blocked processes itself. So `/healthz` fails only if that
 hasn't helped for minutes, or if the password no longer works: a restart may bring a new one. It
-never fails because the database is down.
+never fails because the database is down. Until it fails, it lists warnings about hung handlers and
+replacements that wait.
 """
 
 from __future__ import annotations
@@ -27,16 +28,20 @@ from awa.apps.supervisor.http import (
     json_response,
 )
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess
+from awa.apps.supervisor.replacement import abandoned_words
 from awa.apps.supervisor.supervisor import Supervisor
+from awa.apps.worker.support.status import WorkerStatus
 from awa.core.logs import Log
 from awa.core.telemetry.metrics import Family
-from awa.core.units.formatting import format_span
+from awa.core.units.formatting import format_span, plural
 
 RUN_DIR_VARIABLE: Final = "AWA_RUN_DIR"
 # After this time without a working process, the container should be restarted.
 UNHEALTHY_AFTER_S: Final = 300.0
 # A worker whose event loop is blocked for longer isn't ready.
 BLOCKED_MAX_S: Final = 10.0
+# Kubernetes gives a probe one second by default.
+WARNING_TIMEOUT_S: Final = 0.5
 # Several scrapes within this time share one query.
 DATABASE_MAX_AGE_S: Final = 5.0
 DATABASE_TIMEOUT_S: Final = 35.0
@@ -57,15 +62,18 @@ class Health:
         self._reading: asyncio.Task[None] | None = None
 
     async def healthz(self) -> Response:
-        """Return 503 if no process has worked for minutes, or if none can log in any more."""
+        """Return 503 if no process has been healthy for minutes, or if none can log in any more."""
         idle_s = monotonic() - self._supervisor.healthy_s
-        if idle_s > UNHEALTHY_AFTER_S:
-            return _unavailable(f"no worker process has worked for {format_span(idle_s)}")
         working = [process for process in self._supervisor.current.values() if process.is_working]
+        warnings = [text for text in await asyncio.gather(*map(_warning, working)) if text]
+        if idle_s > UNHEALTHY_AFTER_S:
+            summary = f"no worker process has been healthy for {format_span(idle_s)}"
+            return _unavailable("; ".join([summary, *warnings]))
         requests = [process.request("is_locked_out", REPLY_TIMEOUT_S) for process in working]
         if requests and all(await asyncio.gather(*requests)):
             return _unavailable("the worker can't reconnect: it has no valid database password")
-        return json_response(HTTPStatus.OK, {"status": "ok"})
+        document = {"status": "ok", "warnings": warnings} if warnings else {"status": "ok"}
+        return json_response(HTTPStatus.OK, document)
 
     async def readyz(self) -> Response:
         """Return 503 unless all processes can run jobs."""
@@ -126,8 +134,10 @@ async def _problem(process: WorkerProcess | None) -> str | None:
         return "is shutting down"
     if status.loop_blocked_s > BLOCKED_MAX_S:
         return f"has had a blocked event loop for {format_span(status.loop_blocked_s)}"
-    if status.slots and status.lost >= status.slots:
-        return "has lost all its slots to handlers that don't return"
+    if process.is_stalled:
+        return process.replacement_waits
+    if status.lost_queues:
+        return _lost_slots(status)
     if cause := await process.request("why_unwritable", REPLY_TIMEOUT_S):
         return f"can't write, because {cause}"
     if not await process.request("sees_database", REPLY_TIMEOUT_S):
@@ -137,6 +147,29 @@ async def _problem(process: WorkerProcess | None) -> str | None:
     ]:
         return f"can't claim jobs of {', '.join(failing)}; its log has the error"
     return None
+
+
+async def _warning(process: WorkerProcess) -> str | None:
+    """Describe the hung handlers and threads of a process, or the wait for its replacement."""
+    problems = []
+    if status := await process.status(WARNING_TIMEOUT_S):
+        if status.lost_queues or (status.lost and not process.replacement_waits):
+            problems.append(_lost_slots(status))
+        if status.abandoned:
+            problems.append(abandoned_words(status))
+    if process.replacement_waits:
+        problems.append(process.replacement_waits)
+    return f"worker process {process.number} {'; it '.join(problems)}" if problems else None
+
+
+def _lost_slots(status: WorkerStatus) -> str:
+    if status.lost >= status.slots:
+        slots = "all its slots"
+    elif queues := status.lost_queues:
+        slots = f"all slots of {plural('queue', len(queues))} {', '.join(queues)}"
+    else:
+        slots = f"{status.lost} of {status.slots} slots"
+    return f"has lost {slots} to handlers that don't return"
 
 
 def _unavailable(message: str) -> Response:

@@ -20,10 +20,11 @@ _CUMULATIVE: Final = ("counter", "histogram", "summary")
 PROCESSES = Gauge("awa_worker_processes", "Worker processes that are running")
 REPLACED = Counter(
     "awa_worker_processes_replaced_total",
-    "Worker processes that were replaced, by reason (crashed, blocked, lost_slots, stopped)",
+    "Worker processes that were replaced, by reason (crashed, blocked, lost_slots, "
+    "abandoned_threads, stopped)",
     ["reason"],
 )
-for _reason in ("crashed", "blocked", "lost_slots", "stopped"):
+for _reason in ("crashed", "blocked", "lost_slots", "abandoned_threads", "stopped"):
     REPLACED.begin(_reason)
 RECYCLED = Counter(
     "awa_worker_processes_recycled_total",

@@ -50,6 +50,10 @@ class WorkerProcess:
         self.received: dict[str, Any] = {}
         self.starts: dict[UUID, list[int]] = {}
         """After its end: the runtimes that it has left behind, and their started attempts."""
+        self.replacement_waits: str | None = None
+        """The reason why it can't be replaced yet, as a predicate."""
+        self.is_stalled = False
+        """It claims no jobs during that wait."""
         self._starts_file = starts_file
         self._process = process
         self._reader = reader
@@ -137,6 +141,13 @@ class WorkerProcess:
         reply = await self.request("status", timeout_s) if self.is_working else None
         return None if reply is None else _STATUS.validate_python(reply)
 
+    async def note_wait(self, reason: str | None, *, claims: bool = True) -> None:
+        """Record why the process can't be replaced yet. It passes the reason on to `awa doctor`."""
+        self.is_stalled = not claims
+        if reason != self.replacement_waits:
+            self.replacement_waits = reason
+            await self.request("replacement_waits", REPLY_TIMEOUT_S, reason)
+
     def terminate(self) -> None:
         """Tell the worker to shut down gracefully."""
         with suppress(ProcessLookupError):
@@ -153,7 +164,7 @@ class WorkerProcess:
         if "started" not in self.received or self.handed_back:
             return 0
         status = await self.status(LAST_REPLY_S)
-        return None if status is None else status.busy - status.lost
+        return None if status is None else status.running
 
     async def shut_down(self) -> bool:
         """Shut down gracefully. Returns False if the process doesn't end in time."""

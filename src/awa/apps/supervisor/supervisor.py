@@ -1,9 +1,9 @@
 """Keep the worker processes of `awa worker run` running.
 
 The supervisor doesn't import the application. It restarts a process that has crashed, and replaces
-one that has lost slots to handlers that never return, or whose event loop doesn't respond. It
-also recycles a process that reports a limit of its lifetime. Maintenance gets a process without
-handlers, so that they can't slow it down.
+one whose handlers or threads never return, or whose event loop doesn't respond. It also recycles a
+process that reports a limit of its lifetime. Maintenance gets a process without handlers, so that
+they can't slow it down.
 """
 
 from __future__ import annotations
@@ -12,14 +12,15 @@ import asyncio
 import os
 from collections.abc import Coroutine, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final, NamedTuple
 
 from awa.apps.supervisor import metrics
 from awa.apps.supervisor.crashes import CrashReports
 from awa.apps.supervisor.link import MAINTENANCE, STAND_IN, ProcessConfig
+from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess, reap_orphans
+from awa.apps.supervisor.replacement import NO_CONNECTIONS, Cause, Replacement
 from awa.apps.supervisor.unresponsive import UnresponsiveProcesses
 from awa.apps.worker.support.status import WorkerStatus
 from awa.core.errors import DatabaseError, SchemaNotMigrated
@@ -33,27 +34,6 @@ DATABASE_ERRORS: Final = (DatabaseError.code, SchemaNotMigrated.code)
 LAST_REPORT_S: Final = 20.0
 
 log = Log("awa.supervisor")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Policy:
-    """When the supervisor restarts or replaces a process."""
-
-    check_interval_s: float = 5.0
-    drain_interval_s: float = 0.2
-    """The interval between checks of a process that claims no more jobs."""
-    draining_max_processes: int = 3
-    """The number of recycled predecessors of a process that may still be finishing jobs."""
-    backoff_s: float = 1.0
-    backoff_max_s: float = 60.0
-    stable_after_s: float = 60.0
-    """After this time, a crash doesn't count as a repetition of the previous one."""
-    lost_slots_max_s: float = 60.0
-    """A process with lost slots is replaced after this time. Some handlers return late."""
-    blocked_max_s: float = 300.0
-    """A process whose event loop hasn't responded for this long is killed."""
-    start_max_s: float = 300.0
-    """A process that hasn't started by then is replaced. The next one gets twice as long."""
 
 
 class StartFailed(Exception):
@@ -187,23 +167,12 @@ class Supervisor:
         retiring: list[WorkerProcess] = []
         while True:
             self.current[process.number] = process
-            if await self._must_be_replaced(process, retiring):
-                if not self._may_overlap(process):
-                    _count_replacement(process)
-                    await self._retire(process)
-                    process = await self._launch(process.number)
-                    continue
-                self._overlapping.add(process)
-                replacement = await self._launch(process.number)
-                if await replacement.start():
-                    _count_replacement(process)
-                    self._spawn(self._retire(process))
-                    retiring = [old for old in (*retiring, process) if not old.exited.done()]
-                    process = replacement
-                else:
-                    self._overlapping.discard(process)
-                    log.error("%s %s", replacement, _reason(replacement))
-                    await asyncio.wait((process.exited,), timeout=self._policy.check_interval_s)
+            if cause := await self._must_be_replaced(process, retiring):
+                retiring = [old for old in retiring if not old.exited.done()]
+                successor = await self._replace(process, cause, len(retiring))
+                if successor is not process:
+                    retiring.append(process)
+                    process = successor
                 continue
             if "stopped" in process.received:
                 log.info(
@@ -226,59 +195,74 @@ class Supervisor:
             is_unannounced = process.announces and "started" not in process.received
             process = await self._launch(process.number, announce=is_unannounced)
 
-    def _may_overlap(self, process: WorkerProcess) -> bool:
-        """Return whether AWA_MAX_CONNECTIONS leaves room for a process beside its replacement."""
-        self._overlapping &= self.processes
-        overlaps = process.received.get("overlaps")
-        return overlaps is None or len(self._overlapping) < overlaps
-
     async def _must_be_replaced(
         self, process: WorkerProcess, retiring: Sequence[WorkerProcess]
-    ) -> bool:
-        """Return True when the process must be replaced, or False when it ended.
-
-        `retiring` are its predecessors. Until they have ended, lost slots don't cause a
-        replacement.
-        """
-        lost_since_s: float | None = None
+    ) -> Cause | None:
+        """Return the cause when the process must be replaced, or None when it has ended."""
+        replacement = Replacement(process, retiring, self._policy)
         while not process.exited.done():
-            if "limit" in process.received:
+            if replacement.is_wanted:
                 await asyncio.wait((process.exited,), timeout=self._policy.drain_interval_s)
             else:
                 await process.wait_for_limit(self._policy.check_interval_s)
             if os.getpid() == 1:
                 reap_orphans({child.pid for child in self.processes})
-            status = await self._check(process)
-            if status and "limit" in process.received and await self._has_room(status, retiring):
-                log.info("%s %s. Recycling it.", process, process.received["limit"][1])
-                return True
-            if status is None or not status.lost:
-                lost_since_s = None
+            if (status := await self._check(process)) is None or process.exited.done():
                 continue
-            lost_since_s = lost_since_s or monotonic()
-            if not all(predecessor.exited.done() for predecessor in retiring):
-                continue
-            if monotonic() - lost_since_s >= self._policy.lost_slots_max_s:
-                log.warning(
-                    "%s has lost %d of %d slots to handlers that don't return. Replacing it.",
-                    process,
-                    status.lost,
-                    status.slots,
-                )
-                return True
-        return False
+            # Without any spare connections, waiting for room would never end.
+            is_taken = bool(process.received.get("overlaps")) and not self._may_overlap(process)
+            if cause := await replacement.check(status, is_spare_taken=is_taken):
+                return cause
+        return None
 
-    async def _has_room(self, status: WorkerStatus, retiring: Sequence[WorkerProcess]) -> bool:
-        """Return whether a successor may start beside the jobs that are still running.
+    async def _replace(self, process: WorkerProcess, cause: Cause, older: int) -> WorkerProcess:
+        """Return the successor of a process, or the process itself if the successor can't start.
 
-        One long job must not stop the queue, but many long jobs must not leave ever more processes
-        running.
+        `older` is the number of its living predecessors.
         """
-        if not (running := status.busy - status.lost):
-            return True
-        others = [jobs for process in retiring if (jobs := await process.running_jobs())]
-        few = len(others) < self._policy.draining_max_processes
-        return few and running + sum(others) < status.slots
+        if cause.is_hung:
+            log.warning("%s %s. Replacing it.", process, cause.words)
+        else:
+            log.info("%s %s. Recycling it.", process, cause.words)
+        if not self._may_overlap(process):
+            return await self._replace_after_its_end(process, cause, NO_CONNECTIONS)
+        if older >= self._policy.predecessors_max_processes:
+            obstacle = f"the limit of {quantity(older, 'old process')} is reached"
+            return await self._replace_after_its_end(process, cause, obstacle)
+        self._overlapping.add(process)
+        successor = await self._launch(process.number)
+        if not await successor.start():
+            self._overlapping.discard(process)
+            log.error("%s %s", successor, _reason(successor))
+            await asyncio.wait((process.exited,), timeout=self._policy.check_interval_s)
+            return process
+        _count_replacement(cause)
+        self.healthy_s = monotonic()  # its first jobs may hang before the next check
+        self._spawn(self._retire(process))
+        return successor
+
+    async def _replace_after_its_end(
+        self, process: WorkerProcess, cause: Cause, obstacle: str
+    ) -> WorkerProcess:
+        """Let a process finish its jobs, and only then start its successor."""
+        _count_replacement(cause)
+        retiring = self._spawn(self._retire(process))
+        await asyncio.wait((retiring,), timeout=self._policy.replacement_wait_s)
+        if not retiring.done() and await process.running_jobs():
+            words = (
+                f"{cause.words}, but must finish its jobs before it is replaced: {obstacle}. "
+                "Meanwhile, it takes no new jobs"
+            )
+            log.warning("%s %s.", process, words)
+            await process.note_wait(words, claims=False)
+        await retiring
+        return await self._launch(process.number)
+
+    def _may_overlap(self, process: WorkerProcess) -> bool:
+        """Return whether AWA_MAX_CONNECTIONS leaves room for a process beside its replacement."""
+        self._overlapping &= self.processes
+        overlaps = process.received.get("overlaps")
+        return overlaps is None or len(self._overlapping) < overlaps
 
     async def _check(self, process: WorkerProcess) -> WorkerStatus | None:
         """Return the state of the worker, if it runs. Kills a process that is blocked."""
@@ -292,14 +276,19 @@ class Supervisor:
             log.error("%s hasn't responded for %s. Killing it.", process, format_span(blocked_s))
             process.kill()
             await process.exited
-        elif status and not process.is_maintenance and status.lost < max(status.slots, 1):
+        elif status and self._is_healthy(process, status):
             self.healthy_s = monotonic()
         return status
+
+    def _is_healthy(self, process: WorkerProcess, status: WorkerStatus) -> bool:
+        """Return whether a process shows that the worker can serve all its queues."""
+        is_replaced = self.current.get(process.number) is not process
+        return not (process.is_maintenance or is_replaced or status.lost_queues)
 
     async def _retire(self, process: WorkerProcess) -> None:
         """Let a replaced process finish its jobs, and end it when only lost handlers remain."""
         await process.request("stop_claiming", REPLY_TIMEOUT_S)
-        while (status := await self._check(process)) is None or status.busy > status.lost:
+        while (status := await self._check(process)) is None or status.running:
             if process.exited.done():
                 if "stopped" not in process.received:
                     log.error("%s %s after it was replaced.", process, _reason(process))
@@ -369,11 +358,8 @@ class Supervisor:
         return task
 
 
-def _count_replacement(process: WorkerProcess) -> None:
-    if "limit" in process.received:
-        metrics.RECYCLED.add(1, process.received["limit"][0])
-    else:
-        metrics.REPLACED.add(1, "lost_slots")
+def _count_replacement(cause: Cause) -> None:
+    (metrics.REPLACED if cause.is_hung else metrics.RECYCLED).add(1, cause.code)
 
 
 def _kill(process: WorkerProcess, reason: str, running: int | None) -> None:

@@ -208,10 +208,12 @@ RETURNING started_at AS db_now,
 
 -- name: report_trouble
 -- Records what keeps a runtime from running jobs.
--- params: id, lost_slots, lost_kinds, blocked_s, blocked_by
+-- params: id, and the fields of WorkerProblems
 UPDATE awa.runtimes
    SET lost_slots = %(lost_slots)s, lost_kinds = %(lost_kinds)s::text[],
-       blocked_s = %(blocked_s)s, blocked_by = %(blocked_by)s
+       blocked_s = %(blocked_s)s, blocked_by = %(blocked_by)s,
+       abandoned_threads = %(abandoned_threads)s, abandoned_by = %(abandoned_by)s::text[],
+       is_retiring = %(is_retiring)s, replacement_waits = %(replacement_waits)s
  WHERE id = %(id)s
 RETURNING id
 

@@ -26,6 +26,7 @@ from awa.apps.worker.attempts.interruptions import cut_off, log_interruption, re
 from awa.apps.worker.attempts.stacks import line_of_thread
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.context import WorkerContext
+from awa.apps.worker.health.abandoned_threads import Abandoned, AbandonedThreads
 from awa.apps.worker.health.heartbeat import allow_starts
 from awa.apps.worker.health.stuck_handlers import TroubleWatch
 from awa.core.engine.observing import metrics
@@ -73,6 +74,11 @@ class Watchdog:
         self._troubles = TroubleWatch()
         self.trouble: WorkerProblems = WorkerProblems()
         """The latest state, for the heartbeat."""
+        self._threads = AbandonedThreads()
+        self.abandoned: Abandoned = Abandoned()
+        """The latest state of the threads that outlive their attempts."""
+        self._is_retiring = False
+        self._replacement_waits: str | None = None
 
     @property
     def blocked_s(self) -> float:
@@ -95,6 +101,16 @@ class Watchdog:
         """Begin to check often, because handlers are about to run."""
         if not self._handlers_run.is_set():
             self._handlers_run.set()
+
+    def note_retirement(self) -> None:
+        """Report that the supervisor has stopped this worker's claims. Any thread may call it."""
+        self._is_retiring = True
+        self.wake()
+
+    def note_replacement_wait(self, reason: str | None) -> None:
+        """Report why the supervisor can't replace this worker yet. Any thread may call it."""
+        self._replacement_waits = reason
+        self.wake()
 
     async def hand_back_if_blocked(self) -> int:
         """Requeue all jobs if the event loop can't do so at the end of a shutdown.
@@ -171,9 +187,15 @@ class Watchdog:
         """Update `trouble`, and request an early report if the problem is new."""
         grace_s = self._worker.settings.cancel_grace_s
         old = self.trouble
-        new = self._troubles.check(self._worker.running(), grace_s)
-        self.trouble = new
-        if (old.lost_slots, old.blocked_by) != (new.lost_slots, new.blocked_by):
+        running = self._worker.running()
+        self.abandoned = self._threads.check(self._worker.ledger.runtime_id, running)
+        self.trouble = new = self._troubles.check(running, grace_s)._replace(
+            abandoned_threads=self.abandoned.threads,
+            abandoned_by=self.abandoned.examples,
+            is_retiring=self._is_retiring,
+            replacement_waits=self._replacement_waits,
+        )
+        if _outline(old) != _outline(new):
             with contextlib.suppress(RuntimeError):  # the event loop is closed
                 self._loop.call_soon_threadsafe(self._worker.beat_soon)
 
@@ -214,6 +236,12 @@ class Watchdog:
             if (await runtimes.heartbeat(conn, runtime_id, None)).alive:
                 allow_starts(ledger, sent_s, self._worker.settings)
             await runtimes.report_trouble(conn, runtime_id, self.trouble)
+
+
+def _outline(trouble: WorkerProblems) -> tuple[object, ...]:
+    """Return the parts whose change is reported at once. The others wait for a heartbeat."""
+    has_threads = bool(trouble.abandoned_threads)
+    return trouble.lost_slots, trouble.blocked_by, has_threads, trouble.replacement_waits is None
 
 
 class Running(NamedTuple):

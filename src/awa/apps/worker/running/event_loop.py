@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import operator
 from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -10,6 +11,7 @@ from threading import get_ident
 from typing import Any, Final, TypeVar
 
 from awa.apps.worker.running.job import RunningJob
+from awa.apps.worker.running.thread_calls import ThreadCall
 from awa.apps.worker.support.threads import Threads
 from awa.apps.worker.support.workflow_parts import watched
 from awa.core.job import CURRENT_JOB
@@ -65,16 +67,22 @@ async def _with_executor(main: Coroutine[Any, Any, T]) -> T:
 
 
 def watch_threads(loop: Any) -> None:
-    """Give a loop its executor. Steps also learn of their calls in other pools of threads, such as
-    the pool of Django's `sync_to_async`.
+    """Give a loop its executor. Steps and the watchdog also learn of the calls in other pools of
+    threads, such as the pool of Django's `sync_to_async`.
     """
     loop.set_default_executor(HandlerExecutor())
     run_unwatched = loop.run_in_executor
 
     def run_in_executor(executor: object, func: Callable[..., Any], *args: Any) -> Any:
-        if type(executor) is ThreadPoolExecutor:  # another class may have to pickle the call
-            return run_unwatched(executor, watched(partial(func, *args)))
-        return run_unwatched(executor, func, *args)
+        if type(executor) is not ThreadPoolExecutor:  # another class may have to pickle the call
+            return run_unwatched(executor, func, *args)
+        function = watched(partial(func, *args))
+        if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
+            return run_unwatched(executor, function)
+        call = ThreadCall(job._attempt, executor)
+        future = run_unwatched(executor, call.run, function)
+        future.add_done_callback(call.abandon_if_cancelled)
+        return future
 
     loop.run_in_executor = run_in_executor
 
@@ -83,7 +91,7 @@ class HandlerExecutor(ThreadPoolExecutor):
     """The executor of `asyncio.to_thread`. asyncio accepts only subclasses of its own.
 
     In asyncio's executor, a few calls that never return block all others, and keep the process from
-    ending. Here they only cost the slot of their attempt, which is then reported as lost.
+    ending. Here they only cost their thread, and after a deadline the slot of their attempt.
     """
 
     def __init__(self) -> None:
@@ -95,21 +103,28 @@ class HandlerExecutor(ThreadPoolExecutor):
         """Return an asyncio task that calls the function in a thread."""
         return asyncio.create_task(self._run(partial(function, *args, **kwargs)))
 
-    async def _run(self, call: Callable[[], T]) -> Any:
+    async def _run(self, function: Callable[[], T]) -> Any:
         async with self._awaited:
-            return await self._handler_threads.run(_call_for_attempt, watched(call))
+            if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
+                return await self._handler_threads.run(operator.call, watched(function))
+            call = ThreadCall(job._attempt)
+            try:
+                return await self._handler_threads.run(
+                    partial(_call_for_attempt, call), watched(function)
+                )
+            except asyncio.CancelledError:
+                call.abandon()
+                raise
 
 
-def _call_for_attempt(call: Callable[[], T]) -> T:
-    job = CURRENT_JOB.get(None)
-    if not isinstance(job, RunningJob):
-        return call()
-    calls = job._attempt.ledger.thread_calls
-    calls[get_ident()] = job._attempt
+def _call_for_attempt(call: ThreadCall, function: Callable[[], T]) -> Any:
+    attempt = call.attempt
+    calls = attempt.ledger.thread_calls
+    calls[get_ident()] = attempt
     try:
-        return call()
+        return call.run(function)
     except BaseException:
-        job._attempt.note_sync_code()
+        attempt.note_sync_code()
         raise
     finally:
         del calls[get_ident()]

@@ -35,3 +35,20 @@ class WorkerStatus:
     stopping: bool
     """The worker is shutting down and claims no more jobs."""
     queues: tuple[QueueStatus, ...]
+    abandoned: int = 0
+    """The number of calls in threads that outlive their attempts, and take up no slot."""
+    abandoned_block_a_pool: bool = False
+    """These calls occupy all threads of a pool that other jobs need."""
+    longest_s: float = 0.0
+    """The time since the oldest of the running jobs was claimed."""
+
+    @property
+    def running(self) -> int:
+        """The number of running handlers, without the lost ones."""
+        return self.busy - self.lost
+
+    @property
+    def lost_queues(self) -> list[str]:
+        """The queues that can't run any job, because all their slots are lost."""
+        has_lost_all = self.lost >= self.slots
+        return [q.queue for q in self.queues if has_lost_all or q.lost >= max(q.slots, 1)]

@@ -45,6 +45,9 @@ SLOTS_BUSY = Gauge("awa_slots_busy", "Handlers that are running, including lost 
 SLOTS_LOST = Gauge(
     "awa_slots_lost", "Handlers that are still running although their attempt has ended", ["queue"]
 )
+THREADS_ABANDONED = Gauge(
+    "awa_threads_abandoned", "Calls in threads that outlive their attempt, and take up no slot"
+)
 CLAIM_S = Duration("awa_claim_duration_seconds", "Duration of one claim call", ["queue"])
 FINISH_S = Duration("awa_finish_duration_seconds", "Duration of one call that ends attempts")
 HEARTBEATS = Counter("awa_heartbeats_total", "Heartbeats, by result", ["result"])

@@ -1,0 +1,38 @@
+"""End a worker process although a thread of a `ThreadPoolExecutor` hangs.
+
+Python waits for such threads before it exits, so the supervisor would have to kill the process.
+"""
+
+import os
+import sys
+import threading
+from contextlib import suppress
+from typing import Final
+
+from awa.apps.worker.running.thread_calls import abandoned_calls
+from awa.core.interpreter.process import run_exit_handlers
+
+# A call that was abandoned more recently, such as by the shutdown itself, may still return.
+HUNG_AFTER_S: Final = 5.0
+# The time for the application's other threads.
+EXIT_WAIT_S: Final = 2.0
+
+
+def limit_exit() -> None:
+    """Make sure that the process ends soon, if abandoned calls would keep it alive."""
+    if _pool_thread_hangs():
+        timer = threading.Timer(EXIT_WAIT_S, _exit_if_hung)
+        timer.daemon = True
+        timer.start()
+
+
+def _pool_thread_hangs() -> bool:
+    return any(call.pool is not None for call in abandoned_calls(HUNG_AFTER_S))
+
+
+def _exit_if_hung() -> None:
+    if _pool_thread_hangs():  # otherwise Python is running the exit handlers itself
+        run_exit_handlers()
+        with suppress(OSError, ValueError):  # closed
+            sys.stdout.flush()
+        os._exit(0)

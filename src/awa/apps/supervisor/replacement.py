@@ -1,0 +1,194 @@
+"""Decide when a living worker process is replaced.
+
+A replaced process finishes its jobs beside its successor, so long jobs could leave ever more
+processes running. A replacement therefore waits for room. Meanwhile, a process with hung handlers
+goes on with its other slots, and a process at its job limit takes further jobs. A process above its
+memory limit takes none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from time import monotonic
+from typing import Final, NamedTuple
+
+from awa.apps.supervisor.policy import Policy
+from awa.apps.supervisor.process import LAST_REPLY_S, REPLY_TIMEOUT_S, WorkerProcess
+from awa.apps.worker.support.status import WorkerStatus
+from awa.core.logs import Log
+from awa.core.units.formatting import quantity
+
+NO_CONNECTIONS: Final = "AWA_MAX_CONNECTIONS leaves no room for another process"
+
+log = Log("awa.supervisor")
+
+
+class Cause(NamedTuple):
+    """The reason to replace a process."""
+
+    code: str
+    """The label of the metric."""
+    words: str
+    """A predicate, such as "has taken 100 jobs"."""
+    is_hung: bool = False
+    """Its handlers or threads hang. Otherwise it has reached a limit, and claims no jobs."""
+    is_urgent: bool = False
+    """It must stop claiming even if no successor can start yet."""
+
+
+class Replacement:
+    """Follows one process until it can be replaced. `predecessors` are those of its number."""
+
+    def __init__(
+        self, process: WorkerProcess, predecessors: Sequence[WorkerProcess], policy: Policy
+    ) -> None:
+        self._process = process
+        self._predecessors = predecessors
+        self._policy = policy
+        self._hung_since_s: float | None = None
+        self._waits_since_s: float | None = None
+        self._waived_s: float | None = None
+        self._logged: set[tuple[str, bool]] = set()
+
+    @property
+    def is_wanted(self) -> bool:
+        """True if the process only waits for room."""
+        return "limit" in self._process.received or self._waits_since_s is not None
+
+    @property
+    def _waited_s(self) -> float:
+        return 0.0 if self._waits_since_s is None else monotonic() - self._waits_since_s
+
+    async def check(self, status: WorkerStatus, *, is_spare_taken: bool) -> Cause | None:
+        """Return the cause if the process must be replaced now.
+
+        `is_spare_taken` means that another old process uses the connections that
+        AWA_MAX_CONNECTIONS keeps for replacements.
+        """
+        if (cause := self._hung(status) or self._limit()) is None:
+            self._waits_since_s = None
+            await self._process.note_wait(None)
+            return None
+        older = await self._older()
+        obstacle = NO_CONNECTIONS if is_spare_taken else self._obstacle(cause, status, older)
+        if obstacle is not None and not self._can_go_first(cause, status):
+            await self._wait(cause, obstacle, has_free_slots=_has_free_slots(status, older))
+            return None
+        if self._waived_s is not None and not cause.is_hung:
+            # Otherwise it could claim a long job while its successor starts.
+            await self._waive_job_limit(is_waived=False)
+            return None
+        await self._process.note_wait(None)
+        return cause
+
+    def _hung(self, status: WorkerStatus) -> Cause | None:
+        """Return the cause if handlers or threads have hung for too long."""
+        cause = _hung_cause(status, self._policy)
+        if cause is None:
+            self._hung_since_s = None
+            return None
+        self._hung_since_s = self._hung_since_s or monotonic()
+        urgent_threads = _too_many(status, self._policy) * self._policy.abandoned_urgent_factor
+        if status.abandoned >= urgent_threads:
+            return cause._replace(is_urgent=True)
+        return cause if monotonic() - self._hung_since_s >= self._policy.lost_slots_max_s else None
+
+    def _limit(self) -> Cause | None:
+        limit = self._process.received.get("limit")
+        return None if limit is None else Cause(*limit)
+
+    async def _older(self) -> list[WorkerStatus | None]:
+        """Return the states of the predecessors that may run jobs. None: it doesn't respond."""
+        alive = [process for process in self._predecessors if not process.exited.done()]
+        statuses = await asyncio.gather(*(process.status(LAST_REPLY_S) for process in alive))
+        return [status for status in statuses if status is None or status.running]
+
+    def _obstacle(
+        self, cause: Cause, status: WorkerStatus, older: Sequence[WorkerStatus | None]
+    ) -> str | None:
+        """Return why no successor may start beside the jobs that are still running, or None."""
+        policy = self._policy
+        most = policy.predecessors_max_processes if cause.is_hung else policy.draining_max_processes
+        if len(older) >= most:
+            return f"the limit of {quantity(most, 'old process')} with running jobs is reached"
+        running = status.running + sum(old.running for old in older if old)
+        if not cause.is_hung and running >= status.slots:
+            return f"its jobs and those of old processes are as many as its slots ({status.slots})"
+        return None
+
+    def _can_go_first(self, cause: Cause, status: WorkerStatus) -> bool:
+        """Return whether a process without room for a successor should end first.
+
+        A process that still claims may never be idle, so it is enough that its jobs are short.
+        """
+        wait_s = self._policy.replacement_wait_s
+        has_only_short_jobs = status.longest_s < wait_s <= self._waited_s
+        return not status.running or cause.is_urgent or (cause.is_hung and has_only_short_jobs)
+
+    async def _wait(self, cause: Cause, obstacle: str, *, has_free_slots: bool) -> None:
+        """Report a wait that lasts and matters, and let the job limit yield."""
+        process = self._process
+        if self._waived_s is not None and monotonic() - self._waived_s >= self._policy.waiver_s:
+            await self._waive_job_limit(is_waived=False)
+        self._waits_since_s = self._waits_since_s or monotonic()
+        if self._waited_s < self._policy.replacement_wait_s:
+            return
+        if not (cause.is_hung or has_free_slots or self._waived_s is not None):
+            return  # a successor would have nothing to do
+        limit = self._limit()
+        is_job_limit = limit is not None and limit.code == "max_jobs"
+        if is_job_limit and self._waived_s is None:
+            await self._waive_job_limit(is_waived=True)
+        if limit is None:
+            meanwhile = "it goes on with its other slots"
+        elif is_job_limit:
+            meanwhile = "--max-jobs-per-process yields, so it takes more jobs"
+        else:
+            meanwhile = "it takes no new jobs"
+        words = f"{cause.words}, but can't be replaced yet: {obstacle}. Meanwhile, {meanwhile}"
+        claims = limit is None or is_job_limit
+        if (cause.code, claims) not in self._logged:
+            self._logged.add((cause.code, claims))
+            log.warning("%s %s.", process, words)
+        await process.note_wait(words, claims=claims)
+
+    async def _waive_job_limit(self, *, is_waived: bool) -> None:
+        """Lift or restore the job limit. Without a reply, the next check tries again."""
+        if await self._process.request("waive_job_limit", REPLY_TIMEOUT_S, is_waived):
+            self._waived_s = monotonic() if is_waived else None
+            if not is_waived:
+                self._waits_since_s = None
+
+
+def _hung_cause(status: WorkerStatus, policy: Policy) -> Cause | None:
+    """Return the cause for which a process is replaced if it lasts, or None."""
+    if status.lost:
+        words = f"has lost {status.lost} of {status.slots} slots to handlers that don't return"
+        return Cause("lost_slots", words, is_hung=True)
+    if status.abandoned_block_a_pool or status.abandoned >= _too_many(status, policy):
+        return Cause("abandoned_threads", abandoned_words(status), is_hung=True)
+    return None
+
+
+def abandoned_words(status: WorkerStatus) -> str:
+    """Describe the abandoned threads of a process, as a predicate."""
+    words = f"has {quantity(status.abandoned, 'thread')} that ended attempts have left running"
+    return f"{words} in a pool that other jobs need" if status.abandoned_block_a_pool else words
+
+
+def _too_many(status: WorkerStatus, policy: Policy) -> int:
+    return min(max(status.slots, 1), policy.abandoned_max_threads)
+
+
+def _has_free_slots(status: WorkerStatus, older: Sequence[WorkerStatus | None]) -> bool:
+    """Return whether a queue runs fewer jobs than it may, counting those of the old processes."""
+    statuses = [status, *filter(None, older)]
+    running: Counter[str] = Counter()
+    for queue in (queue for one in statuses for queue in one.queues):
+        running[queue.queue] += queue.busy - queue.lost
+    return status.busy < status.slots and (
+        running.total() < status.slots
+        or any(running[queue.queue] < queue.slots for queue in status.queues)
+    )

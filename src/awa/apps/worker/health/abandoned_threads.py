@@ -1,0 +1,97 @@
+"""Report calls in threads that outlive their attempts without taking up a slot.
+
+A `timeout` ends an async handler, but not its call of `asyncio.to_thread`. The slot goes to the
+next job, so nothing else limits the number of such threads.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Collection
+from time import monotonic
+from typing import Final, NamedTuple
+from uuid import UUID
+
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.stacks import line_of_thread
+from awa.apps.worker.running.thread_calls import ThreadCall, abandoned_calls
+from awa.core.engine.observing import metrics
+from awa.core.logs import Log
+
+# A call that returns just after its timeout isn't worth a warning.
+REPORT_AFTER_S: Final = 1.0
+# Each kind is logged at most this often, and only if it has abandoned further calls.
+LOG_INTERVAL_S: Final = 60.0
+EXAMPLES_MAX_KINDS: Final = 10
+
+log = Log("awa.worker")
+
+
+class Abandoned(NamedTuple):
+    """The abandoned threads of a worker."""
+
+    threads: int = 0
+    examples: tuple[str, ...] = ()
+    """The oldest job and its line for each kind, beginning with the kind that has the most."""
+    block_a_pool: bool = False
+    """They occupy all threads of a pool that other jobs need."""
+
+
+class AbandonedThreads:
+    """Counts and logs the abandoned threads of one worker."""
+
+    def __init__(self) -> None:
+        self._runtimes: set[UUID] = set()
+        self._logged_s: dict[str, float] = {}
+        self._unlogged: set[str] = set()
+
+    def check(self, runtime_id: UUID, running: Collection[Attempt]) -> Abandoned:
+        """Log new threads, and return all. Attempts that are `running` still have their slots."""
+        self._runtimes.add(runtime_id)  # threads outlive a runtime that is declared dead
+        in_process = abandoned_calls(REPORT_AFTER_S)
+        with_slot = set(running) if in_process else ()
+        by_kind: defaultdict[str, list[ThreadCall]] = defaultdict(list)
+        for call in in_process:
+            attempt = call.attempt
+            if attempt.ledger.runtime_id in self._runtimes and attempt not in with_slot:
+                by_kind[attempt.row.kind].append(call)
+        for kind, calls in by_kind.items():
+            self._log(kind, calls)
+        metrics.THREADS_ABANDONED.set(sum(call.is_reported for call in in_process))
+        groups = sorted(by_kind.values(), key=len, reverse=True)
+        return Abandoned(
+            sum(map(len, groups)),
+            tuple(_example(calls[0]) for calls in groups[:EXAMPLES_MAX_KINDS]),
+            any(call.blocks_pool for calls in groups for call in calls),
+        )
+
+    def _log(self, kind: str, calls: list[ThreadCall]) -> None:
+        for call in calls:
+            if not call.is_reported:
+                call.is_reported = True
+                self._unlogged.add(kind)
+        is_due = monotonic() - self._logged_s.get(kind, -math.inf) >= LOG_INTERVAL_S
+        if kind not in self._unlogged or not is_due:
+            return
+        self._unlogged.remove(kind)
+        self._logged_s[kind] = monotonic()
+        newest = calls[-1]
+        log.warning(
+            "a thread of job %d of kind %s is still running%s although its attempt has ended%s; "
+            "give its network calls a timeout",
+            newest.attempt.row.job_id,
+            kind,
+            _place(newest),
+            f" (this kind has {len(calls):,} such threads)" if len(calls) > 1 else "",
+        )
+
+
+def _example(call: ThreadCall) -> str:
+    row = call.attempt.row
+    return f"job {row.job_id} of the kind {row.kind}{_place(call)}"
+
+
+def _place(call: ThreadCall) -> str:
+    line = None if call.thread_id is None else line_of_thread(call.thread_id)
+    return f" at {line}" if line else ""

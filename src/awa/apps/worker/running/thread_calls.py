@@ -1,0 +1,70 @@
+"""The calls that async handlers run in threads, such as with `asyncio.to_thread`.
+
+Cancelling such a call only ends the wait for it. The call is then *abandoned*: its thread goes on,
+perhaps forever. A call that a handler has started without awaiting it isn't abandoned.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import Executor
+from threading import get_ident
+from time import monotonic
+from typing import Any, Final
+
+from awa.apps.worker.attempts.attempt import Attempt
+
+# The running calls of this process, by thread.
+_running: Final[dict[int, ThreadCall]] = {}
+
+
+class ThreadCall:
+    """A call of an attempt. `pool` is its executor, if that has a limited number of threads."""
+
+    __slots__ = ("abandoned_s", "attempt", "blocks_pool", "is_reported", "pool", "thread_id")
+
+    def __init__(self, attempt: Attempt, pool: Executor | None = None) -> None:
+        self.attempt = attempt
+        self.pool = pool
+        self.thread_id: int | None = None  # once it has started
+        self.abandoned_s: float | None = None  # monotonic clock
+        self.blocks_pool = False  # another job has waited in vain for its thread
+        self.is_reported = False
+
+    def run(self, function: Callable[[], Any]) -> Any:
+        """Call the function in the current thread."""
+        self.thread_id = thread_id = get_ident()
+        _running[thread_id] = self
+        try:
+            return function()
+        finally:
+            del _running[thread_id]
+
+    def abandon(self) -> None:
+        """Record that nobody waits for the call any more."""
+        self.abandoned_s = monotonic()
+        if self.pool is not None and self.thread_id is None:
+            self._blame_pool()
+
+    def abandon_if_cancelled(self, future: asyncio.Future[Any]) -> None:
+        """Abandon the call if its future, which is done, was cancelled."""
+        if future.cancelled():
+            self.abandon()
+
+    def _blame_pool(self) -> None:
+        """Mark the calls that have kept this one from starting, if all of them are abandoned."""
+        ahead = [call for call in _running.copy().values() if call.pool is self.pool]
+        if all(call.abandoned_s is not None for call in ahead):
+            for call in ahead:
+                call.blocks_pool |= call.attempt is not self.attempt
+
+
+def abandoned_calls(min_s: float) -> list[ThreadCall]:
+    """Return the calls that were abandoned at least this long ago. Any thread may call it."""
+    latest_s = monotonic() - min_s
+    return [
+        call
+        for call in _running.copy().values()
+        if call.abandoned_s is not None and call.abandoned_s <= latest_s
+    ]

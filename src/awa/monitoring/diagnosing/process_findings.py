@@ -1,0 +1,82 @@
+"""Findings about worker processes whose threads hang, or that wait for their replacement."""
+
+from collections.abc import Iterator
+
+from awa.core.db.run import Row
+from awa.core.units.formatting import quantity
+from awa.monitoring.findings import Finding, Severity, some
+
+
+def about_processes(workers: list[Row]) -> Iterator[Finding]:
+    """Report rows of monitoring/runtime_trouble."""
+    if losing := [row for row in workers if row["lost_slots"]]:
+        yield _lost_slots(losing)
+    if leaking := [row for row in workers if row["abandoned_threads"]]:
+        yield _abandoned_threads(leaking)
+    if waiting := [row for row in workers if row["replacement_waits"]]:
+        yield _replacement_waits(waiting)
+
+
+def _lost_slots(workers: list[Row]) -> Finding:
+    slots = sum(row["lost_slots"] for row in workers)
+    kinds = sorted({kind for row in workers for kind in row["lost_kinds"]})
+    return Finding(
+        "lost_slots",
+        Severity.WARNING,
+        f"Handlers that don't return take up {quantity(slots, 'slot')}",
+        f"Their attempts have ended, but they are still running. Kinds: {some(kinds)}. "
+        f"Workers: {_names(workers)}.",
+        "Give their network calls a timeout. The worker's log names the lines. "
+        + _outlook(workers, "after a minute"),
+        page="runtimes",
+    )
+
+
+def _abandoned_threads(workers: list[Row]) -> Finding:
+    threads = sum(row["abandoned_threads"] for row in workers)
+    examples = [example for row in workers for example in row["abandoned_by"]]
+    return Finding(
+        "abandoned_threads",
+        Severity.WARNING,
+        f"Ended attempts have left {quantity(threads, 'thread')} running",
+        "A timeout can't stop a call of asyncio.to_thread or sync_to_async. It takes up no slot, "
+        f"but keeps its memory and connections. Still running: {some(examples)}. "
+        f"Workers: {_names(workers)}.",
+        "Give their network calls a timeout. " + _outlook(workers, "if it has too many"),
+        page="runtimes",
+    )
+
+
+def _replacement_waits(workers: list[Row]) -> Finding:
+    reasons = [f"{_name(row)} {row['replacement_waits']}" for row in workers]
+    return Finding(
+        "replacement_waits",
+        Severity.WARNING,
+        f"The replacement of {quantity(len(workers), 'worker process')} has to wait",
+        f"On {some(reasons)}.",
+        "Wait for the long jobs, or cancel them. To avoid this, run long jobs in a worker of their "
+        "own.",
+        "awa job list --state running",
+        page="runtimes",
+    )
+
+
+def _outlook(workers: list[Row], when: str) -> str:
+    """Describe what the supervisors do about these processes."""
+    if any(row["replacement_waits"] for row in workers):
+        return "The supervisor can't replace the process until long jobs have ended."
+    if all(row["is_retiring"] for row in workers):
+        return "The supervisor ends the process once its other jobs have ended."
+    return f"The supervisor replaces the process {when}. Without a supervisor, restart it yourself."
+
+
+def _names(workers: list[Row]) -> str:
+    return some([_name(row) + (" (replaced)" if _is_replaced(row) else "") for row in workers])
+
+
+def _is_replaced(row: Row) -> bool:
+    return bool(row["is_retiring"]) and row["replacement_waits"] is None
+
+
+def _name(row: Row) -> str:
+    return f"{row['host']}, process {row['pid']}"
