@@ -157,6 +157,9 @@ class Worker:
             self.watchdog.blocked_s,
             self.stopping,
             queues,
+            self.watchdog.abandoned.threads,
+            self.watchdog.abandoned.block_a_pool,
+            max((monotonic() - a.claimed_s for a in self.running() if not a.ended), default=0.0),
         )
 
     async def start(self) -> None:

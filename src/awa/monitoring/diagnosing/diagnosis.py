@@ -28,6 +28,7 @@ from awa.monitoring.diagnosing import (
 )
 from awa.monitoring.diagnosing.celery_findings import about_celery, about_chords
 from awa.monitoring.diagnosing.operation_findings import about_operations
+from awa.monitoring.diagnosing.process_findings import about_processes
 from awa.monitoring.diagnosing.release_findings import about_releases
 from awa.monitoring.diagnosing.rule_findings import about_rules, about_values
 from awa.monitoring.diagnosing.workflow_findings import about_workflows
@@ -160,7 +161,7 @@ def findings(facts: Mapping[str, Any], waiting: queue_findings.Backlogs) -> list
             *about_releases(facts["releases"]),
             *about_values(facts["rule_values"]),
             *_stranded(facts["stranded"]),
-            *_lost_slots([row for row in responding if row["lost_slots"]]),
+            *about_processes(responding),
             *_blocked([row for row in responding if row["blocked_s"]]),
             *queue_findings.about_queues(facts, backlogs),
             *queue_findings.about_unknown_kinds(returned, facts["now"]),
@@ -309,23 +310,6 @@ def _stranded(rows: list[Row]) -> Iterator[Finding]:
                 page="runtimes",
                 job_id=ids[0],
             )
-
-
-def _lost_slots(workers: list[Row]) -> Iterator[Finding]:
-    """Report handlers that never return."""
-    if workers:
-        slots = sum(row["lost_slots"] for row in workers)
-        kinds = sorted({kind for row in workers for kind in row["lost_kinds"]})
-        yield Finding(
-            "lost_slots",
-            Severity.WARNING,
-            f"Handlers that don't return take up {quantity(slots, 'slot')}",
-            f"Their attempts have ended, but they are still running. Kinds: {some(kinds)}. "
-            f"Workers: {some([_process(row) for row in workers])}.",
-            "Give their network calls a timeout. The worker's log names the lines. The supervisor "
-            "replaces the process after a minute. Without a supervisor, restart it yourself.",
-            page="runtimes",
-        )
 
 
 def _blocked(workers: list[Row]) -> Iterator[Finding]:
