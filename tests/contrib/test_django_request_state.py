@@ -1,16 +1,19 @@
 """Jobs have their own cache backends, language and time zone, as Django's requests do."""
 
 import asyncio
+import gc
+import inspect
 import threading
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from unittest.mock import patch
 from uuid import uuid4
+from weakref import WeakSet
 
 import pytest
 from asgiref import sync
 from asgiref.local import Local
 from asgiref.sync import sync_to_async
-from django.core.cache import cache, caches
+from django.core.cache import CacheHandler, cache, caches
 from django.core.cache.backends.base import BaseCache
 from django.test import override_settings
 from django.utils import timezone, translation
@@ -43,6 +46,23 @@ def worker(request, django_db, client):
         client.tasks = DjangoTasks()
     with override_settings(CACHES={"default": {"BACKEND": f"{__name__}.NamedCache"}}):
         yield client
+
+
+@pytest.fixture
+def instrumented(monkeypatch):
+    """The living backends. As with Sentry, each has a wrapper that refers to it."""
+    backends = WeakSet()
+    create = CacheHandler.create_connection
+
+    def create_with_wrapper(handler, alias):
+        backend = create(handler, alias)
+        backends.add(backend)
+        original = backend.get
+        backend.get = lambda *args: original(*args)  # noqa: PLW0108
+        return backend
+
+    monkeypatch.setattr(CacheHandler, "create_connection", create_with_wrapper)
+    return backends
 
 
 async def results(client, jobs, slots=2):
@@ -106,9 +126,82 @@ async def test_async_jobs_reuse_backends_that_are_reset_between_them(worker):
     assert len(set(map(tuple, uses))) == 20
 
 
-@pytest.mark.parametrize("leftover", ["task", "cancelled call", "thread", "replacement"])
+async def test_async_jobs_reuse_backends_that_a_library_refers_to(worker, instrumented):
+    @worker.task(max_attempts=1)
+    async def use() -> str:
+        return await cache.aget("key")
+
+    assert len(set(await results(worker, await use.enqueue_many([()] * 30), 1))) <= 10
+
+
+async def test_idle_worker_keeps_about_one_backend_for_each_slot(worker, instrumented):
+    kept = []
+
+    @worker.task(max_attempts=1)
+    async def leave() -> str:
+        kept.append(cache.get)
+        return cache.name
+
+    assert len(set(await results(worker, await leave.enqueue_many([()] * 30), 2))) == 30
+    kept.clear()
+    gc.collect()
+    assert len(instrumented) <= 2 + django_caches.SPARE_BACKENDS
+
+
+async def test_cancelled_timers_keep_no_backends(worker):
+    @worker.task(max_attempts=1)
+    async def use() -> str:
+        async with asyncio.timeout(600):
+            return await cache.aget("key")
+
+    names = await results(worker, await use.enqueue_many([()] * 30), 1)
+    assert len(set(names)) <= 1 + django_caches.SPARE_BACKENDS
+
+
+@pytest.mark.parametrize("prefix", ["", "tenant"])
+async def test_tasks_that_outlive_their_jobs_share_no_backend(worker, prefix):
+    finished, pending = asyncio.Event(), []
+
+    async def later():
+        await finished.wait()
+        return caches["default"]
+
+    @worker.task(max_attempts=1)
+    async def leave() -> None:
+        cache.key_prefix = prefix
+        pending.append(asyncio.create_task(later()))
+
+    await results(worker, await leave.enqueue_many([()] * 10), 1)
+    finished.set()
+    backends = await asyncio.gather(*pending)
+    assert len({backend.name for backend in backends}) == 10
+    assert {backend.key_prefix for backend in backends} == {prefix}
+
+
+async def test_borrowed_backend_behaves_like_the_backend(worker):
+    @worker.task(max_attempts=1)
+    async def examine() -> list[bool]:
+        backend = caches["default"]
+        with patch.object(cache, "get", return_value="mocked"):
+            mocked = await cache.aget("key")
+        return [
+            isinstance(backend, NamedCache),
+            backend is caches["default"],
+            inspect.iscoroutinefunction(backend.aget),
+            "key" in cache,
+            "other" not in caches,
+            (mocked, read()) == ("mocked", backend.name),
+        ]
+
+    assert await results(worker, [await examine.enqueue()]) == [[True] * 6]
+
+
+@pytest.mark.usefixtures("instrumented")
+@pytest.mark.parametrize(
+    "leftover", ["task", "cancelled call", "thread", "coroutine", "variable", "replacement"]
+)
 async def test_async_jobs_reuse_no_backend_that_is_still_owned(worker, leftover, monkeypatch):
-    entered, finished, pending = threading.Event(), threading.Event(), []
+    entered, finished, pending, kept = threading.Event(), threading.Event(), [], []
 
     def slow_get(backend, *_):
         entered.set()
@@ -126,6 +219,10 @@ async def test_async_jobs_reuse_no_backend_that_is_still_owned(worker, leftover,
                 reading.cancel()
             case "thread":  # it doesn't have the job's context
                 threading.Thread(target=cache.get, args=["key"]).start()
+            case "coroutine":
+                pending.append(asyncio.create_task(cache.aget("key"), context=Context()))
+            case "variable":
+                kept.append(caches["default"])
             case "replacement":
                 caches["default"] = NamedCache("elsewhere", {})
         return cache.name

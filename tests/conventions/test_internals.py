@@ -28,7 +28,7 @@ CHECKED = {
         "django.db.backends.base.creation"
     ),
     "contrib/django/threads.py": "thread_sensitive_context",
-    "contrib/django_caches.py": "_connections caches._connections= getrefcount",
+    "contrib/django_caches.py": "_connections caches._connections=",
     "contrib/asgiref_locals.py": "_restore_context",
     "contrib/sentry.py": "sentry_sdk.serializer sentry_sdk.utils",
     "core/arguments/decorators.py": "__pydantic_decorators__",

@@ -5,19 +5,19 @@ It has no setting for that, so this module wraps its private storage, and warns 
 
 - In a thread, a job uses the thread's backends.
 - On an event loop, a job has its own backends, because `cache.aget` takes them to another thread.
-  A later job reuses them once nothing else refers to them.
+  It borrows each through a handle, and a later job gets the backend once that handle is gone.
 - All other code, such as a view in the same process, uses Django's storage.
 """
 
 from __future__ import annotations
 
-import sys
 import threading
-from collections import deque
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
+from functools import wraps
+from inspect import iscoroutinefunction, isfunction
 from types import SimpleNamespace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from weakref import ref
 
 from django.core.cache import caches
@@ -27,7 +27,8 @@ from awa.core.support.waiting import running_loop
 from awa.core.tasks.batching import RUNS_ALONE
 from awa.core.tasks.scopes import VariableScope, framework_scopes
 
-MAX_POOLED_BACKENDS: Final = 256
+# A pool has one backend for each concurrent job, and these for tasks that outlive their job.
+SPARE_BACKENDS: Final = 2
 _SETTINGS: Final = ("key_prefix", "key_func", "version", "default_timeout")
 
 log = Log("awa.worker")
@@ -49,7 +50,7 @@ def _own_backends() -> AbstractContextManager[None]:
         return nullcontext()
     if not isinstance(caches._connections, _Storage):  # also after `override_settings`
         caches._connections = _Storage(caches._connections)
-    return VariableScope(caches._connections._awa_scope, threading.local())
+    return _InScope(caches._connections._awa_scope, _Scope())
 
 
 def _settings_of(backend: object) -> dict[str, object]:
@@ -66,6 +67,24 @@ def _reset(backend: Any, settings: dict[str, object]) -> None:
     for name, value in settings.items():
         if getattr(backend, name) is not value:
             setattr(backend, name, value)
+
+
+class _Scope:
+    """A job, hook or batched call, with the backends that it uses on event loops."""
+
+    def __init__(self) -> None:
+        self.backends = threading.local()  # a job can have event loops in several threads
+        self.has_ended = False
+
+
+class _InScope(VariableScope):
+    """Runs a `with` block as a scope."""
+
+    _value: _Scope
+
+    def __exit__(self, *_: object) -> None:
+        self._value.has_ended = True
+        super().__exit__()
 
 
 class _ThreadBackends(threading.local):
@@ -85,49 +104,119 @@ class _ThreadBackends(threading.local):
         return self.backends
 
 
-class _PooledBackend:
-    """A backend that a job has opened on an event loop."""
+class _Handle:
+    """Stands for a lent backend. Each method that it returns keeps the handle alive.
 
-    def __init__(self, alias: str, backend: Any) -> None:
-        self.alias = alias
-        self.backend = backend
-        self._loop = running_loop()
-        self.settings = _settings_of(backend)
-        self._unshared = object()
+    A job's tasks and threads can outlive it, and a thread that was given `cache.get` doesn't even
+    have its context. The backend can't show that: libraries such as Sentry also refer to it.
+    """
 
-    def is_reusable(self) -> bool:
-        """Return whether it is unused, and belongs to the running loop.
+    __slots__ = ("__weakref__", "_awa_backend")
+    _awa_backend: Any
 
-        A job's tasks and threads can outlive it, and a thread that was given `cache.get` doesn't
-        even have its context. So only the reference count shows that a backend is unused.
+    def __init__(self, backend: object) -> None:
+        object.__setattr__(self, "_awa_backend", backend)
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:  # for `isinstance`
+        return type(self._awa_backend)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._awa_backend, name)
+        if not isfunction(getattr(type(self._awa_backend), name, None)):
+            return value
+
+        def call(*args: Any, _awa_handle: _Handle = self, **kwargs: Any) -> Any:
+            return value(*args, **kwargs)
+
+        async def call_async(*args: Any, _awa_handle: _Handle = self, **kwargs: Any) -> Any:
+            return await value(*args, **kwargs)
+
+        return wraps(value)(call_async if iscoroutinefunction(value) else call)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._awa_backend, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        delattr(self._awa_backend, name)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._awa_backend
+
+    def __repr__(self) -> str:
+        return repr(self._awa_backend)
+
+
+class _Loan(NamedTuple):
+    """A backend with its original settings, and the handle and scope of its latest job."""
+
+    backend: Any
+    settings: dict[str, object]
+    handle: ref[_Handle]
+    scope: ref[_Scope]
+
+    def has_running_job(self) -> bool:
+        return (scope := self.scope()) is not None and not scope.has_ended
+
+    def recall(self, alias: str) -> None:
+        """Take the handle out of an ended job's context, unless the job has changed a setting.
+
+        Even a cancelled timer keeps that context. A task that needs the cache borrows again.
         """
-        return (
-            sys.getrefcount(self.backend) == sys.getrefcount(self._unshared)
-            and self._loop is running_loop()
-        )
+        if (scope := self.scope()) is None or _settings_of(self.backend) != self.settings:
+            return
+        if getattr(scope.backends, alias, None) is self.handle():
+            vars(scope.backends).pop(alias, None)
 
 
-class _LoopPool(threading.local):
-    """The newest backends of a thread that has an event loop, whether in use or not."""
+class _LoopPool:
+    """The backends of one alias that an event loop has lent, whether still in use or not."""
+
+    def __init__(self, alias: str) -> None:
+        self.loop = running_loop()
+        self._alias = alias
+        self._loans: list[_Loan] = []  # oldest first
+        self._most_jobs = 0
+
+    def lend(self, scope: _Scope) -> _Handle:
+        """Return a new handle for an unused backend, which is opened if there is none."""
+        if unused := self._take_unused() or self._make_room():
+            backend, settings = unused.backend, unused.settings
+            _reset(backend, settings)
+        else:
+            backend = caches.create_connection(self._alias)
+            settings = _settings_of(backend)
+        handle = _Handle(backend)
+        self._loans.append(_Loan(backend, settings, ref(handle), ref(scope)))
+        return handle
+
+    def _take_unused(self) -> _Loan | None:
+        for index, loan in enumerate(self._loans):
+            if loan.handle() is None:
+                return self._loans.pop(index)
+        return None
+
+    def _make_room(self) -> _Loan | None:
+        """If the pool is full, remove the oldest ended job's loan, and return it if it's unused."""
+        ended = [index for index, loan in enumerate(self._loans) if not loan.has_running_job()]
+        self._most_jobs = max(self._most_jobs, len(self._loans) - len(ended) + 1)
+        if len(self._loans) < self._most_jobs + SPARE_BACKENDS:
+            return None
+        oldest = self._loans.pop(ended[0])
+        oldest.recall(self._alias)
+        return oldest if oldest.handle() is None else None
+
+
+class _LoopPools(threading.local):
+    """The pools of a thread that has an event loop."""
 
     def __init__(self) -> None:
-        self._pooled: deque[_PooledBackend] = deque(maxlen=MAX_POOLED_BACKENDS)
-        self._missing_alias: str | None = None
+        self._pools: dict[str, _LoopPool] = {}
 
-    def take(self, alias: str) -> object:
-        """Return an unused backend, or raise AttributeError so that Django opens one."""
-        for pooled in self._pooled:
-            if pooled.alias == alias and pooled.is_reusable():
-                _reset(pooled.backend, pooled.settings)
-                return pooled.backend
-        self._missing_alias = alias
-        raise AttributeError(alias)
-
-    def offer(self, alias: str, backend: object) -> None:
-        """Keep the backend that `take` has asked for, but none that a job assigns itself."""
-        if alias == self._missing_alias and hasattr(sys, "getrefcount"):
-            self._pooled.append(_PooledBackend(alias, backend))
-        self._missing_alias = None
+    def of(self, alias: str) -> _LoopPool:
+        if alias not in self._pools or self._pools[alias].loop is not running_loop():
+            self._pools[alias] = _LoopPool(alias)
+        return self._pools[alias]
 
 
 class _Storage:
@@ -135,21 +224,23 @@ class _Storage:
 
     _awa_original: object
     _awa_thread: _ThreadBackends
-    _awa_pool: _LoopPool
-    _awa_scope: ContextVar[threading.local]  # a job can have event loops in several threads
+    _awa_pools: _LoopPools
+    _awa_scope: ContextVar[_Scope]
 
     def __init__(self, original: object) -> None:
         vars(self).update(
             _awa_original=original,
             _awa_thread=_ThreadBackends(),
-            _awa_pool=_LoopPool(),
+            _awa_pools=_LoopPools(),
             _awa_scope=ContextVar("awa_django_caches"),
         )
 
     def __getattr__(self, alias: str) -> Any:
         backends = self._awa_backends()
-        if backends is self._awa_scope.get(None) and not hasattr(backends, alias):
-            setattr(backends, alias, self._awa_pool.take(alias))
+        scope = self._awa_scope.get(None)
+        is_missing = not hasattr(backends, alias) and alias in caches.settings
+        if is_missing and scope is not None and backends is scope.backends:
+            setattr(backends, alias, self._awa_pools.of(alias).lend(scope))
         return getattr(backends, alias)
 
     def __setattr__(self, alias: str, backend: object) -> None:
@@ -157,7 +248,6 @@ class _Storage:
         setattr(backends, alias, backend)
         if backends is self._awa_thread.backends:
             self._awa_thread.settings[alias] = _settings_of(backend)
-        self._awa_pool.offer(alias, backend)
 
     def __delattr__(self, alias: str) -> None:
         delattr(self._awa_backends(), alias)
@@ -165,4 +255,4 @@ class _Storage:
     def _awa_backends(self) -> object:
         if (scope := self._awa_scope.get(None)) is None:
             return self._awa_original
-        return self._awa_thread.used_by(scope) if running_loop() is None else scope
+        return self._awa_thread.used_by(scope) if running_loop() is None else scope.backends
