@@ -86,7 +86,8 @@ async def stop(session: Session, operation_id: OperationId, reason: Reason = Non
     row = await session.call(service.cancel, operation_id, reason=reason, retention_days=days)
     if session.out.as_json:
         session.out.json(row)
-    session.out.say(f"Operation {operation_id} is {row['state']}.")
+    state = "stopping after its current chunk" if row["state"] == "cancelling" else row["state"]
+    session.out.say(f"Operation {operation_id} is {state}.")
     session.out.say(held_jobs.can_start(row), style="yellow" if row["hold_jobs"] else None)
 
 
