@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from awa.batch.operation import throttle_in_words
     from awa.batch.previewing.outline import outline as preview_outline
     from awa.batch.previewing.preview import preview_jobs as preview_operation
+    from awa.batch.previewing.running_jobs import THREAD_GOES_ON
     from awa.batch.previewing.taken_jobs import from_queue as jobs_taken_from_queue
     from awa.batch.previewing.taken_jobs import from_rule as jobs_taken_from_rule
     from awa.batch.previewing.unpreviewed import of_job as consequences_of_job
@@ -42,6 +43,7 @@ else:
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
             "awa.batch.previewing.preview": ["preview_jobs as preview_operation"],
+            "awa.batch.previewing.running_jobs": ["THREAD_GOES_ON"],
             "awa.batch.previewing.taken_jobs": [
                 "from_queue as jobs_taken_from_queue",
                 "from_rule as jobs_taken_from_rule",
@@ -61,6 +63,7 @@ else:
 __all__ = [
     "FLEET",
     "KINDS",
+    "THREAD_GOES_ON",
     "Bulk",
     "Consequence",
     "Effect",

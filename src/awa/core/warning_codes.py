@@ -38,6 +38,7 @@ class Code(Enum):
 
     # The effects of the change
     EFFECT_OF_KIND = auto()
+    HANDLERS_GO_ON = auto()
     CONSEQUENCE = auto()
     SAMPLED = auto()
     RELATIVES = auto()

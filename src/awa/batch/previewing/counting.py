@@ -100,6 +100,7 @@ async def preview_candidates(
         warnings += await advice.about_freeze(conn)
     warnings = await overlaps.warnings(conn, change, jobs, priority) + warnings
     warnings += running_jobs.warnings(change, jobs, reasons)
+    warnings += running_jobs.about_handlers(change.spec, tally.grouped.by("state"))
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
     of_queues = await advice.about_queues(conn, new_queues)
 

@@ -1,4 +1,4 @@
-"""Warn about the jobs that an operation misses because they run or are between attempts."""
+"""Warn about the jobs that run or are between attempts, which an operation misses or can't stop."""
 
 from functools import partial
 from typing import Final
@@ -6,6 +6,7 @@ from typing import Final
 from awa.batch.consequences.change import Change
 from awa.batch.kinds.base import Kind
 from awa.batch.kinds.cancel import Cancel
+from awa.batch.kinds.effects import Effect
 from awa.batch.previewing.time_limits import rows_if_quick
 from awa.batch.selecting.candidates import Candidates, Counts, count_of, matching
 from awa.core.db.run import Connection
@@ -14,6 +15,9 @@ from awa.core.states import JobState
 from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code, Coded
 
+THREAD_GOES_ON: Final = (
+    "A def task in a thread goes on until it returns or checks job.is_cancelled()."
+)
 _RUNNING_STAY: Final = Coded(
     Code.RUNNING_STAY,
     "Some of the matching jobs are running. A job that is running isn't cancelled, and "
@@ -29,6 +33,14 @@ def warnings(change: Change, jobs: Candidates, ineligible: Counts | None) -> lis
     if not _misses_running(change, ineligible):
         return []
     return [MISSES_RUNNING if jobs.among is None else _RUNNING_STAY]
+
+
+def about_handlers(spec: Kind, selected_by_state: Counts) -> list[str]:
+    """Warn if an operation cancels jobs that run now, because that can't interrupt a thread."""
+    if Effect.STOPS not in spec.effect or not selected_by_state.get(JobState.RUNNING):
+        return []
+    text = f"The handlers of the running jobs are asked to stop. {THREAD_GOES_ON}"
+    return [Coded(Code.HANDLERS_GO_ON, text)]
 
 
 def _misses_running(change: Change, ineligible: Counts | None) -> bool:
