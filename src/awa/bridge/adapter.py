@@ -1,11 +1,11 @@
-"""The interface between inserts and a database library."""
+"""The interface between Awa's statements and a database library."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import psycopg
 from psycopg import errors, sql
@@ -19,6 +19,18 @@ class Result(NamedTuple):
 
     columns: Sequence[str]
     rows: Sequence[Sequence[Any]]
+
+
+class _Block(NamedTuple):
+    """The statements that begin, keep and undo a block of statements."""
+
+    begin: str
+    keep: str
+    undo: tuple[str, ...]
+
+
+_TRANSACTION: Final = _Block("BEGIN ISOLATION LEVEL READ COMMITTED", "COMMIT", ("ROLLBACK",))
+_SAVEPOINT: Final = _Block("SAVEPOINT awa", "RELEASE awa", ("ROLLBACK TO awa", "RELEASE awa"))
 
 
 class DriverAdapter(ABC):
@@ -44,6 +56,23 @@ class DriverAdapter(ABC):
     def current_transaction(self) -> object:
         """Return the library's object for the outermost transaction, or None if it has none."""
         return None
+
+    @asynccontextmanager
+    async def atomic(self) -> AsyncIterator[None]:
+        """Run a block in a savepoint of the caller's transaction, or in a transaction of its own.
+
+        The libraries' own savepoints do more: SQLAlchemy's, for example, flushes the session.
+        """
+        block = _SAVEPOINT if await self.in_transaction() else _TRANSACTION
+        await self.run(block.begin, None, binary=False)
+        try:
+            yield
+        except BaseException:
+            with suppress(psycopg.Error):  # the first error explains a lost connection
+                for statement in block.undo:
+                    await self.run(statement, None, binary=False)
+            raise
+        await self.run(block.keep, None, binary=False)
 
 
 def fetched(cursor: Any) -> Result:

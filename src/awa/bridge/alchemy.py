@@ -8,6 +8,7 @@ from __future__ import annotations
 import sys
 from typing import Any, Final, cast
 
+from awa.bridge import drivers
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg
 from awa.bridge.statements import named, numbered
 from awa.core.errors import invalid_field
@@ -99,5 +100,9 @@ def _run(source: Any, statement: Statement, params: Params) -> Result:
 
 
 def _commits_at_once(source: Any) -> bool:
-    """Return whether it uses AUTOCOMMIT. Otherwise SQLAlchemy begins a transaction."""
-    return bool(_connection_of(source).connection.dbapi_connection.autocommit)
+    """Return whether it uses AUTOCOMMIT, and the program hasn't sent BEGIN itself."""
+    pooled = _connection_of(source).connection
+    if not pooled.dbapi_connection.autocommit:  # SQLAlchemy begins a transaction
+        return False
+    driver = drivers.find(pooled.driver_connection)
+    return driver is None or not driver.has_begun()

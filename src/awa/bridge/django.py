@@ -6,6 +6,8 @@ Statements go through Django's cursor, so that its wrappers and logs include the
 from __future__ import annotations
 
 import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import psycopg
@@ -44,6 +46,18 @@ class Django(DriverAdapter):
         # Without autocommit, even the outermost block is only a savepoint.
         blocks = getattr(self._connection, "atomic_blocks", None)
         return blocks[0] if blocks and self._connection.commit_on_exit else None
+
+    @asynccontextmanager
+    async def atomic(self) -> AsyncIterator[None]:
+        from django.db import Error, connections, transaction
+
+        alias = self._connection.alias
+        if alias in connections and connections[alias] is self._connection:
+            with as_psycopg(Error), transaction.atomic(alias):
+                yield
+        else:  # a copy, which `transaction.atomic` can't name
+            async with super().atomic():
+                yield
 
 
 def find(candidate: Any) -> DriverAdapter | None:

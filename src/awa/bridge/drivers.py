@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any, Final, cast
+from weakref import WeakKeyDictionary
 
 import psycopg
 from psycopg.rows import tuple_row
@@ -15,6 +19,8 @@ from awa.core.db.arrays import register_dumpers
 if TYPE_CHECKING:
     from psycopg import sql
     from psycopg.pq.abc import PGresult
+
+_turns: Final[WeakKeyDictionary[object, asyncio.Lock]] = WeakKeyDictionary()
 
 
 class Psycopg(DriverAdapter):
@@ -31,6 +37,14 @@ class Psycopg(DriverAdapter):
             await cursor.execute(cast("sql.Composed", statement), params, binary=binary)
             columns = _columns(cursor.pgresult)
             return Result(columns, await cursor.fetchall() if columns else ())
+
+    @asynccontextmanager
+    async def atomic(self) -> AsyncIterator[None]:
+        # Tasks may share this connection. The end of one block would release another's locks, and
+        # in autocommit mode only psycopg can tell another task's statement from a transaction.
+        block = self._connection.transaction if self._connection.autocommit else super().atomic
+        async with _turns.setdefault(self._connection, asyncio.Lock()), block():
+            yield
 
 
 class BlockingPsycopg(DriverAdapter):
@@ -84,6 +98,13 @@ class Psycopg2(DriverAdapter):
         ):
             cursor.execute(text, values)
             return fetched(cursor)
+
+    async def in_transaction(self) -> bool:
+        if await super().in_transaction():
+            return True
+        # Even in autocommit mode, `with connection` begins a transaction at its first statement.
+        await self.run("SELECT 1", None, binary=False)
+        return self.has_begun()
 
 
 def find(candidate: Any) -> DriverAdapter | None:

@@ -1,13 +1,16 @@
-"""Give any library's connection the parts of psycopg's async interface that inserts use."""
+"""Give any library's connection the parts of psycopg's async interface that Awa uses on it."""
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any, Self
 
 from psycopg.rows import dict_row, tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement
+from awa.core.db.errors import mapped_errors
 
 
 class Facade:
@@ -19,6 +22,13 @@ class Facade:
     def cursor(self, *, binary: bool = False, row_factory: Any = tuple_row) -> _Cursor:
         """Return a cursor with tuples, or with dicts for `dict_row`."""
         return _Cursor(self.adapter, binary=binary, named=row_factory is dict_row)
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        """Run a block atomically. After an error, the caller's transaction is still usable."""
+        with mapped_errors():
+            async with self.adapter.atomic():
+                yield
 
 
 class _Cursor:

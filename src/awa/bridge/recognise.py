@@ -44,6 +44,10 @@ def adapter_for(connection: Any, *, blocking: bool) -> DriverAdapter:
             f"expected one of {BLOCKING if blocking else ASYNC}; got {name}",
             hint="engines and pools have no transaction; pass one of their connections",
         )
-    kind, suffix = ("a blocking", "_sync") if adapter.blocking else ("an async", "")
-    hint = f"use insert_job{suffix} and insert_many_jobs{suffix} instead"
+    if adapter.blocking:
+        kind = "a blocking"
+        hint = "use enqueue_sync, insert_job_sync, insert_many_jobs_sync or awa.Client instead"
+    else:
+        kind = "an async"
+        hint = "use enqueue, insert_job, insert_many_jobs or awa.AsyncClient instead"
     raise invalid_field("connection", f"{name} is {kind} connection", hint=hint)

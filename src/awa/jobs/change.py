@@ -41,6 +41,7 @@ from awa.core.states import JobState
 from awa.core.tasks.prepare import Draft, NewJob, complete_options, prepare, prepare_many, task_of
 from awa.core.tasks.task import Tasks
 from awa.core.units.formatting import quantity
+from awa.jobs.any_connection import naming_missing_role, read_job
 
 _NOT_OPTIONS: Final = ("args", "task_options")
 
@@ -103,6 +104,7 @@ async def cancel_job(
     """
     reason = check_reason(reason)
     released = 0
+    was_running = False
 
     async def waiting(locked: list[engine.Waiting]) -> bool:
         if still is not None:
@@ -110,13 +112,15 @@ async def cancel_job(
         return bool(await engine.cancel_waiting(conn, locked, reason=reason))
 
     async def claimed() -> bool:
+        nonlocal was_running
         if still is not None:
             await still()
-        return bool(await engine.cancel_running(conn, [job_id], reason=reason))
+        was_running = bool(await engine.cancel_running(conn, [job_id], reason=reason))
+        return was_running
 
     async def ended() -> bool:
         nonlocal released
-        if (await get_job(conn, job_id)).metadata.get(SEQUENTIAL_KEY) is not True:
+        if (await read_job(conn, job_id)).metadata.get(SEQUENTIAL_KEY) is not True:
             return False
         if still is not None:
             await still()
@@ -124,7 +128,8 @@ async def cancel_job(
         return bool(await run.value(conn, "awa.cancel_halting", {"id": job_id, "reason": reason}))
 
     # Programs cancel their own jobs as a matter of course, so only operators are warned.
-    async with _warning(conn, job_id, "cancel", {}, warn) if warn else nullcontext():
+    consequences = _warning(conn, job_id, "cancel", {}, warn) if warn else nullcontext()
+    async with naming_missing_role(conn, "cancel jobs"), consequences:
         job = await _change(
             conn,
             job_id,
@@ -136,6 +141,8 @@ async def cancel_job(
             ended=ended,
             reason=reason,
         )
+    if warn and was_running:
+        warn([f"It was running, and its handler is asked to stop. {batch.THREAD_GOES_ON}"])
     if warn and released:
         warn([f"This releases {quantity(released)}, which will run without the cancelled job."])
     is_unwarned = warn is None and SEQUENTIAL_KEY in job.metadata
@@ -254,9 +261,8 @@ async def _change(
     """Lock and change a waiting job, or raise the error that explains why not."""
 
     async def record() -> None:
-        if reason is not None:
-            await run.value(conn, "awa.set_reason", {"reason": reason})
-        await engine.record_change(conn, job_id, change.encode(), actor, sets=sets)
+        async with _because(conn, reason):
+            await engine.record_change(conn, job_id, change.encode(), actor, sets=sets)
 
     check_job_id(job_id)
     began_s = monotonic()
@@ -273,9 +279,23 @@ async def _change(
                     await record()
                     break
         if obstacle not in ("locked", "claimed") or (obstacle == "claimed" and claimed is None):
-            raise _conflict(await get_job(conn, job_id), change.encode())
+            raise _conflict(await read_job(conn, job_id), change.encode())
         await wait_for_lock(conn, job_id, began_s)
-    return await get_job(conn, job_id)
+    return await read_job(conn, job_id)
+
+
+@asynccontextmanager
+async def _because(conn: Connection, reason: str | None) -> AsyncIterator[None]:
+    """Give the block's changes a reason, but not the later changes of the caller's transaction.
+
+    After an error, the rollback restores the previous reason.
+    """
+    if reason is None:
+        yield
+        return
+    previous = await run.value(conn, "jobs/swap_reason", {"reason": reason})
+    yield
+    await run.value(conn, "awa.set_reason", {"reason": previous})
 
 
 async def wait_for_lock(conn: Connection, job_id: int, began_s: float) -> None:
@@ -285,7 +305,7 @@ async def wait_for_lock(conn: Connection, job_id: int, began_s: float) -> None:
             f"job {job_id} has been locked by another transaction for {LOCKED_TIMEOUT_S:g} s",
             hint="try again after that transaction has ended",
         )
-    # On the server, because a call on Django's connection has no event loop.
+    # On the server, because a call on a blocking connection has no event loop.
     await run.rows(conn, "db/pause", {"seconds": LOCKED_PAUSE_S})
 
 
@@ -395,7 +415,7 @@ def _sentence(job_id: int, state: str, row: dict[str, Any]) -> str:
 
 
 async def cancel_by_unique_key(
-    conn: Connection, key: NewJob, *, reason: str | None = None
+    conn: Connection, key: NewJob, *, reason: str | None = None, warn: Warn | None = None
 ) -> Job[Any]:
     """Cancel the job that holds the key. Raises NotFound, and Conflict if it has ended."""
     while True:
@@ -411,7 +431,7 @@ async def cancel_by_unique_key(
                 raise _KeyTaken
 
         try:
-            return await cancel_job(conn, job_id, reason=reason, still=still)
+            return await cancel_job(conn, job_id, reason=reason, still=still, warn=warn)
         except _KeyTaken:
             continue
         except (Conflict, NotFound):

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from datetime import datetime
 from os import PathLike
 from typing import IO, TYPE_CHECKING, Any, TypeVar, Unpack
 
 from awa.core import lazy
 from awa.core.checks import PAGE_DEFAULT_ROWS
-from awa.core.errors import Conflict
+from awa.core.errors import Conflict, NoDatabase
 from awa.core.job import Job, id_of
 from awa.core.options import JobOptions, UniqueOpts, check_options
 from awa.core.states import JobState
@@ -388,7 +388,9 @@ class JobMethods(ClientBase):
         return await export_to(self._databases, file, filter, format)
 
     @in_job_database()
-    async def cancel(self, job_id: Job[Any] | int, *, reason: str | None = None) -> Job[Any]:
+    async def cancel(
+        self, job_id: Job[Any] | int, *, reason: str | None = None, connection: object = None
+    ) -> Job[Any]:
         """Cancel a waiting or running job.
 
         A running job is marked as cancelled immediately. Its handler can detect that with
@@ -398,6 +400,8 @@ class JobMethods(ClientBase):
         Args:
             job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
+            connection: Cancel the job in this transaction: an `awa.Transaction`, or a connection
+                or session that an enqueue accepts. Use `awa.Client` with a synchronous one.
 
         Returns:
             The cancelled job. `retry` can run it again.
@@ -414,8 +418,33 @@ class JobMethods(ClientBase):
             >>> job.state.value
             'cancelled'
         """
-        async with self.connection() as conn:
+        async with self._connection_for(job_id, connection) as conn:
             return await change.cancel_job(conn, id_of(job_id), reason=reason)
+
+    @asynccontextmanager
+    async def _connection_for(
+        self, job: Job[Any] | int, connection: object
+    ) -> AsyncIterator[psycopg.AsyncConnection[Any]]:
+        """Use the argument `connection` for a call about a job, or else borrow a connection."""
+        if connection is None:
+            async with self.connection() as conn:
+                yield conn
+            return
+        try:
+            members = self._members
+        except NoDatabase:  # a fleet whose program only uses its own connections
+            members = None
+        async with (
+            self._callers_connection(connection) as conn,
+            nullcontext() if members is None else members.expecting_job(conn, job),
+        ):
+            yield conn
+
+    def _callers_connection(
+        self, connection: object
+    ) -> AbstractAsyncContextManager[psycopg.AsyncConnection[Any]]:
+        """Use the argument `connection`. `AsyncClient` knows the libraries that it may be from."""
+        raise NotImplementedError
 
     async def cancel_by_unique_key(
         self,

@@ -23,6 +23,7 @@ from awa.core.query.finding import causes, count, walk
 from awa.core.query.redaction.masking import Mask
 from awa.core.query.searching import search
 from awa.core.states import WAITING_STATES, JobState
+from awa.core.tasks.prepare import NewJob
 from awa.core.units.formatting import Count, totals_by_key
 from awa.jobs import change, read, suggest, table, wait_reasons
 from awa.toolkit import merge, selection
@@ -220,4 +221,11 @@ async def failure_causes(
     return rows, [] if rows else await remarks.about(conn, terms)
 
 
-cancel_by_unique_key: Final = takes_target(merge.first)(change.cancel_by_unique_key)
+@takes_target(merge.first)
+async def cancel_key_holder(
+    conn: Connection, key: NewJob, reason: str | None
+) -> tuple[Job[Any], list[str]]:
+    """Cancel the job that holds a unique key. Returns it, and the warnings for an operator."""
+    warnings: list[str] = []
+    job = await change.cancel_by_unique_key(conn, key, reason=reason, warn=warnings.extend)
+    return job, warnings

@@ -368,10 +368,8 @@ async def cancel(request: Request, conn: Connection, job_id: int, form: Form) ->
     reason = with_actor(request, form.get("reason").strip() or None)
     warnings: list[str] = []
     actor = actor_of(request).name
-    job = await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
-    cancelled = f"Job {job_id} is cancelled. To run it after all, retry it."
-    stopping = f"Job {job_id} is running. Its handler has been asked to stop."
-    return "\n".join([cancelled if job.state == "cancelled" else stopping, *warnings])
+    await jobs.cancel_job(conn, job_id, reason=reason, actor=actor, warn=warnings.extend)
+    return "\n".join([f"Job {job_id} is cancelled. To run it after all, retry it.", *warnings])
 
 
 @_action("retry")
@@ -484,6 +482,7 @@ async def _job_page(
         operation_result=batch.result,
         reason_in_words=batch.reason_in_words,
         priorities=PRIORITIES,
+        thread_goes_on=batch.THREAD_GOES_ON,
         same_cause=same_cause,
         last_error=_last_error(job),
         unknown_kind=_unknown_kind(job),

@@ -7,6 +7,7 @@ A service takes a `Target` and returns the merged result. Write it for one conne
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
 from functools import update_wrapper, wraps
 from typing import (
     TYPE_CHECKING,
@@ -21,7 +22,7 @@ from typing import (
 )
 
 from awa.core import lazy
-from awa.core.errors import NotFound
+from awa.core.errors import NotFound, invalid_field
 from awa.core.fleet.gather import Borrow, Databases, Errors, Gathered, gather
 from awa.core.fleet.gather import Target as Target  # noqa: PLC0414
 from awa.core.job import Job
@@ -101,12 +102,17 @@ class Members(Protocol):
 
     async def of_job(self, job: Job[Any] | int, database: str | None, *, waits: bool) -> Any: ...
 
+    def expecting_job(
+        self, conn: Connection, job: Job[Any] | int
+    ) -> AbstractAsyncContextManager[None]: ...
+
 
 def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
     """In a fleet, run a client's method in the database of its job, or in the named `database`.
 
     A method that `waits` gets the job as it was given, and also begins during an outage. Inside
-    `awa.testing.eager`, a call about an eager job never reaches a database.
+    `awa.testing.eager`, a call about an eager job never reaches a database. A call with the
+    caller's `connection` runs where that leads.
     """
     parameter = "job" if waits else "job_id"
 
@@ -117,7 +123,10 @@ def in_job_database(*, waits: bool = False) -> Callable[[F], F]:
                 job = args[0] if args else named.get(parameter)
                 if eager.has_started(job):
                     return await eager.call_about(job, method.__name__)
-            if client._members is None:
+            has_connection = named.get("connection") is not None
+            if has_connection and named.pop("database", None) is not None:
+                raise invalid_field("database", "can't be combined with connection")
+            if has_connection or client._members is None:
                 return await method(client, *args, **named)
             database = named.pop("database", None)
             job, *rest = args or (named.pop(parameter, None),)

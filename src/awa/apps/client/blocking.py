@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager
 from functools import wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from awa.apps.client.client import AsyncClient, call_on_blocking
 from awa.apps.client.workflows import signal_sync
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from awa.batch.client.bulk import methods as bulk_methods
 else:
     bulk_methods = lazy.module("awa.batch.client.bulk.methods")
+
+_TAKE_CONNECTIONS: Final = ("cancel", "set_cron_job", "remove_cron_job")
 
 
 def public_methods(kind: type[Any]) -> dict[str, Callable[..., Any]]:
@@ -56,7 +58,7 @@ def _blocking_method(name: str, method: Callable[..., Any]) -> Callable[..., Any
     def call(self: Any, *args: Any, **kwargs: Any) -> Any:
         if not inspect.iscoroutinefunction(method):
             return getattr(self.aio, name)(*args, **kwargs)
-        if name in ("set_cron_job", "remove_cron_job") and kwargs.get("connection") is not None:
+        if name in _TAKE_CONNECTIONS and kwargs.get("connection") is not None:
             if not isinstance(kwargs["connection"], Transaction):
                 return call_on_blocking(getattr(self.aio, name), *args, **kwargs)
             kwargs["connection"] = kwargs["connection"].aio

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
+from contextlib import asynccontextmanager
 from time import monotonic
 from typing import Any, Final, TypeVar
 
 from awa.apps.client.client import AsyncClient
 from awa.core.db.catalog import Storage
+from awa.core.db.citus import is_bare_coordinator
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection
-from awa.core.engine.change import check_job_id
-from awa.core.errors import DatabaseError, SchemaNotMigrated, invalid_field
+from awa.core.engine.change import check_job_id, no_job
+from awa.core.errors import Conflict, DatabaseError, NotFound, SchemaNotMigrated, invalid_field
 from awa.core.fleet import config, nodes, roster
 from awa.core.fleet.gather import (
     Gathered,
@@ -26,7 +28,7 @@ from awa.core.fleet.gather import (
 )
 from awa.core.fleet.growth import Growth
 from awa.core.fleet.placement import Key, Place, Placement, rendezvous
-from awa.core.job import Job
+from awa.core.job import Job, id_of
 from awa.core.logs import Log
 from awa.core.tasks.prepare import DEPENDENT
 from awa.toolkit.fleet import ProgramDatabases, log_gaps
@@ -118,6 +120,38 @@ class FleetMembers:
         """Return the client of a job. Unless the caller `waits`, its database must respond."""
         name = await self.database_of(job) if database is None else database
         return self[name] if waits else await self.responding(name)
+
+    @asynccontextmanager
+    async def expecting_job(self, conn: Connection, job: Job[Any] | int) -> AsyncIterator[None]:
+        """Raise Conflict if a block about a job runs on a connection to the wrong database.
+
+        The program may hold the last connection of a pool, so only a failure borrows another.
+        """
+        job_id = check_job_id(id_of(job))
+        if await is_bare_coordinator(conn):
+            raise Conflict(
+                f"the coordinator of Citus can't change job {job_id}, which is on another node",
+                hint="use fleet.transaction(key=…), or leave out the connection",
+            )
+        if self.stand_in is not None or len(self.clients) == 1:
+            yield
+            return
+        node = nodes.node_of(job_id)
+        try:
+            # Before the databases joined the fleet, they drew the same ids.
+            if node is None and isinstance(job, Job) and not await nodes.has_job(conn, job):
+                raise no_job(job_id)
+            yield
+        except NotFound:
+            if node is not None and node == await nodes.node_number(conn):
+                raise
+            holder = await self.database_of(job)
+            raise Conflict(
+                f"job {job_id} is in the database {holder}, but the connection leads to another",
+                hint="connect to the database of fleet.database_of(job), or leave out the "
+                "connection",
+                details={"belongs_to": holder},
+            ) from None
 
     async def database_of(self, job: Job[Any] | int) -> str:
         """Return the name of a job's database, by the node number in its id if possible."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import SimpleNamespace
@@ -13,14 +13,13 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar, cast
 
 from asgiref.sync import sync_to_async
 from django.apps import apps
-from django.db import DEFAULT_DB_ALIAS, Error, connections, transaction
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from psycopg.pq import TransactionStatus as Status
 
 from awa.apps.client.client import AsyncClient, Node, call_on_blocking
 from awa.apps.client.discovery import import_related
 from awa.apps.worker.support.options import queue_options
 from awa.bridge import at_once
-from awa.bridge.adapter import as_psycopg
 from awa.bridge.django import Django
 from awa.bridge.facade import Facade
 from awa.contrib.django.connections import warn_about_small_pools
@@ -34,7 +33,6 @@ from awa.contrib.django.handlers import DjangoTasks
 from awa.contrib.django.registry import clients
 from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
-from awa.core.db.errors import mapped_errors
 from awa.core.db.run import Connection
 from awa.core.job import Job
 from awa.toolkit.connector import Connector, Scope
@@ -64,11 +62,6 @@ class _Connection(Facade):
         """The state that `run.in_transaction` reads. The driver only begins at a statement."""
         is_idle = transaction.get_autocommit(self._alias)
         return SimpleNamespace(transaction_status=Status.IDLE if is_idle else Status.INTRANS)
-
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[None]:
-        with mapped_errors(), as_psycopg(Error), transaction.atomic(self._alias):
-            yield
 
 
 class _Connector(Connector):

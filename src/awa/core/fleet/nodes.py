@@ -9,7 +9,7 @@ from awa.core.db import migrate, migration_rights, run
 from awa.core.db.catalog import Storage
 from awa.core.db.errors import sqlstate
 from awa.core.db.run import Connection, Row
-from awa.core.engine.change import check_job_id, get_job
+from awa.core.engine.change import check_job_id, read_job
 from awa.core.errors import AwaError, Conflict, NotFound, SchemaNotMigrated, name_in_message
 from awa.core.fleet import controls, growth, roster
 from awa.core.fleet.config import FLEET_MAX_DATABASES
@@ -278,6 +278,14 @@ def problems(identities: Mapping[str, Row], names: Container[str]) -> list[str]:
     return [*problems, *(f"{text[0].upper()}{text[1:]}." for text in texts)]
 
 
+async def has_job(conn: Connection, job: Job[Any] | int) -> bool:
+    """Return whether a database has this job, and not just another job with its id."""
+    stored = await read_job(conn, job.id if isinstance(job, Job) else job)
+    if stored is None:
+        return False
+    return not isinstance(job, Job) or stored["created_at"] == job.created_at
+
+
 async def locate(
     databases: Databases,
     job: Job[Any] | int,
@@ -288,15 +296,7 @@ async def locate(
     Raises NotFound, Conflict if several have the id, and DatabaseError if an unreachable one may.
     """
     job_id = job.id if isinstance(job, Job) else check_job_id(job)
-
-    async def has_job(_: str, conn: Connection) -> bool:
-        try:
-            stored = await get_job(conn, job_id)
-        except NotFound:
-            return False
-        return not isinstance(job, Job) or stored.created_at == job.created_at
-
-    gathered = (await gather(databases, has_job)).check()
+    gathered = (await gather(databases, lambda _, conn: has_job(conn, job))).check()
     names = [name for name, is_there in gathered.results.items() if is_there]
     if len(names) > 1:
         raise Conflict(

@@ -319,6 +319,10 @@ def cancel(
     queue: Annotated[
         str | None, typer.Option(help="The job's queue for --unique-by queue.")
     ] = None,
+    reason: Annotated[
+        str | None,
+        typer.Option(metavar="TEXT", help="The reason, stored with the job and in the timeline."),
+    ] = None,
 ) -> None:
     """Cancel a job. If it is running, its handler is asked to stop."""
     if (job_id is None) is (unique_by is None):
@@ -330,14 +334,14 @@ def cancel(
         assert job_id is not None
         warnings: list[str] = []
         async with session.connection() as conn:
-            job = await jobs_change.cancel_job(conn, job_id, warn=warnings.extend)
+            job = await jobs_change.cancel_job(conn, job_id, reason=reason, warn=warnings.extend)
         result = remarks.added(job_document(job), warnings)
         session.out.result(result, f"Job {job.id} is {job.state}.")
 
     async def by_key(session: Session) -> None:
         key = jobs_change.key_of(arguments, {"kind": kind, "queue": queue, "unique_opts": opts})
-        for out, job in await session.parts(fleet.cancel_by_unique_key, key):
-            out.result(job_document(job), f"Job {job.id} is {job.state}.")
+        for out, (job, warnings) in await session.parts(fleet.cancel_key_holder, key, reason):
+            out.result(remarks.added(job_document(job), warnings), f"Job {job.id} is {job.state}.")
 
     if job_id is None:
         require_choice(context)
