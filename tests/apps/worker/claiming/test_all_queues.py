@@ -1,0 +1,273 @@
+"""With `all_queues`, a worker also serves the queues that have jobs of its kinds."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+import awa
+from awa.apps.worker.claiming import queue_search
+from tests.fixtures.waiting import eventually
+
+OTHER_JOBS = """SELECT id, state, attempt, errors, ready_at FROM awa.jobs
+                 WHERE kind = 'other' ORDER BY id"""
+
+
+class Jobs:
+    """The jobs of the kind `own`, which wait for `gate`."""
+
+    def __init__(self, client, conn):
+        self.client = client
+        self.conn = conn
+        self.started = []
+        self.gate = asyncio.Event()
+        self.gate.set()
+
+        @client.task(kind="own", queue="named")
+        async def own() -> None:
+            self.started.append(awa.current_job().queue)
+            await self.gate.wait()
+
+        self.task = own
+
+    async def add(self, queue, count=1, kind="own", conn=None):
+        await (conn or self.conn).execute(
+            "SELECT awa.enqueue(%s, '{}', queue => %s) FROM generate_series(1, %s)",
+            (kind, queue, count),
+        )
+
+    async def have_started(self, count):
+        await eventually(lambda: len(self.started) >= count, invariant=True)
+
+    async def rows(self, query):
+        return await (await self.conn.execute(query)).fetchall()
+
+
+@pytest.fixture
+def jobs(client, conn, monkeypatch):
+    monkeypatch.setattr(queue_search, "POLL_MIN_S", 0.01)
+    monkeypatch.setattr(queue_search, "POLL_MAX_S", 0.02)
+    monkeypatch.setattr(queue_search, "REREAD_AFTER_S", 3600.0)
+    jobs = Jobs(client, conn)
+    yield jobs
+    jobs.gate.set()
+
+
+@pytest.fixture
+def idle(client, worker_of):
+    """Wait until the search has read everything, and no queue has a job for the worker."""
+
+    async def is_idle():
+        return not await worker_of(client).other_queues.has_work()
+
+    return lambda: eventually(is_idle)
+
+
+async def test_queues_are_served_however_their_jobs_arrive(client, jobs, idle):
+    await client.pause_queue("named")
+    await jobs.add("before")
+    await client.start(["named"], all_queues=True)
+    await idle()
+
+    await jobs.add("sql")
+    await jobs.task.options(queue="deferred", delay=0.05).enqueue()
+    await jobs.add("named")
+    await client.bulk.move_queue("queue:named", queue="moved")
+
+    await jobs.have_started(4)
+    assert sorted(jobs.started) == ["before", "deferred", "moved", "sql"]
+
+
+async def test_worker_without_the_option_serves_only_named_queues(client, jobs):
+    await jobs.add("later")
+    await client.start(["named"])
+    await jobs.add("named")
+
+    await jobs.have_started(1)
+    await client.shutdown()
+    assert jobs.started == ["named"]
+
+
+async def test_other_queues_have_their_own_slots(client, jobs, worker_of):
+    jobs.gate.clear()
+    for number in range(5):
+        await jobs.add(f"tenant-{number}", 5)
+    await client.start(["named"], max_workers=2, all_queues=True, all_queues_slots=3)
+    await jobs.have_started(3)
+
+    await jobs.add("named", 5)
+
+    await jobs.have_started(5)
+    assert Counter(queue == "named" for queue in jobs.started) == {True: 2, False: 3}
+    status = worker_of(client).status()
+    assert (status.slots, status.busy) == (5, 5)
+    assert await client.shutdown(0) == 5
+
+
+async def test_queues_take_turns(client, jobs):
+    for queue in "abc":
+        await jobs.add(queue, 4)
+
+    await client.start(all_queues=True, all_queues_slots=1)
+
+    await jobs.have_started(12)
+    assert [sorted(jobs.started[n : n + 3]) for n in range(0, 12, 3)] == [["a", "b", "c"]] * 4
+
+
+async def test_jobs_of_other_kinds_are_not_touched(client, jobs, idle, monkeypatch):
+    monkeypatch.setattr(queue_search, "CALL_MAX_ROWS", 300)
+    await jobs.add("theirs", 3, kind="other")
+    for others in 700, 1, 250:
+        await jobs.add("mixed", others, kind="other")
+        await jobs.add("mixed", 2)
+    await jobs.add("mixed", 5, kind="other")
+    before = await jobs.rows(OTHER_JOBS)
+
+    await client.start(all_queues=True)
+    await jobs.have_started(6)
+    await idle()
+    await jobs.add("mixed")
+    await jobs.have_started(7)
+
+    await client.shutdown()
+    assert await jobs.rows(OTHER_JOBS) == before
+
+
+async def test_passed_jobs_run_once_and_in_order_in_their_own_application(client, jobs, idle):
+    for _ in range(5):
+        await jobs.add("mixed", 2, kind="other")
+        await jobs.add("mixed")
+    await client.start(all_queues=True)
+    await jobs.have_started(5)
+    await client.shutdown()
+    ran = []
+
+    @client.task(kind="other")
+    async def other() -> None:
+        ran.append(awa.current_job().id)
+
+    await client.start([("mixed", 1)])
+
+    await eventually(lambda: len(ran) >= 10, invariant=True)
+    await client.shutdown()
+    assert ran == [row[0] for row in await jobs.rows(OTHER_JOBS)]
+    assert len(jobs.started) == 5
+
+
+@pytest.mark.parametrize("others", [1, 300])
+async def test_enqueue_that_commits_late_is_found(jobs, idle, connect, others, monkeypatch):
+    await jobs.add("mixed", others, kind="other")
+    producer = await connect()
+    await jobs.client.start(all_queues=True)
+
+    async with producer.transaction():
+        await jobs.add("mixed", conn=producer)
+        await jobs.add("mixed", kind="other")
+        for _ in range(4):  # enough for a search to settle its position
+            await idle()
+    if others > 1 and await jobs.rows("SELECT 1 WHERE awa.storage() = 'canonical'"):
+        monkeypatch.setattr(queue_search, "REREAD_AFTER_S", 0.0)  # it has no index of late jobs
+        monkeypatch.setattr(queue_search, "REREAD_SHARE", 0.5)
+
+    await jobs.have_started(1)
+
+
+async def test_job_that_gets_an_own_kind_is_found(client, jobs, idle, monkeypatch):
+    await jobs.add("later", kind="misspelt")
+    await client.start(all_queues=True)
+    await idle()
+    monkeypatch.setattr(queue_search, "REREAD_AFTER_S", 0.0)
+    monkeypatch.setattr(queue_search, "REREAD_SHARE", 0.5)
+
+    await client.bulk.set_kind("kind:misspelt", kind="own")
+
+    await jobs.have_started(1)
+
+
+async def test_paused_queue_waits_until_it_is_resumed(client, jobs, idle):
+    await client.pause_queue("later")
+    await jobs.add("later")
+    await client.start(all_queues=True)
+    await idle()
+    assert jobs.started == []
+
+    await client.resume_queue("later")
+
+    await jobs.have_started(1)
+
+
+@pytest.mark.parametrize("limit", ["rate_limit = 2, rate_period_s = 3600", "max_running = 2"])
+async def test_limit_of_one_queue_applies_and_does_not_delay_others(client, jobs, limit):
+    jobs.gate.clear()
+    await jobs.conn.execute("INSERT INTO awa.queue_meta (queue) VALUES ('slow')")
+    await jobs.conn.execute(f"UPDATE awa.queue_meta SET {limit}")
+    await jobs.add("slow", 5)
+    await client.start(all_queues=True)
+    await jobs.have_started(2)
+
+    await jobs.add("fast", 3)
+    await jobs.have_started(5)
+    assert Counter(jobs.started) == {"slow": 2, "fast": 3}
+
+    await jobs.conn.execute(
+        "UPDATE awa.queue_meta SET rate_limit = NULL, rate_period_s = NULL, max_running = NULL"
+    )
+    await jobs.have_started(8)
+
+
+async def test_jobs_that_a_limiting_rule_holds_are_released(client, jobs):
+    jobs.gate.clear()
+    await client.create_rule("limit", {"max_running": 1}, "kind:own")
+    await jobs.add("later", 4)
+    await client.start(all_queues=True)
+    held = "SELECT FROM awa.deferred_jobs WHERE held_by IS NOT NULL HAVING count(*) = 3"
+    await eventually(lambda: jobs.rows(held))
+    await jobs.have_started(1)
+    assert len(jobs.started) == 1
+    await client.shutdown(0)
+    for (job_id,) in await jobs.rows("SELECT id FROM awa.lane_waiting"):
+        await client.cancel(job_id)
+    jobs.gate.set()
+
+    await client.start(all_queues=True)
+
+    await jobs.have_started(4)
+
+
+async def test_idle_search_reads_no_lane(client, jobs, idle, monkeypatch):
+    for number in range(20):
+        await jobs.add(f"theirs-{number}", kind="other")
+        await jobs.add(f"ours-{number}")
+    await client.pause_queue("ours-0")
+    await client.start(all_queues=True)
+    await jobs.have_started(19)
+    await idle()
+    await idle()
+    statements = []
+    rows = queue_search.run.rows
+
+    async def counted(conn, name, *args):
+        statements.append(name)
+        return await rows(conn, name, *args)
+
+    monkeypatch.setattr(queue_search.run, "rows", counted)
+    await eventually(lambda: statements.count("claiming/arrivals") >= 3)
+
+    assert "claiming/search_lanes" not in statements
+
+
+@pytest.mark.parametrize(
+    ("options", "field"),
+    [
+        ({"all_queues": "yes"}, "all_queues"),
+        ({"all_queues": True, "roles": ["maintenance"]}, "all_queues"),
+        ({"all_queues_slots": 5}, "all_queues_slots"),
+        ({"all_queues": True, "all_queues_slots": 0}, "all_queues_slots"),
+        ({"all_queues": True, "all_queues_slots": 2, "max_workers": 3}, "all_queues_slots"),
+    ],
+)
+async def test_invalid_options_are_refused(client, options, field):
+    with pytest.raises(awa.ValidationError) as raised:
+        await client.start(**options)
+
+    assert [problem.field for problem in raised.value.fields] == [field]
