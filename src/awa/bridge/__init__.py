@@ -44,8 +44,8 @@ async def insert_job(
         tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
             A draft from `task.draft` already includes them.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
     Returns:
         The new job. Workers see it once the transaction commits.
@@ -78,8 +78,8 @@ def insert_job_sync(
         tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
             A draft from `task.draft` already includes them.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
     Returns:
         The new job. Workers see it once the transaction commits.
@@ -107,8 +107,8 @@ async def insert_many_jobs(
         tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
             A draft from `task.draft` already includes them.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
     Returns:
         The jobs, in the order given.
@@ -137,8 +137,8 @@ def insert_many_jobs_sync(
         tasks: Pass `client.tasks` to apply the defaults of the registered task, such as its queue.
             A draft from `task.draft` already includes them.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
     Returns:
         The jobs, in the order given.

@@ -171,7 +171,7 @@ class Job(Generic[A]):
             args: The job's arguments: an instance of an argument class, a dict (which requires
                 `kind`), or a draft such as `send_email.draft(…)`.
             **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
                 `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
         Raises:

@@ -43,7 +43,9 @@ Options: TypeAlias = dict[str, Any]
 
 EXPIRES_KEY: Final = "_awa_expires"  # in the metadata: seconds after created_at, or a time
 SEQUENTIAL_KEY: Final = "_awa_sequential"  # in the metadata: true or "continue"
+TIMEOUT_KEY: Final = "_awa_timeout"  # in the metadata: the seconds that each attempt may take
 EXPIRES_MAX_S: Final = 999_999_999
+TIMEOUT_MAX_S: Final = 999_999_999
 UNIQUE_KEY_MAX_CHARS: Final = 500
 UNIQUE_PERIOD_MAX_S: Final = 999_999_999
 # Python supports no other years. The margin of two days covers every time zone.
@@ -65,6 +67,8 @@ class JobOptions(TypedDict, total=False):
         run_at: The earliest time to run the job, as a timezone-aware datetime. Defaults to now.
         expires: When to cancel the job instead of starting it: seconds or a timedelta after it was
             enqueued, or a timezone-aware datetime. By default, jobs don't expire.
+        timeout: How long each attempt may run, in seconds or as a timedelta. Defaults to the task's
+            `timeout`, or to the client's `task_timeout`.
         max_attempts: How many times to try the job, including the first attempt. From 1 to 1,000,
             and 25 by default.
         tags: Up to 100 labels for searches and filters.
@@ -119,6 +123,14 @@ class JobOptions(TypedDict, total=False):
             check_expires,
             "Cancel the job instead of starting it after this time, or after these seconds from "
             "the enqueue.",
+        ),
+    ]
+    timeout: Annotated[
+        float | timedelta | None,
+        Option(
+            check_time_limit,
+            "How long each attempt may run, in seconds or as a duration such as 5m. It overrides "
+            "the task's timeout.",
         ),
     ]
     sequential: Annotated[
@@ -276,6 +288,23 @@ def check_expires(expires: object, *, field: str = "expires") -> float | datetim
     if not 0 < seconds <= EXPIRES_MAX_S:
         raise invalid_field(field, f"must be above 0 and at most {EXPIRES_MAX_S} s, got {seconds}")
     return float(seconds)
+
+
+def check_time_limit(timeout: object, *, field: str = "timeout") -> float:
+    """Return the seconds that an attempt may take. Accepts text, such as 90 or 10m."""
+    seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+    if isinstance(seconds, str):
+        seconds = typed_seconds(seconds)
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise invalid_field(field, f"expected seconds or a duration, got {timeout!r}")
+    if not 0 < seconds <= TIMEOUT_MAX_S:
+        raise invalid_field(field, f"must be above 0 and at most {TIMEOUT_MAX_S} s, got {seconds}")
+    return float(seconds)
+
+
+def check_task_timeout(timeout: object) -> float | None:
+    """Return the option `task_timeout` in seconds, or None if it isn't set."""
+    return None if timeout is None else check_time_limit(timeout, field="task_timeout")
 
 
 def check_sequential(value: object) -> Sequential:

@@ -86,8 +86,9 @@ class CronMethods(ClientBase):
             start: The earliest time of a run, with a time zone. An interval counts from this time.
             end: The latest time of a run, with a time zone.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
-                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
-                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+                `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`. `run_at`
+                isn't allowed.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -162,8 +163,9 @@ class CronMethods(ClientBase):
             key: In a fleet, the key that selects the database. It is ignored with `connection`.
             database: In a fleet, the name of the database. It can't be combined with `connection`.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
-                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
-                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+                `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`. `run_at`
+                isn't allowed.
 
         Returns:
             The stored schedule, with its next run in `next_fire_at`.

@@ -23,7 +23,7 @@ from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, Conflict, NotFound, UniqueConflict, ValidationError
 from awa.core.job import Job
 from awa.core.logs import Log
-from awa.core.options import DEFAULTS, EXPIRES_KEY, SEQUENTIAL_KEY, JobOptions
+from awa.core.options import DEFAULTS, EXPIRES_KEY, SEQUENTIAL_KEY, TIMEOUT_KEY, JobOptions
 from awa.core.paging import BY_NAME
 from awa.core.query.searching.search_words import instant
 from awa.core.rows import Result
@@ -462,6 +462,7 @@ def _document(row: Row) -> CronJob:
     options = SCHEDULE_OPTIONS | row.pop("options")
     if isinstance(metadata := options["metadata"], dict):
         options["expires"] = metadata.get(EXPIRES_KEY)
+        options["timeout"] = metadata.get(TIMEOUT_KEY)
         options["sequential"] = metadata.get(SEQUENTIAL_KEY)
     return cast("CronJob", options | row)
 

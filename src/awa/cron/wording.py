@@ -194,6 +194,8 @@ def _jobs(row: CronJob) -> Iterator[str]:
             yield f"A job that hasn't started expires after {format_span(expires)}."
         else:
             yield f"A job that hasn't started expires at {expires}."
+    if isinstance(timeout := row["timeout"], int | float):
+        yield f"Each attempt may run for {format_span(timeout)}."
     if row["missed"] == "coalesce":
         yield "If ticks pass while no maintenance leader runs, one job makes up for all of them."
     else:

@@ -6,6 +6,7 @@ production.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime
@@ -20,7 +21,7 @@ from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
 from awa.apps.worker.running.lifespans import Lifespans
-from awa.apps.worker.running.workflows import journals_in
+from awa.apps.worker.running.workflows import is_in_workflow, journals_in, release_workflows
 from awa.apps.worker.support.threads import Threads
 from awa.core.checks import QUEUE_DEFAULT, check_queue
 from awa.core.db import run
@@ -37,6 +38,7 @@ from awa.workflows.maintenance_tasks import do_chores
 from awa.workflows.service import advance_unread
 
 JOBS_MAX: Final = 1_000
+LATE_HANDLER_MAX_S: Final = 10.0
 
 log = Log("awa")
 
@@ -123,12 +125,23 @@ async def drain(
             ending, busy_s, recording = await attempted(attempt, client.tasks, threads)
             finisher.end(attempt, ending, busy_s)
             await finisher.run()
+            if recording.late_handler is not None:
+                await _outlast(client, attempt, recording.late_handler)
             await clock.move_next_attempt(client, attempt.row)
             job = await client.get_job(attempt.row.job_id, large_args=True)
             ran.append(build_result(attempt, job, ending, recording))
             if reraise and recording.exception is not None:
                 raise recording.exception
     return ran
+
+
+async def _outlast(client: AsyncClient, attempt: Attempt, handler: asyncio.Task[object]) -> None:
+    """Wait for a handler that has outlived its timeout, if its key or its workflow would."""
+    if attempt.row.sequential or is_in_workflow(attempt):
+        await asyncio.wait([handler], timeout=LATE_HANDLER_MAX_S)
+        if not handler.done():
+            log.warning("job %d still runs after its timeout; drain goes on", attempt.row.job_id)
+        await release_workflows(client.pool, [attempt])
 
 
 async def _next(

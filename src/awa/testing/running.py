@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from time import monotonic
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, Final, TypeVar, Unpack, cast
 from uuid import uuid4
 
 import orjson
@@ -15,8 +15,8 @@ import orjson
 from awa.apps.client.client import AsyncClient
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.results import AttemptResult
-from awa.apps.worker.running.execution import run_attempt
-from awa.apps.worker.running.executors import OnLoop
+from awa.apps.worker.running.execution import past_timeout, run_attempt
+from awa.apps.worker.running.executors import InThread, OnLoop
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.support.threads import Threads, from_thread
@@ -33,6 +33,9 @@ from awa.testing.django import threads_for
 from awa.testing.workflows import MemoryStore, Signals
 
 T = TypeVar("T")
+
+# The event loop has only weak references to its tasks.
+_late_handlers: Final[set[asyncio.Task[Any]]] = set()
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +90,7 @@ class Ran:
 class Recording(Tasks):
     """A client's tasks whose handlers record what they return and raise."""
 
-    __slots__ = ("_tasks", "exception", "job", "returned")
+    __slots__ = ("_tasks", "exception", "job", "late_handler", "returned")
 
     def __init__(self, tasks: Tasks) -> None:
         for name in Tasks.__slots__:
@@ -96,6 +99,7 @@ class Recording(Tasks):
         self.job: Job[Any] | None = None  # as the handler received it
         self.returned: object = None
         self.exception: BaseException | None = None
+        self.late_handler: asyncio.Task[Any] | None = None  # still runs after its timeout
 
     def get(self, kind: str) -> Task[Any] | None:
         task = self._tasks.get(kind)
@@ -162,7 +166,24 @@ async def attempted(
         RUNS_ALONE.set(True)
         return await run_attempt(attempt, recording, threads, OnLoop(asyncio.current_task()))
 
-    ending, busy_s = await asyncio.create_task(run(), name="awa test attempt")
+    timed_out: asyncio.Future[tuple[AttemptResult, float]] = asyncio.Future()
+
+    def on_timeout(attempt: Attempt, message: str, busy_s: float) -> None:
+        ending = past_timeout(attempt, message)
+        timed_out.set_result((ending, busy_s))
+
+    attempt.ledger.on_timeout = on_timeout
+    handler = asyncio.create_task(run(), name="awa test attempt")
+    try:
+        await asyncio.wait([handler, timed_out], return_when=asyncio.FIRST_COMPLETED)
+    except asyncio.CancelledError:
+        handler.cancel()
+        await handler
+        raise
+    if timed_out.done():
+        ending, busy_s = timed_out.result()
+        return ending, busy_s, await _after_timeout(attempt, handler, ending, recording, threads)
+    ending, busy_s = handler.result()
     if (decision := decision_in(recording.exception)) is not None:
         recording.returned = decision
         recording.exception = None
@@ -173,6 +194,25 @@ async def attempted(
         is_handled = ending.error is not None and ending.error.get("wait") == "pacing"
         recording.exception = None if is_handled else ending.exception
     return ending, busy_s, recording
+
+
+async def _after_timeout(
+    attempt: Attempt,
+    handler: asyncio.Task[Any],
+    ending: AttemptResult,
+    recording: Recording,
+    threads: Threads,
+) -> Recording:
+    """Return the record of a handler that has outlived its timeout, without its late result."""
+    if isinstance(attempt.executor, InThread) and type(threads) is not Threads:
+        await handler  # it has the test's own thread
+    late = Recording(recording)
+    late.job = recording.job
+    late.exception = ending.exception
+    late.late_handler = handler
+    _late_handlers.add(handler)
+    handler.add_done_callback(_late_handlers.discard)
+    return late
 
 
 def build_result(
@@ -228,8 +268,8 @@ async def run_job(
         signals: For a workflow, the payloads of its signals, by name or as a list of
             `(name, payload)` pairs.
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
     Returns:
         The outcome of the attempt, with the handler's return value and follow-ups.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
@@ -12,7 +13,7 @@ from awa.core import lazy, logs
 from awa.core.checks import APP_DEFAULT, check_queue
 from awa.core.fleet.gather import Databases, as_only
 from awa.core.logs import Log
-from awa.core.options import check_options
+from awa.core.options import check_options, check_task_timeout
 from awa.core.outcome import Backoff, check_backoff
 from awa.core.tasks.task import Event, Hook, Tasks, UnknownArgs, check_unknown_args
 from awa.toolkit.connector import Connector
@@ -56,6 +57,7 @@ class ClientBase:
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
+        task_timeout: float | timedelta | None = None,
         unknown_args: UnknownArgs = "warn",
     ) -> None:
         """Create a client, without connecting or reading the environment yet.
@@ -78,6 +80,8 @@ class ClientBase:
             max_attempts: The default number of attempts for this client's tasks and inserts.
                 Defaults to 25.
             backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            task_timeout: The `timeout` of tasks that have none, in seconds or as a timedelta. It
+                doesn't apply to workflows or Celery's tasks. By default, there is no limit.
             unknown_args: What tasks do by default if a job has an argument that they don't accept.
                 "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
 
@@ -97,6 +101,7 @@ class ClientBase:
         self.tasks: Tasks = Tasks()
         self.tasks.defaults = check_options({"max_attempts": max_attempts})
         self.tasks.backoff = check_backoff(backoff)
+        self.tasks.timeout_s = check_task_timeout(task_timeout)
         self.tasks.unknown_args = check_unknown_args(unknown_args)
         self.app: str = check_queue(app, field="app")
         self.hooks: dict[Event, list[Hook]] = defaultdict(list)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from types import SimpleNamespace
 from uuid import uuid4
 
 import psutil
@@ -15,6 +16,7 @@ from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, W
 from kombu.exceptions import ContentDisallowed
 
 import awa
+from awa.contrib.celery.handlers import Handlers
 from awa.core.job import KEEP_KEY
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S
@@ -228,6 +230,22 @@ def test_an_expired_task_is_cancelled_and_can_be_retried(working):
     assert working.job(result, "errors -> -1 ->> 'kind'") == "Expired"
     operate(working, "retry", working.job(result, "id"))
     assert get(result) == 3
+
+
+def test_timeout_of_a_job_is_its_time_limit(working):
+    result = shop.stuck.apply_async(countdown=3600)
+    limit = """UPDATE awa.deferred_jobs SET metadata = metadata || '{"_awa_timeout": 0.1}',
+                      run_at = now() WHERE job_id = %s RETURNING 1"""
+    working.rows(limit, working.job(result, "id"))
+    with pytest.raises(TimeLimitExceeded):
+        get(result)
+
+
+def test_default_timeout_of_the_client_does_not_apply():
+    client = awa.AsyncClient(task_timeout=1)
+    Handlers(client, SimpleNamespace(app=app, queue_of=lambda kind: "q", forget_tracers=dict))
+    assert len(client.tasks) > 2
+    assert all(task.applies_timeout for task in client.tasks)
 
 
 def test_time_limits(working):

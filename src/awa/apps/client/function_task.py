@@ -139,6 +139,8 @@ class FunctionTask(Draftable, ChildCalls[P, R], TaskResults):
             run_at: The earliest time to run the job, as a timezone-aware datetime. Defaults to now.
             expires: When to cancel the job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime. By default, jobs don't expire.
+            timeout: How long each attempt may run, in seconds or as a timedelta. Defaults to the
+                task's `timeout`, or to the client's `task_timeout`.
             max_attempts: How many times to try the job, including the first attempt. From 1 to
                 1,000, and 25 by default.
             tags: Up to 100 labels for searches and filters.

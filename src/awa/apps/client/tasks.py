@@ -82,9 +82,9 @@ class TaskMethods(TaskClient):
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
-                handler's process is killed. A synchronous handler needs `executor="process"` for
-                this, because a thread can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an attempt fails with `TimeoutError`. An
+                async handler is cancelled and a process is killed, but a thread goes on until it
+                returns. Defaults to the client's `task_timeout`.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The

@@ -68,7 +68,7 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
             OR (j.metadata <> '{}' OR j.progress IS NOT NULL) AND awa.json_mentions(
                    json_build_array(
                        j.metadata - '{celery,_awa_parent,_awa_workflow,_awa_awaits}'::text[]
-                           - '{_awa_enqueued_by,_awa_keep}'::text[],
+                           - '{_awa_enqueued_by,_awa_keep,_awa_timeout}'::text[],
                        awa.own_metadata(j.metadata),  -- with the headers of a Celery task
                        j.metadata #> '{celery,stamps}', j.progress - 'percent'), p_values))
     UNION

@@ -23,6 +23,7 @@ from awa.apps.worker.attempts.crash_records import stop_culprit
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.running.executors import InPool
 from awa.apps.worker.running.job import RunningJob
+from awa.apps.worker.running.timeouts import applies_timeout, timeout_of_job
 from awa.apps.worker.support.exceptions import ProcessDied, RemoteTraceback
 from awa.contrib.celery import process
 from awa.contrib.celery.effects import JOIN_CHORD, REPORT_END, Claim
@@ -111,6 +112,7 @@ class Handlers:
             self._limits[kind] = limits, RateLimit(limits.per_second) if limits.per_second else None
         return self._limits[kind]
 
+    @applies_timeout
     async def _handle(self, job: Job[Any]) -> object:
         attempt = _attempt_of(job)
         row = attempt.row
@@ -154,6 +156,9 @@ class Handlers:
         celery = self._celery
         if attempt.ledger.processes is None:  # in awa.testing
             return await _ending_of(attempt, celery.run, call)
+        if (timeout_s := timeout_of_job(attempt)) is not None:  # it replaces the hard limit
+            _, soft_s = call.meta.get("timelimit") or (None, None)
+            call = call._replace(meta={**call.meta, "timelimit": [timeout_s, soft_s]})
         limit_s = (call.meta.get("timelimit") or [None])[0] or limits.time_limit_s
         has_begun = False
 
@@ -231,6 +236,7 @@ class Handlers:
             raise TimeoutError if attempt.why is None else asyncio.CancelledError
         return report
 
+    @applies_timeout
     async def _join_chord(self, job: Job[Any]) -> AttemptResult:
         attempt = _attempt_of(job)
         meta = {"id": job.args["group_id"]}
@@ -252,6 +258,7 @@ class Handlers:
         if self.threads is not None and job.should_stop():  # since it began to wait
             raise RuntimeGone("this worker is shutting down")
 
+    @applies_timeout
     async def _report_end(self, job: Job[Any]) -> AttemptResult | None:
         """Run Celery's failure or revocation handling for a job that ended outside a worker."""
         try:

@@ -8,14 +8,14 @@
     }
 
 OPTIONS can contain `database` (an alias of DATABASES, by default "default"), and the `max_attempts`
-(by default 25) and `backoff` of tasks that don't set their own.
+(by default 25), `backoff` and `task_timeout` of tasks that don't set their own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, Final, TypeVar, cast
 
 from django.core import checks
@@ -44,12 +44,13 @@ from awa.core.checks import JOB_ID_MAX, MAX_ATTEMPTS_DEFAULT, check_max_attempts
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, NotFound, invalid_field
 from awa.core.job import Job
+from awa.core.options import check_task_timeout, check_time_limit
 from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.prepare import Draft
 
 T = TypeVar("T")
 
-OPTIONS: Final = frozenset({"backoff", "database", "max_attempts"})
+OPTIONS: Final = frozenset({"backoff", "database", "max_attempts", "task_timeout"})
 
 # The paths of the tasks that this process has defined, because Django has no list of them.
 task_paths: Final[set[str]] = set()
@@ -61,16 +62,24 @@ class AwaTask(Task):
 
     max_attempts: int | None = None
     backoff: Backoff | None = field(default=None, hash=False)
+    timeout: float | timedelta | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
         check_backoff(self.backoff)
         if self.max_attempts is not None:
             check_max_attempts(self.max_attempts)
+        if self.timeout is not None:
+            check_time_limit(self.timeout)
 
 
-def retries(*, max_attempts: int | None = None, backoff: Backoff | None = None) -> Callable[[T], T]:
-    """Set the attempts of a Django task and the delay between them. Put it above `@task`.
+def retries(
+    *,
+    max_attempts: int | None = None,
+    backoff: Backoff | None = None,
+    timeout: float | timedelta | None = None,
+) -> Callable[[T], T]:
+    """Set a Django task's attempts, their time limit and their delay. Put it above `@task`.
 
     It works with every backend and version, whereas `@task(max_attempts=…)` needs Awa's backend and
     a version that passes options on.
@@ -79,6 +88,7 @@ def retries(*, max_attempts: int | None = None, backoff: Backoff | None = None) 
         max_attempts: How often the task may run, including its first attempt.
         backoff: The delay before a retry, in seconds or as a timedelta. It can also be a list of
             delays, or a function that receives the attempt's number and its exception.
+        timeout: How long each attempt may run, in seconds or as a timedelta.
 
     Returns:
         A decorator that returns a copy of the task with these options.
@@ -90,7 +100,11 @@ def retries(*, max_attempts: int | None = None, backoff: Backoff | None = None) 
     def with_options(task: T) -> T:
         if not isinstance(task, Task):
             raise invalid_field("task", f"got {task!r}", hint="put @retries(…) above @task")
-        options: dict[str, Any] = {"max_attempts": max_attempts, "backoff": backoff}
+        options: dict[str, Any] = {
+            "max_attempts": max_attempts,
+            "backoff": backoff,
+            "timeout": timeout,
+        }
         overrides = {name: value for name, value in options.items() if value is not None}
         values: dict[str, Any] = {
             attribute.name: getattr(task, attribute.name, None) for attribute in fields(AwaTask)
@@ -123,6 +137,7 @@ class AwaBackend(BaseTaskBackend):
                 self.options.get("max_attempts", MAX_ATTEMPTS_DEFAULT)
             )
             self.backoff = check_backoff(self.options.get("backoff"))
+            self.task_timeout = check_task_timeout(self.options.get("task_timeout"))
         except AwaError as problem:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]: {problem}") from problem
 
@@ -224,6 +239,14 @@ def backoff_of(task: Any) -> DelayOf:
     """Return the backoff of a task or its backend, so that another backend's never applies."""
     backoff = check_backoff(getattr(task, "backoff", None))
     return backoff or getattr(task.get_backend(), "backoff", None) or (lambda attempt, error: None)
+
+
+def timeout_of(task: Any) -> float | None:
+    """Return the time limit of a task or its backend, in seconds."""
+    if isinstance(task, AwaTask) and task.timeout is not None:
+        return check_time_limit(task.timeout)
+    backend = task.get_backend()
+    return backend.task_timeout if isinstance(backend, AwaBackend) else None
 
 
 def awa_priority(priority: int) -> int:

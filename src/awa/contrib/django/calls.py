@@ -12,8 +12,9 @@ from django.core.exceptions import SynchronousOnlyOperation
 from django.db import connections
 from django.utils import timezone
 
+from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import error_in, is_from_outside
-from awa.contrib.django.backend import AwaBackend, backoff_of, task_paths
+from awa.contrib.django.backend import AwaBackend, backoff_of, task_paths, timeout_of
 from awa.contrib.django.library import (
     TaskContext,
     TaskResultStatus,
@@ -86,6 +87,7 @@ def task_at(kind: str) -> Task[Any]:
         is_async=is_async,
         decode=decoder(dict),
         backoff=backoff_of(task),
+        timeout_s=timeout_of(task),
         calls=without_context(task),
         is_django=True,
     )
@@ -154,6 +156,8 @@ class _Call:
 
     def returned(self, value: Any) -> Any:
         """Return the outcome or the result for the worker."""
+        if isinstance(self._job, RunningJob) and (error := self._job._missed_timeout()):
+            raise error  # the attempt has failed, so no signal may report a success
         if isinstance(value, RetryAfter | Snooze | Cancel):
             return value
         try:
@@ -169,6 +173,8 @@ class _Call:
 
     def raised(self, problem: BaseException) -> bool:
         """Return whether this was the last attempt."""
+        if isinstance(self._job, RunningJob):
+            problem = self._job._missed_timeout(problem) or problem
         last = isinstance(problem, TerminalError) or self._job.attempt >= self._job.max_attempts
         if not (last and isinstance(error := error_in(problem), Exception)):
             return False

@@ -48,6 +48,7 @@ class DjangoTasks(Tasks):
         if backends:
             self.defaults = {"max_attempts": backends[0].max_attempts}
             self.backoff = backends[0].backoff
+            self.timeout_s = backends[0].task_timeout
         track_connection_users()
         self.add_middleware(closing_middleware)
         # A module of tasks may import models before it imports the client.

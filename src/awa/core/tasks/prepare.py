@@ -27,7 +27,14 @@ from awa.core.arguments.signature import SHAPE_KEY, Shape, Signature
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
 from awa.core.job import link_to_parent
-from awa.core.options import EXPIRES_KEY, JobOptions, Options, check_metadata, check_options
+from awa.core.options import (
+    EXPIRES_KEY,
+    TIMEOUT_KEY,
+    JobOptions,
+    Options,
+    check_metadata,
+    check_options,
+)
 from awa.core.tasks.concurrency import Concurrency, store_order
 from awa.core.tasks.named_connection import NamedConnection
 from awa.core.tasks.task import Task, Tasks
@@ -56,8 +63,8 @@ class Draft(Generic[A]):
         args: The job's arguments: an instance of an argument class, or a dict (which requires
             `kind`).
         **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-            `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`, `ordering_key`,
-            `concurrency_key`, `concurrency_limit` and `sequential`.
+            `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+            `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
     """
 
     args: A
@@ -308,6 +315,9 @@ def complete_options(
             )
         expires = check_metadata({EXPIRES_KEY: job_options.pop("expires")})
         job_options["metadata"] = job_options.get("metadata", {}) | expires
+    if "timeout" in job_options:
+        timeout = {TIMEOUT_KEY: job_options.pop("timeout")}
+        job_options["metadata"] = job_options.get("metadata", {}) | timeout
     # A workflow links its children itself.
     if (link := link_to_parent()) and context.CURRENT_REPLAY.get() is None:
         job_options["metadata"] = job_options.get("metadata", {}) | link

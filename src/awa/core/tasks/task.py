@@ -134,9 +134,9 @@ class TaskOptions(_JobDefaults, Generic[A], total=False):
             client's `backoff`, or to exponential backoff.
         autoretry_for: Retry only these exception types and their subclasses. Any other exception
             fails the job immediately. By default, all except `awa.TerminalError` are retried.
-        timeout: Seconds or a timedelta after which an async handler is cancelled, or the
-            handler's process is killed. A synchronous handler needs `executor="process"` for
-            this, because a thread can't be stopped. There is no timeout by default.
+        timeout: Seconds or a timedelta after which an attempt fails with `TimeoutError`. An async
+            handler is cancelled and a process is killed, but a thread goes on until it returns.
+            Defaults to the client's `task_timeout`.
         expires: When to cancel a job instead of starting it: seconds or a timedelta after it was
             enqueued, or a timezone-aware datetime.
         executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The task
@@ -204,6 +204,7 @@ class Task(Generic[A]):
     unknown_args: UnknownArgs | None = None
     logged_args: set[str] = field(default_factory=set, compare=False)  # the unknown ones
     is_django: bool = False
+    applies_timeout: bool = False  # the handler enforces the job's limit itself, as Celery's do
     ends_plainly: bool = field(init=False)  # a completion without a result stores nothing else
 
     def __post_init__(self) -> None:
@@ -239,6 +240,7 @@ class Tasks:
         "process_contexts",
         "process_setup",
         "sync_middleware",
+        "timeout_s",
         "unknown_args",
     )
 
@@ -251,6 +253,7 @@ class Tasks:
         self.defaults: Options = {}  # for all jobs of the client
         # For the tasks that don't set these options.
         self.backoff: DelayOf | None = None
+        self.timeout_s: float | None = None
         self.unknown_args: UnknownArgs | None = None
         self.middleware: list[Middleware] = []
         self.sync_middleware: list[Portable] = []
@@ -303,6 +306,7 @@ class Tasks:
             is_wrapped=signature is not None or len(layers(function)) > 1,
             aliases=tuple(_aliases(options)),
             is_workflow=is_workflow,
+            applies_timeout=getattr(handler, "applies_timeout", False) is True,
             autoretry_for=_exception_classes(options.get("autoretry_for")),
             keep_s=_keep_seconds(options.get("keep")),
             calls=calls,
@@ -411,12 +415,6 @@ def _check_execution(task: Task[Any], executor: object) -> None:
         return
     if type(plain_value(task.timeout_s)) not in (int, float) or not task.timeout_s > 0:
         raise invalid_field("timeout", f"expected more than 0 seconds, got {task.timeout_s!r}")
-    if not (task.in_process or task.is_async):
-        raise invalid_field(
-            "timeout",
-            f"{name} runs in a thread, which can't be stopped",
-            hint='add executor="process", or give its queue a deadline',
-        )
 
 
 def check_unknown_args(choice: UnknownArgs | None) -> UnknownArgs | None:

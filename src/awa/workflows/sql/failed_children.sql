@@ -126,7 +126,8 @@ BEGIN
            SELECT ended.state <> 'completed' AND ended.finalized_at >= now()
                   AND (ended.parent_step IS NOT NULL OR ended.metadata ? '_awa_workflow')
                   AND ended.errors -> -1 ? 'runtime_id'
-                  AND ended.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded'))
+                  AND (ended.errors -> -1 ->> 'kind' IN ('Cancelled', 'DeadlineExceeded')
+                       OR ended.errors -> -1 ? 'still_running'))
            handler(runs_on);
     IF summary.stopped IS NOT NULL THEN
         PERFORM awa.outlast_handlers(summary.stopped, summary.errors);

@@ -24,6 +24,11 @@ async def handle(job):
     return os.getpid()
 
 
+def hang(job):
+    while not job.should_stop():
+        time.sleep(0.5)
+
+
 async def outlast_first_half() -> None:
     job = awa.current_job()
     job.set_progress(1)
@@ -41,6 +46,7 @@ def load():
     client.workflow(flow)
     tasks = client.tasks
     tasks.add(dict, handle, kind="contained")
+    tasks.add(dict, hang, kind="hanging")
     return Application(tasks, awa.Settings(), lambda: asyncio.sleep(0, []))
 
 

@@ -229,6 +229,17 @@ async def test_crash_of_the_process_costs_its_jobs_no_attempt(isolating):
 
 
 @pytest.mark.long
+async def test_thread_in_the_process_fails_at_its_timeout(client, conn, monkeypatch):
+    monkeypatch.setattr(KindProcesses, "load", contained.load)
+    client.task(dict, kind="hanging")(lambda job: None)
+    await crash(conn, 1, "process", "hanging")
+    await client.start(["default"], roles=["worker"])
+    job = await client.insert({}, kind="hanging", timeout=0.2, max_attempts=1)
+    (error,) = (await state_of(client, job, "failed")).errors
+    assert (error["kind"], error["error"].endswith(" in hang")) == ("TimeoutError", True)
+
+
+@pytest.mark.long
 async def test_process_frees_the_variables_of_a_failed_job(isolating):
     failing = await isolating.insert({"how": "fail"}, kind="contained", max_attempts=1)
     await state_of(isolating, failing, "failed")

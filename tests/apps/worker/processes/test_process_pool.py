@@ -172,7 +172,6 @@ async def test_async_handler_is_cancelled_at_its_timeout() -> None:
     [
         (act, {"executor": "processes"}, "expected"),
         (act, {"executor": "process", "timeout": 0}, "seconds"),
-        (act, {"timeout": 5}, "thread"),
         (lambda: None, {"executor": "process"}, "top level"),
     ],
 )

@@ -63,7 +63,7 @@ class StopReason(StrEnum):
     """The reason why an attempt was asked to stop."""
 
     CANCELLED = "cancelled"  # by an operator, or by a rescue
-    DEADLINE = "deadline"
+    DEADLINE = "deadline"  # of its queue, or a timeout that its handler has outlived
     LOST = "lost"  # this runtime was declared dead, or the database has lost the claim
     SHUTDOWN = "shutdown"
     UNAWAITED = "no longer awaited"  # by its workflow; it stays open until its handler has ended
@@ -160,6 +160,7 @@ class Attempt:
         "state",
         "stopped_s",
         "tasks",
+        "timeout_error",
         "unsaved",
         "unsaved_changes",
         "why",
@@ -177,6 +178,7 @@ class Attempt:
         self.cell: int = 0  # in the StartPage, once it has started; set by the ledger
         self.state: State = CLAIMED
         self.why: StopReason | None = None  # it was asked to stop
+        self.timeout_error: str | None = None  # its handler has reached its timeout
         self.saw_stop: bool = False  # should_stop() or is_cancelled() has returned True
         self.is_unwanted: bool = False  # its workflow is cancelled
         self.stopped_s: float = 0.0  # monotonic clock, when `why` was set
@@ -257,6 +259,17 @@ class Attempt:
         if self.executor is not None:
             self.executor.stop(self, grace_s)
 
+    def note_timeout(self, message: str | None) -> None:
+        """Record that the handler has reached its timeout, or with None that it starts again."""
+        self.timeout_error = message
+
+    def end_at_timeout(self, message: str, busy_s: float) -> None:
+        """Fail the attempt although its handler goes on. Its cleanup isn't interrupted."""
+        if not self.ended and self.why is not StopReason.SHUTDOWN:
+            self.note_timeout(message)
+            self._note_stop(StopReason.DEADLINE)
+            self.ledger.on_timeout(self, message, busy_s)
+
     def refuse_start(self) -> NoReturn:
         """Give up before the handler or a step. The job is handed back, unless it was stopped."""
         self._note_stop(StopReason.SHUTDOWN)
@@ -269,7 +282,7 @@ class Attempt:
 
     def should_stop(self) -> bool:
         """Return whether the handler should stop, and record that it has seen the request."""
-        if self.why is not None or self.ledger.stopping or self.is_unwanted:
+        if self.why or self.ledger.stopping or self.is_unwanted or self.timeout_error:
             self.saw_stop = True
             return True
         return False
@@ -453,6 +466,7 @@ class HeldAttempts(Ledger[Attempt]):
         "kinds",
         "mask",
         "on_failed",
+        "on_timeout",
         "processes",
         "start_until_s",
         "steps_until_s",
@@ -482,6 +496,8 @@ class HeldAttempts(Ledger[Attempt]):
         self.steps_until_s: float = math.inf  # monotonic clock; workflows start no step after it
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []
+        # Reports an attempt whose handler outlives its timeout, with the error and the seconds.
+        self.on_timeout: Callable[[Attempt, str, float], None] = lambda *_: None
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.

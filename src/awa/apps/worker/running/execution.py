@@ -19,6 +19,7 @@ from awa.apps.worker.attempts.crash_records import stop_culprit
 from awa.apps.worker.attempts.expiry import Expired, refuse_expired
 from awa.apps.worker.attempts.follow_ups import follow_ups_from
 from awa.apps.worker.attempts.results import COMPLETED, RETURNED, AttemptResult, Writes
+from awa.apps.worker.attempts.secrets import without_secrets
 from awa.apps.worker.attempts.stacks import line_of_handler
 from awa.apps.worker.attempts.unknown_kinds import return_job
 from awa.apps.worker.running.executors import OnLoop, call_handler
@@ -115,6 +116,8 @@ def _outcome(
     attempt: Attempt, task: Task[Any] | None, job: RunningJob[Any] | None, result: object
 ) -> AttemptResult:
     """Return how an attempt ended. A request to stop may outweigh the handler's result."""
+    if attempt.why is StopReason.DEADLINE:
+        return _deadline_exceeded(attempt)  # already ended, with follow-ups that must stay
     if ending := _unwanted(attempt):
         return ending
     if task is None or job is None:
@@ -290,7 +293,7 @@ def _stopped(attempt: Attempt, cancelled: asyncio.CancelledError) -> AttemptResu
         case StopReason.SHUTDOWN:
             return RETURNED
         case StopReason.DEADLINE:
-            return _deadline_exceeded(attempt)  # already ended by past_deadline
+            return _deadline_exceeded(attempt)  # already ended by past_deadline or past_timeout
         case StopReason.CANCELLED | StopReason.LOST:
             return AttemptResult("cancelled")  # already ended by the database, which ignores this
         case StopReason.UNAWAITED:
@@ -313,6 +316,21 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
     except Exception:  # the handler can't have started either
         return ending
     return _with_follow_ups(attempt, task, job, ending)
+
+
+def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
+    """Return how an attempt ends at its timeout, while its handler still runs."""
+    try:
+        with only_exceptions():
+            task = attempt.tasks.get(attempt.row.kind) or attempt.tasks.need(attempt.row.kind)
+            job = RunningJob(attempt, attempt.read_args(task))
+    except Exception:  # the arguments have been read before, but a validator can change its mind
+        ending = _ended(attempt, None, None, TimeoutError(message))
+    else:
+        ending = _ended(attempt, task, job, TimeoutError(message))
+    # The database makes a sequential key or a workflow wait for such a handler.
+    error = AttemptError(error=message, kind="TimeoutError", still_running=True)
+    return without_secrets(attempt, ending._replace(error=error))
 
 
 def _deadline_exceeded(attempt: Attempt) -> AttemptResult:

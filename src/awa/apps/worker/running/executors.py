@@ -10,10 +10,9 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from threading import get_ident
-from typing import Any
+from typing import Any, cast
 
 from awa.apps.worker.attempts.attempt import Attempt, Executor, ProcessPool, Stack, StopReason
-from awa.apps.worker.attempts.cancellation import start_timer
 from awa.apps.worker.attempts.stacks import (
     line_of_task,
     line_of_thread,
@@ -23,9 +22,11 @@ from awa.apps.worker.attempts.stacks import (
 from awa.apps.worker.attempts.starts import uptime_s
 from awa.apps.worker.running.flask_contexts import FLASK_MODULE, call_watched, needs_watching
 from awa.apps.worker.running.sqlalchemy_cursors import ENGINE_MODULE, watch_engines
+from awa.apps.worker.running.timeouts import TimeLimit, with_timeout
 from awa.apps.worker.support.frameworks import prepare_frameworks
 from awa.apps.worker.support.threads import Threads
 from awa.core.job import Job
+from awa.core.options import TIMEOUT_KEY
 from awa.core.tasks.scopes import application_code, framework_scopes, prepare_thread
 from awa.core.tasks.task import Handler, Middleware, Task
 
@@ -37,6 +38,9 @@ def call_handler(
     executor: Executor
     if attempt.executor is not None:  # its kind's process, which also runs the middleware
         return attempt.executor.run(attempt, task, job)
+    metadata = attempt.row.metadata
+    if attempt.tasks.timeout_s is not None or (metadata is not None and TIMEOUT_KEY in metadata):
+        task = with_timeout(attempt, task)
     if task.origin is not None and attempt.ledger.processes is not None:
         executor = InPool(on_loop.runner, attempt.ledger.processes)
     else:
@@ -100,7 +104,7 @@ class OnLoop(Executor):
 
     def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> Awaitable[object]:
         if task.timeout_s is not None:
-            return _call_with_timeout(task, job)
+            return _call_with_timeout(attempt, task, job, task.timeout_s)
         return task.handler(job)  # type: ignore[return-value]
 
     def stop(self, attempt: Attempt, grace_s: float) -> None:
@@ -128,7 +132,12 @@ class InThread(Executor):
 
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any]) -> object:
         self.free_error(attempt)  # a middleware may call the handler again
-        result, problem = await self._threads.submit(self._call, attempt, task.handler, job)
+        limit = None if task.timeout_s is None else TimeLimit(attempt, task.timeout_s)
+        call = self._threads.submit(self._call, attempt, task.handler, job)
+        try:
+            result, problem = await (call if limit is None else limit.wait_for_thread(call))
+        finally:
+            del call  # the traceback of its error refers to this frame
         if problem is not None:
             if attempt.tasks.middleware:  # which would free it on the loop by catching it
                 self._error = problem
@@ -137,7 +146,7 @@ class InThread(Executor):
             finally:
                 del problem  # its traceback refers to this frame
         if result is not None and task.is_wrapped and isinstance(result, Coroutine):
-            return await _continue_on_loop(attempt, result)
+            return await _continue_on_loop(attempt, result, limit)
         return result
 
     def free_error(self, attempt: Attempt) -> None:
@@ -190,22 +199,20 @@ class InPool(OnLoop):
         return await (self._pool.stack(attempt) or super().stack(attempt))
 
 
-async def _call_with_timeout(task: Task[Any], job: Job[Any]) -> object:
-    limit = asyncio.timeout(None)
-    try:
-        async with limit:
-            start_timer(limit, task.timeout_s)
-            return await task.handler(job)  # type: ignore[misc]
-    except TimeoutError as problem:
-        if limit.expired():
-            problem.args = (f"cancelled at its timeout of {task.timeout_s:g} s",)
-        raise
+async def _call_with_timeout(
+    attempt: Attempt, task: Task[Any], job: Job[Any], timeout_s: float
+) -> object:
+    limit = TimeLimit(attempt, timeout_s)
+    call = cast("Awaitable[object]", task.handler(job))
+    return await limit.wait_on_loop(call, is_workflow=task.is_workflow)
 
 
-async def _continue_on_loop(attempt: Attempt, result: Coroutine[Any, Any, object]) -> object:
+async def _continue_on_loop(
+    attempt: Attempt, result: Coroutine[Any, Any, object], limit: TimeLimit | None
+) -> object:
     """Await the coroutine that a synchronous wrapper of an async function has returned."""
     if attempt.why is not None:  # while it was in the thread, which can't be cancelled
         result.close()
         raise asyncio.CancelledError
     attempt.run_in(OnLoop(asyncio.current_task()))
-    return await result
+    return await (result if limit is None else limit.wait_on_loop(result))

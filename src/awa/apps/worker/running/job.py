@@ -6,6 +6,7 @@ read from the claimed row only when a handler uses them.
 
 from __future__ import annotations
 
+from asyncio import CancelledError
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 from uuid import UUID
@@ -70,6 +71,12 @@ class RunningJob(Job[A]):
 
     def _secrets(self) -> JobSecrets:
         return self._attempt.secrets()
+
+    def _missed_timeout(self, raised: BaseException | None = None) -> TimeoutError | None:
+        """Return the error with which the timeout ends this attempt, whatever the handler does."""
+        attempt = self._attempt
+        is_decided = attempt.why is not None or isinstance(raised, CancelledError)
+        return TimeoutError(attempt.timeout_error) if attempt.timeout_error and is_decided else None
 
     def is_cancelled(self) -> bool:
         return self._attempt.why is not None and self.should_stop()

@@ -175,7 +175,7 @@ class Runners:
                     attempt, self._tasks, self._threads, on_loop, self._on_start
                 )
                 if attempt.ledger.thread_calls:
-                    await _wait_for_threads(attempt, ending)
+                    await _wait_for_threads(attempt, ending, busy_s)
             except (Exception, asyncio.CancelledError) as problem:
                 if not attempt.ended:
                     log.exception("running job %d failed unexpectedly", attempt.row.job_id)
@@ -205,12 +205,16 @@ def remove_from(buffer: deque[Attempt], positions: Container[int]) -> list[Attem
     return removed
 
 
-async def _wait_for_threads(attempt: Attempt, ending: AttemptResult) -> None:
+async def _wait_for_threads(attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
     """Keep the slot taken while a thread still works for a stopped attempt. The failure of a child
     also waits for the thread, because its workflow may go on to undo the thread's work. The same
-    applies to a sequential job.
+    applies to a sequential job, except at its timeout, where only its key waits.
     """
-    is_awaited = PARENT_KEY in (attempt.row.metadata or ()) or attempt.row.sequential
+    is_child = PARENT_KEY in (attempt.row.metadata or ())
+    is_awaited = is_child or attempt.row.sequential
+    timeout_error = attempt.timeout_error if ending.error is not None else None
+    if timeout_error and is_awaited and not is_child and attempt.calling_thread() is not None:
+        attempt.end_at_timeout(timeout_error, busy_s)
     is_stopped = attempt.ended or (is_awaited and ending.error is not None)
     while is_stopped and attempt.calling_thread() is not None:  # noqa: ASYNC110
         await asyncio.sleep(THREAD_CHECK_S)

@@ -82,11 +82,12 @@ BEGIN
             AND j.outcome IN ('completed', 'recorded') HAVING count(*) > 0;
     END IF;
     -- The handler of an interrupted sequential job may still run, so its key waits for it.
-    IF has_concurrency_keys AND error_kinds && awa.interrupting_errors() THEN
+    IF has_concurrency_keys
+       AND (error_kinds && awa.interrupting_errors() OR 'TimeoutError' = ANY (error_kinds)) THEN
         PERFORM awa.await_handler(j.concurrency_key, j.lane_seq, j.job_id,
                                   coalesce(p_runtime, awa.error_runtime(j.error)))
            FROM unnest(ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r
-          WHERE j.error ->> 'kind' = ANY (awa.interrupting_errors())
+          WHERE (j.error ->> 'kind' = ANY (awa.interrupting_errors()) OR j.error ? 'still_running')
             AND awa.is_sequential(j.concurrency_key, r.metadata);
     END IF;
 
@@ -229,7 +230,8 @@ BEGIN
       FROM job j;
 END $$;
 
--- Returns the kinds of errors that end an attempt while its handler may go on.
+-- Returns the kinds of errors that end an attempt while its handler may go on. A TimeoutError does
+-- so only if it has the field still_running.
 CREATE OR REPLACE FUNCTION awa.interrupting_errors() RETURNS text[]
 LANGUAGE sql IMMUTABLE
     RETURN '{DeadlineExceeded,Cancelled,Shutdown}'::text[];

@@ -56,7 +56,7 @@ LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     job awa.deferred_jobs := p_job;
     -- These describe the old arguments.
-    outdated text[] := '{_awa_call,_awa_progress,_awa_expires,_awa_resumes}';
+    outdated text[] := '{_awa_call,_awa_progress,_awa_expires,_awa_resumes,_awa_timeout}';
     shards int;
 BEGIN
     job.replaced_at := clock_timestamp();

@@ -1,0 +1,131 @@
+"""The `timeout` of an attempt: which limit applies, and what happens when it has passed.
+
+An async handler is cancelled, and raises TimeoutError through its middleware. A handler that goes
+on, because it runs in a thread or is slow to unwind, loses its attempt as at a deadline.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextvars import Context
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.attempts.stacks import line_of_handler, line_of_task, stack_of_handler
+from awa.core.errors import ValidationError
+from awa.core.options import TIMEOUT_KEY, check_time_limit
+from awa.core.outcome import TerminalError
+from awa.core.tasks.task import Task
+
+H = TypeVar("H", bound=Callable[..., Any])
+T = TypeVar("T")
+
+# How long an attempt waits for the cleanup of a handler that was cancelled at its timeout.
+CLEANUP_MAX_S: Final = 1.0
+
+
+def applies_timeout(handler: H) -> H:
+    """Mark a handler that has time limits of its own, so that the worker sets none around it."""
+    vars(handler)["applies_timeout"] = True
+    return handler
+
+
+def with_timeout(attempt: Attempt, task: Task[Any]) -> Task[Any]:
+    """Return the task with this attempt's limit: the job's, the task's, or the client's."""
+    if task.applies_timeout:
+        return task
+    timeout_s = timeout_of_job(attempt) or task.timeout_s
+    if timeout_s is None and not (task.is_workflow or task.is_django):
+        timeout_s = attempt.tasks.timeout_s
+    return task if timeout_s == task.timeout_s else replace(task, timeout_s=timeout_s)
+
+
+def timeout_of_job(attempt: Attempt) -> float | None:
+    """Return the limit that the job was enqueued with, if any.
+
+    Raises TerminalError for an invalid limit, and removes it, so that the job can be retried.
+    """
+    if (stored := (attempt.row.metadata or {}).get(TIMEOUT_KEY)) is None:
+        return None
+    try:
+        return check_time_limit(stored, field=f"metadata.{TIMEOUT_KEY}")
+    except ValidationError as problem:
+        attempt.add_metadata({TIMEOUT_KEY: None}, is_urgent=True)
+        raise TerminalError(str(problem)) from None
+
+
+async def timeout_in_process(attempt: Attempt, task: Task[Any]) -> TimeoutError:
+    """Return the error of a handler whose process is about to be killed."""
+    stack = await stack_of_handler(attempt) or []
+    own_frames = [frame for frame in stack if not frame["library"]]
+    line = own_frames[-1]["line"] if own_frames else None
+    return TimeoutError(_message("killed", task.timeout_s, line))
+
+
+def _message(what: str, timeout_s: float | None, line: str | None) -> str:
+    text = f"{what} at its timeout of {timeout_s:g} s"
+    return f"{text}: {line}" if line else text
+
+
+class TimeLimit:
+    """The time that one call of a handler may take, from now."""
+
+    def __init__(self, attempt: Attempt, timeout_s: float) -> None:
+        self._attempt = attempt
+        self._timeout_s = timeout_s
+        self._loop = asyncio.get_running_loop()
+        self._began_s = self._loop.time()
+        self._timer: asyncio.TimerHandle | None = None
+        self._message: str | None = None
+        attempt.note_timeout(None)  # a middleware may call the handler again
+
+    async def wait_for_thread(self, call: asyncio.Future[T]) -> T:
+        """Return the result of a call in a thread. The attempt ends at the limit without it."""
+        self._start_timer(self._timeout_s, self._abandon_thread, call)
+        try:
+            return await call
+        finally:
+            self._stop_timer()
+            del call  # the traceback of its error refers to this frame
+
+    async def wait_on_loop(self, call: Awaitable[T], *, is_workflow: bool = False) -> T:
+        """Return the result of an async handler, or cancel it and raise TimeoutError."""
+        scope = asyncio.timeout(None)
+        try:
+            async with scope:
+                task = asyncio.current_task()
+                self._start_timer(self._timeout_s, self._cancel, scope, task, is_workflow)
+                return await call
+        except TimeoutError as problem:
+            if scope.expired():
+                problem.args = (self._message,)
+            raise
+        finally:
+            self._stop_timer()
+
+    def _abandon_thread(self, call: asyncio.Future[Any]) -> None:
+        if not call.done():  # its result may have arrived in this turn of the event loop
+            line = line_of_handler(self._attempt)
+            self._end_attempt(_message("still running", self._timeout_s, line))
+
+    def _cancel(self, scope: asyncio.Timeout, task: asyncio.Task[Any], is_workflow: bool) -> None:
+        self._message = _message("cancelled", self._timeout_s, line_of_task(task))
+        scope.reschedule(self._loop.time())
+        if not is_workflow:  # which waits for its steps, so that none runs twice at once
+            self._attempt.note_timeout(self._message)
+            elapsed_s = self._loop.time() - self._began_s
+            self._start_timer(elapsed_s + CLEANUP_MAX_S, self._end_attempt, self._message)
+
+    def _end_attempt(self, message: str) -> None:
+        self._attempt.end_at_timeout(message, self._loop.time() - self._began_s)
+
+    def _start_timer(self, after_s: float, callback: Callable[..., None], *args: object) -> None:
+        # asyncio keeps cancelled timers for a while, and the current context contains the job.
+        when_s = self._began_s + after_s
+        self._timer = self._loop.call_at(when_s, callback, *args, context=Context())
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()

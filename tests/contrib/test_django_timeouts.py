@@ -1,0 +1,90 @@
+"""Django's tasks end at their time limit, also while the ORM's thread is busy."""
+
+from importlib import import_module
+
+import pytest
+from asgiref.sync import sync_to_async
+from django.core.exceptions import ImproperlyConfigured
+from django.test import override_settings
+
+import awa
+from awa.contrib.django.backend import AwaBackend, draft
+from awa.contrib.django.clients import make_client
+from awa.contrib.django.library import signals
+from awa.contrib.django.tasks import DjangoTasks
+from awa.testing import eager, run_job_sync
+from tests.contrib.django_site import TASKS
+from tests.fixtures.waiting import eventually
+
+
+@pytest.fixture
+def slow(django_db):
+    module = import_module("tests.contrib.django_slow_jobs")
+    module.may_end.clear()
+    yield module
+    module.may_end.set()
+
+
+@pytest.fixture
+def finished():
+    """The results that `task_finished` has reported."""
+    results = []
+
+    def note(task_result, **_):
+        results.append(task_result)
+
+    signals.task_finished.connect(note)
+    yield results
+    signals.task_finished.disconnect(note)
+
+
+def with_options(**options):
+    return override_settings(TASKS={"default": TASKS["default"] | {"OPTIONS": options}})
+
+
+def test_backend_limits_tasks_and_reports_no_late_success(slow, finished):
+    with with_options(task_timeout=0.05, max_attempts=2), eager(make_client(), reraise=False):
+        result = slow.poll.enqueue()
+    assert result.status == "FAILED"
+    assert [error.exception_class for error in result.errors] == [TimeoutError] * 2
+    assert [(one.status, one.errors[-1].exception_class) for one in finished] == [
+        ("FAILED", TimeoutError)
+    ]
+
+
+def test_backend_limits_function_tasks(slow):
+    with with_options(task_timeout=0.05):
+        client = make_client()
+    with pytest.raises(TimeoutError, match=r"0\.05 s"):
+        run_job_sync(client, client.task(slow.poll.func))
+
+
+def test_job_overrides_the_limit_of_its_task(slow):
+    with with_options(task_timeout=3600), pytest.raises(TimeoutError, match=r"0\.05 s"):
+        run_job_sync(make_client(), draft(slow.poll), timeout=0.05)
+
+
+def test_invalid_limit_is_refused():
+    with pytest.raises(ImproperlyConfigured, match="task_timeout"):
+        AwaBackend("default", {"OPTIONS": {"task_timeout": 0}})
+
+
+async def test_async_task_fails_while_its_query_runs(slow, finished, database_url, monkeypatch):
+    monkeypatch.setattr("awa.apps.worker.running.timeouts.CLEANUP_MAX_S", 0.01)
+    async with awa.AsyncClient(database_url) as client:
+        client.tasks = DjangoTasks()
+
+        @client.task
+        async def other() -> int:
+            return await sync_to_async(int)("7")
+
+        await client.start(["default"], roles=["worker"])
+        try:
+            ended = await client.wait_job(await client.insert(draft(slow.query)), timeout=60)
+            assert (ended.state, ended.errors[-1]["kind"]) == ("failed", "TimeoutError")
+            assert ended.errors[-1]["error"].startswith("cancelled at its timeout of 0.2 s")
+            assert await client.result(await other.enqueue(), timeout=60) == 7
+        finally:
+            slow.may_end.set()
+        await eventually(lambda: len(finished) == 1)
+        assert finished[0].errors[-1].exception_class is TimeoutError
