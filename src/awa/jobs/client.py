@@ -136,7 +136,7 @@ class Transaction:
             args: The job's arguments: a dataclass, a pydantic model, or a dict together with
                 `kind`.
             **options: The same options as in `AsyncClient.insert`: `kind`, `queue`, `priority`,
-                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
                 `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
         Returns:
@@ -161,8 +161,9 @@ class Transaction:
             jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
                 own.
             **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
-                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
-                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`,
+                `unique_opts`, `ordering_key`, `concurrency_key`, `concurrency_limit` and
+                `sequential`.
 
         Returns:
             The jobs with their IDs, in the order given.
@@ -207,6 +208,8 @@ class JobMethods(ClientBase):
                 - `metadata`: A JSON object that is stored with the job.
                 - `expires`: Cancel the job instead of starting it after this time. Seconds or a
                   timedelta count from the enqueue. By default, jobs don't expire.
+                - `timeout`: How long each attempt may run, in seconds or as a timedelta. The
+                  default is the task's `timeout`, or the client's `task_timeout`.
                 - `unique_opts`: Which jobs count as duplicates, and what happens to them. See
                   `awa.UniqueOpts`.
                 - `ordering_key`: Jobs with the same key, queue and priority are claimed in order.
@@ -246,8 +249,9 @@ class JobMethods(ClientBase):
             jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
                 own.
             **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
-                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
-                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`,
+                `unique_opts`, `ordering_key`, `concurrency_key`, `concurrency_limit` and
+                `sequential`.
 
         Returns:
             The jobs with their IDs, in the order given.

@@ -19,6 +19,7 @@ from collections.abc import (
 )
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from copy import copy
+from datetime import timedelta
 from functools import cached_property
 from typing import Any, Self, TypeVar, Unpack
 from uuid import UUID
@@ -81,6 +82,7 @@ class Fleet(AsyncClient):
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
+        task_timeout: float | timedelta | None = None,
         unknown_args: UnknownArgs = "warn",
     ) -> None:
         """Create a fleet, without connecting yet.
@@ -107,6 +109,8 @@ class Fleet(AsyncClient):
             max_attempts: The default number of attempts for this client's tasks and inserts.
                 Defaults to 25.
             backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            task_timeout: The `timeout` of tasks that have none, in seconds or as a timedelta. It
+                doesn't apply to workflows or Celery's tasks. By default, there is no limit.
             unknown_args: What tasks do by default if a job has an argument that they don't accept.
                 "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
 
@@ -123,6 +127,7 @@ class Fleet(AsyncClient):
             settings=settings,
             max_attempts=max_attempts,
             backoff=backoff,
+            task_timeout=task_timeout,
             unknown_args=unknown_args,
             **self._options,
         )
@@ -251,7 +256,7 @@ class Fleet(AsyncClient):
             key: Use the database that holds this key, such as a tenant ID.
             database: Use the database with this name. It can't be combined with `key`.
             **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
                 `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
         Returns:
@@ -282,7 +287,7 @@ class Fleet(AsyncClient):
             key: Use the database that holds this key, such as a tenant ID.
             database: Use the database with this name. It can't be combined with `key`.
             **options: The job options that `awa.JobOptions` explains: `kind`, `queue`, `priority`,
-                `run_at`, `expires`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
+                `run_at`, `expires`, `timeout`, `max_attempts`, `tags`, `metadata`, `unique_opts`,
                 `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
         Returns:

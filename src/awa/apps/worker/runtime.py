@@ -33,7 +33,7 @@ from awa.apps.worker.processes.pool import Processes
 from awa.apps.worker.relay.relay import Relay
 from awa.apps.worker.reporting.finisher import Finisher
 from awa.apps.worker.running.callbacks import CallbackClient
-from awa.apps.worker.running.execution import past_deadline
+from awa.apps.worker.running.execution import past_deadline, past_timeout
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.lifespans import Lifespans
 from awa.apps.worker.running.workflows import Journals
@@ -325,6 +325,9 @@ class Worker:
         attempt.stop(StopReason.DEADLINE, 0.0)
         self.finisher.end(attempt, ending, 0.0)
 
+    def _end_at_timeout(self, attempt: Attempt, message: str, busy_s: float) -> None:
+        self.finisher.end(attempt, past_timeout(attempt, message), busy_s)
+
     def _make_queues(self, queues: Sequence[QueueOptions]) -> dict[str, QueueLoop]:
         return make_loops(self, queues, self._max_workers)
 
@@ -363,6 +366,7 @@ class Worker:
             await declare_tasks(conn, runtime_id, published)
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed = on_failed
+        ledger.on_timeout = self._end_at_timeout
         ledger.kinds = kinds
         ledger.journals = self.journals
         ledger.stopping = self.stopping

@@ -279,6 +279,8 @@ class KindProcess(Child):
                 self._sent[number].has_started = True
             case "reports", number, Reports() as reports:
                 self._sent[number].attempt.apply_reports(reports)
+            case "timeout", number, error, busy_s:
+                self._sent[number].attempt.end_at_timeout(error, busy_s)
             case "secrets", number, of_steps:
                 self._sent[number].attempt.secrets().of_steps = of_steps
             case "ended", number, Reports() as reports, reply:

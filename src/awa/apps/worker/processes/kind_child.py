@@ -121,6 +121,7 @@ class _Server:
         worker = _Worker(self, partial(self._call, number))
         ledger = HeldAttempts(start.runtime_id, start.row.claimed_at, worker.flush, worker)
         ledger.mask = self._mask
+        ledger.on_timeout = lambda _, *error: self._link.send("timeout", number, *error)
         ledger.journals = cast("Any", worker)
         attempt = Attempt(start.row, ledger, start.claimed_s)
         attempt.start(self.application.tasks)

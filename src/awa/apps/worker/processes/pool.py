@@ -27,6 +27,7 @@ from awa.apps.worker.processes.deaths import Deaths
 from awa.apps.worker.processes.kind import KindProcesses
 from awa.apps.worker.processes.permits import Permit, Permits
 from awa.apps.worker.processes.replies import Reply, reply_of, unpack
+from awa.apps.worker.running.timeouts import timeout_in_process
 from awa.apps.worker.support.exceptions import ProcessDied
 from awa.core.job import JOB_COLUMNS, Job
 from awa.core.tasks.task import Task, Tasks
@@ -200,7 +201,7 @@ class _Process(Child):
             died.exit_reason = self.exit_reason
             raise
         except TimeoutError:
-            raise TimeoutError(f"killed at its timeout of {task.timeout_s:g} s") from None
+            raise await timeout_in_process(attempt, task) from None
         finally:
             self.attempt = None
             self._passing_on.cancel()
