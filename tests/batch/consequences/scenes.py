@@ -169,34 +169,24 @@ class Later(Plain):
         return app.has_run_since(place)
 
 
-class Interrupted(Plain):
-    states = ("waiting",)
-    dedupe_must_keep = None
-
-    async def before_change(self, app, places):
-        await app.conn.execute(
-            "UPDATE awa.ready_entries SET metadata = %s WHERE job_id = ANY (%s)",
-            ['{"_awa_interruptions": 1, "_awa_resumes": true}', [place.job for place in places]],
-        )
-
-    async def is_harmed(self, app, place):
-        job = await app.job(place.job)
-        return job is not None and job.interruptions != 1
-
-
 class Checkpointed(Plain):
     states = ("waiting",)
+    metadata = '{"row": 80, "_awa_checkpoint": {}}'
     dedupe_must_keep = None
 
     async def before_change(self, app, places):
         await app.conn.execute(
             "UPDATE awa.ready_entries SET metadata = %s WHERE job_id = ANY (%s)",
-            ['{"row": 80, "_awa_checkpoint": {}}', [place.job for place in places]],
+            [self.metadata, [place.job for place in places]],
         )
 
     async def is_harmed(self, app, place):
         job = await app.job(place.job)
         return job is not None and (job.kind != self.kind or bool(job.args.get("more")))
+
+
+class Interrupted(Checkpointed):
+    metadata = '{"_awa_interruptions": 1, "_awa_resumes": true}'
 
 
 class Expiring(Plain):

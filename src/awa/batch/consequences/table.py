@@ -292,7 +292,16 @@ TABLE: Final[dict[str, Row]] = {
         ),
         STOPS | MERGES | DELETES | RERUNS | RESTORES | MOVES | TIMES: CARRIES,
     },
-    "interrupted": {STOPS | MERGES | DELETES | RERUNS | RESTORES | EDITS | MOVES | TIMES: CARRIES},
+    "interrupted": {
+        EDITS: (
+            Case(
+                "A shutdown has interrupted {jobs}, so some work may already be done with the old "
+                "values.",
+                f"(n.has_new_args OR n.kind <> j.kind) AND NOT {ENDED} AND $tie",
+            ),
+        ),
+        STOPS | MERGES | DELETES | RERUNS | RESTORES | MOVES | TIMES: CARRIES,
+    },
     "tick": {
         MERGES: (
             Case(
