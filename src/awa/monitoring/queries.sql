@@ -194,7 +194,7 @@ SELECT k.*, w.*
          GROUP BY q.queue, j.kind) k
  CROSS JOIN LATERAL (
        SELECT count(*) AS workers, count(*) FILTER (WHERE k.kind = ANY (r.kinds)) AS knowing
-         FROM awa.runtimes r WHERE r.state = 'alive' AND r.queues ? k.queue) w
+         FROM awa.runtimes r WHERE r.state = 'alive' AND awa.would_claim(r, k.queue, k.kind)) w
  WHERE k.since IS NOT NULL
 
 
@@ -335,13 +335,12 @@ SELECT w.queue, sum(w.jobs)::bigint AS jobs, count(*) AS slots,
 
 -- name: runtime_counts
 -- Returns the numbers of active and stale runtimes by role.
--- bound: the live runtimes
+-- bound: the live runtimes, and the bound of awa.served_queues
 -- params: stale_s (seconds without a heartbeat)
 SELECT count(*) AS alive, count(*) FILTER (WHERE NOT t.fresh) AS stale,
        count(*) FILTER (WHERE t.fresh AND 'worker' = ANY (t.roles)) AS workers,
        count(*) FILTER (WHERE t.fresh AND 'maintenance' = ANY (t.roles)) AS maintenance,
-       ARRAY(SELECT DISTINCT q.queue
-               FROM awa.runtimes r CROSS JOIN LATERAL jsonb_object_keys(r.queues) q (queue)
+       ARRAY(SELECT DISTINCT q.queue FROM awa.served_queues() q JOIN awa.runtimes r USING (id)
               WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
                 AND r.heartbeat_at >= clock_timestamp() - make_interval(secs => %(stale_s)s))
                     AS served

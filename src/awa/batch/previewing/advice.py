@@ -1,6 +1,6 @@
 """A preview's warnings about states, freezes, target queues, schedules and unlisted databases."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from awa.batch.consequences.change import Change
@@ -48,10 +48,12 @@ async def about_freeze(conn: Connection) -> list[str]:
     return [Coded(Code.FREEZE, f"{fact} This one will wait until they are unfrozen.")]
 
 
-async def about_queues(conn: Connection, queues: Iterable[str | None]) -> list[str]:
-    """Return why jobs that are put into these queues would wait there."""
+async def about_queues(
+    conn: Connection, queues: Iterable[str | None], kinds: Collection[str] = ()
+) -> list[str]:
+    """Return whether jobs of these kinds would wait in these queues, or start unexpectedly."""
     names = list(dict.fromkeys(filter(None, queues)))[: moves.WARNINGS_MAX_COUNT]
-    texts = [text for name in names for text in await remarks.about_target(conn, name)]
+    texts = [text for name in names for text in await remarks.about_target(conn, name, kinds)]
     return coded(Code.TARGET_QUEUE, texts)
 
 

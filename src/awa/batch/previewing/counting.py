@@ -102,7 +102,8 @@ async def preview_candidates(
     warnings += running_jobs.warnings(change, jobs, reasons)
     warnings += running_jobs.about_handlers(change.spec, tally.grouped.by("state"))
     new_queues = [subject.spec.get("queue"), *(move["to_queue"] for move in queue_moves)]
-    of_queues = await advice.about_queues(conn, new_queues)
+    new_kinds = {subject.spec.get("kind") or group["kind"] for group in changing}
+    of_queues = await advice.about_queues(conn, new_queues, new_kinds)
 
     summary: Preview = {
         "op_kind": subject.op_kind,

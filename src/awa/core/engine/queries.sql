@@ -68,6 +68,7 @@ SELECT l.holder AS id, t.host, t.pid, l.acquired_at, l.fence,
 -- params: before_at and before_id (null: from the newest), with_ended, queue (those that serve it,
 --         null: any), max_rows
 SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.started_at,
+       t.all_queues_slots,
        t.heartbeat_at, t.ended_at, t.lost_slots, t.lost_kinds, t.blocked_s, t.blocked_by,
        greatest(0, extract(epoch FROM clock_timestamp() - t.heartbeat_at))::float8
            AS heartbeat_age_s,
@@ -75,7 +76,8 @@ SELECT t.id, t.state, t.host, t.pid, t.version, t.release, t.roles, t.queues, t.
                   AND l.expires_at > clock_timestamp()) AS is_leader
   FROM awa.runtimes t
  WHERE (%(with_ended)s OR t.state = 'alive')
-   AND (%(queue)s::text IS NULL OR t.queues ? %(queue)s::text)
+   AND (%(queue)s::text IS NULL OR t.queues ? %(queue)s::text
+        OR t.id IN (SELECT w.runtime_id FROM awa.all_queues_workers(ARRAY[%(queue)s::text]) w))
    AND (%(before_id)s::uuid IS NULL OR (t.started_at, t.id) < (%(before_at)s::timestamptz,
        %(before_id)s::uuid))
  ORDER BY t.started_at DESC, t.id DESC

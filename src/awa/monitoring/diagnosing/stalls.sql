@@ -5,14 +5,17 @@
 -- bound: the queues of the live workers, and the events of the last hour
 -- params: restart_s (a worker that starts this soon after another's end continues its service)
 -- A queue that isn't among the busiest shares its statistics, so each of their ends may be its own.
-WITH serving AS MATERIALIZED (
+WITH unnamed AS MATERIALIZED (
+    SELECT w.runtime_id, w.queue FROM awa.all_queues_workers(NULL) w WHERE NOT w.is_empty
+), serving AS MATERIALIZED (
     SELECT q.queue, r.id, r.state, r.started_at, r.ended_at, r.lost_slots, r.lost_kinds,
            r.vouched_at >= r.heartbeat_at AS is_silent
       FROM (SELECT * FROM awa.runtimes WHERE state = 'alive'
             UNION ALL
             SELECT * FROM awa.runtimes
              WHERE state <> 'alive' AND ended_at > now() - interval '1 hour') r,
-           jsonb_object_keys(r.queues) q(queue)
+           LATERAL (SELECT jsonb_object_keys(r.queues)
+                    UNION ALL SELECT u.queue FROM unnamed u WHERE u.runtime_id = r.id) q(queue)
      WHERE 'worker' = ANY (r.roles)
 ), served AS (
     SELECT s.queue, min(s.started_at) AS since, array_agg(s.id) AS workers,

@@ -17,7 +17,7 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import NotFound, TooSlow, nearest, shortened
 from awa.core.fleet.gather import Databases, as_databases, gather
 from awa.core.logs import NAME, Log
-from awa.core.query.advising import django_arguments, exclusions
+from awa.core.query.advising import all_queues, django_arguments, exclusions
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import PATH_FIELDS, each_path
 from awa.core.query.redaction.masking import hidden_from_filters, hidden_in_output
@@ -129,7 +129,7 @@ async def check(
             await _unknown_argument(conn, path) if path else _Unknown(),
             await django_arguments.are_missed(conn, job_filter),
             await exclusions.find(conn, job_filter),
-            await about_target(conn, queue) if queue else [],
+            await about_target(conn, queue, named_kinds(job_filter)) if queue else [],
         )
 
     databases = as_databases(target)
@@ -155,6 +155,11 @@ async def check(
         unknown_queues.rules_out(job_filter.queue, job_filter.queues)
         or unknown_kinds.rules_out(job_filter.kind, job_filter.kinds),
     )
+
+
+def named_kinds(job_filter: JobFilter) -> list[str]:
+    """Return the kinds to which a filter is restricted, or none if it allows all."""
+    return [job_filter.kind] if job_filter.kind else list(job_filter.kinds or ())
 
 
 def about_spelling(job_filter: JobFilter) -> list[str]:
@@ -217,21 +222,31 @@ async def _about_release(
     return [f"No worker has reported the release {release!r}. {latest if releases else unset}"]
 
 
-async def about_target(conn: Connection, queue: str, *, needs_worker: bool = False) -> list[str]:
-    """Return why jobs that are moved to a queue would wait there.
+async def about_target(
+    conn: Connection, queue: str, kinds: Collection[str] = (), *, needs_worker: bool = False
+) -> list[str]:
+    """Return why jobs that are moved to a queue would wait there, or that they would start although
+    no worker names it. `kinds` are their kinds, if those are known.
 
-    Without `needs_worker`, a missing worker is mentioned only if other queues have one.
+    Without `needs_worker`, a missing worker is mentioned only if other queues have one. With it,
+    the start isn't mentioned.
     """
     unknown = await _unknown_names(conn, "queue", [queue])
+    served = await all_queues.served_kinds(conn, queue, kinds)
+    start = [all_queues.about_start(queue, kinds, served)] if served and not needs_worker else []
     if unknown.values and unknown.is_sure:
         hint = unknown.hint(queue)
+        if served:
+            return [f"The queue {queue} does not exist yet.{hint} {text}" for text in start]
         return [f"The queue {queue} does not exist yet and has no worker.{hint} {NO_WORKER}"]
     (status,) = await run.rows(conn, "advising/target_queue", {"queue": queue})
     remarks = _name_remarks("queue", unknown)
     if status["paused"]:
         by = f" by {status['paused_by']}" if status["paused_by"] else ""
         remarks.append(f"The queue {queue} is paused{by}. The jobs will wait until it is resumed.")
-    if status["served"] is False or (needs_worker and not status["served"]):
+    else:
+        remarks += start
+    if not served and (status["served"] is False or (needs_worker and not status["served"])):
         remarks.append(f"The queue {queue} has no worker. {NO_WORKER}")
     return remarks
 
