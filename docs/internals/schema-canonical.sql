@@ -565,6 +565,11 @@ CREATE TABLE awa.runtimes (
     task_version text,
     releases_turns boolean,
     knows_relay boolean,
+    all_queues_slots integer,
+    abandoned_threads integer,
+    abandoned_by text[],
+    is_retiring boolean,
+    replacement_waits text,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');

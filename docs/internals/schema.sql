@@ -349,6 +349,7 @@ CREATE TABLE awa.lanes (
     enqueue_shard smallint DEFAULT 0 NOT NULL,
     copy smallint DEFAULT 0 NOT NULL,
     effective_priority smallint NOT NULL,
+    is_closed boolean DEFAULT false NOT NULL,
     CONSTRAINT lanes_effective_priority_check CHECK (((effective_priority >= 1) AND (effective_priority <= 4))),
     CONSTRAINT lanes_priority_check CHECK (((priority >= 1) AND (priority <= 4))),
     CONSTRAINT lanes_queue_check CHECK (((length(queue) >= 1) AND (length(queue) <= 200)))
@@ -586,6 +587,11 @@ CREATE TABLE awa.runtimes (
     task_version text,
     releases_turns boolean,
     knows_relay boolean,
+    all_queues_slots integer,
+    abandoned_threads integer,
+    abandoned_by text[],
+    is_retiring boolean,
+    replacement_waits text,
     CONSTRAINT runtimes_state_check CHECK ((state = ANY (ARRAY['alive'::text, 'stopped'::text, 'dead'::text])))
 )
 WITH (fillfactor='70');

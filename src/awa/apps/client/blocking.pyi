@@ -110,7 +110,7 @@ class Transaction:
             args: The job's arguments: a dataclass, a pydantic model, or a dict together with
                 `kind`.
             **options: The same options as in `AsyncClient.insert`: `kind`, `queue`, `priority`,
-                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
+                `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
                 `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
 
         Returns:
@@ -130,8 +130,9 @@ class Transaction:
             jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
                 own.
             **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
-                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
-                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`,
+                `unique_opts`, `ordering_key`, `concurrency_key`, `concurrency_limit` and
+                `sequential`.
 
         Returns:
             The jobs with their IDs, in the order given.
@@ -166,6 +167,7 @@ class Client:
         app: str = APP_DEFAULT,
         max_attempts: int | None = None,
         backoff: Backoff | None = None,
+        task_timeout: float | timedelta | None = None,
         unknown_args: UnknownArgs = "warn",
     ) -> None:
         """Create a client, without connecting or reading the environment yet.
@@ -188,6 +190,8 @@ class Client:
             max_attempts: The default number of attempts for this client's tasks and inserts.
                 Defaults to 25.
             backoff: The default retry delay for this client's tasks. See `awa.TaskOptions`.
+            task_timeout: The `timeout` of tasks that have none, in seconds or as a timedelta. It
+                doesn't apply to workflows or Celery's tasks. By default, there is no limit.
             unknown_args: What tasks do by default if a job has an argument that they don't accept.
                 "warn" runs the job without it, and "wait" leaves it for a worker that accepts it.
 
@@ -310,7 +314,9 @@ class Client:
         Raises:
             ValidationError: If an argument is invalid.
         """
-    def cancel(self, job_id: Job[Any] | int, *, reason: str | None = None) -> Job[Any]:
+    def cancel(
+        self, job_id: Job[Any] | int, *, reason: str | None = None, connection: object = None
+    ) -> Job[Any]:
         """Cancel a waiting or running job.
 
         A running job is marked as cancelled immediately. Its handler can detect that with
@@ -320,6 +326,8 @@ class Client:
         Args:
             job_id: The job, or its ID.
             reason: Why you make this change. The timeline shows this text.
+            connection: Cancel the job in this transaction: an `awa.Transaction`, or a connection
+                or session that an enqueue accepts. Use `awa.Client` with a synchronous one.
 
         Returns:
             The cancelled job. `retry` can run it again.
@@ -1082,6 +1090,8 @@ class Client:
                 - `metadata`: A JSON object that is stored with the job.
                 - `expires`: Cancel the job instead of starting it after this time. Seconds or a
                   timedelta count from the enqueue. By default, jobs don't expire.
+                - `timeout`: How long each attempt may run, in seconds or as a timedelta. The
+                  default is the task's `timeout`, or the client's `task_timeout`.
                 - `unique_opts`: Which jobs count as duplicates, and what happens to them. See
                   `awa.UniqueOpts`.
                 - `ordering_key`: Jobs with the same key, queue and priority are claimed in order.
@@ -1114,8 +1124,9 @@ class Client:
             jobs: The arguments of each job. Wrap an entry in `awa.Draft` to give it options of its
                 own.
             **options: Options for all of the jobs, as in `AsyncClient.insert`: `kind`, `queue`,
-                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`,
-                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`.
+                `priority`, `run_at`, `max_attempts`, `tags`, `metadata`, `expires`, `timeout`,
+                `unique_opts`, `ordering_key`, `concurrency_key`, `concurrency_limit` and
+                `sequential`.
 
         Returns:
             The jobs with their IDs, in the order given.
@@ -1659,8 +1670,9 @@ class Client:
             start: The earliest time of a run, with a time zone. An interval counts from this time.
             end: The latest time of a run, with a time zone.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
-                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
-                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+                `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`. `run_at`
+                isn't allowed.
 
         Raises:
             ValidationError: If an argument is invalid.
@@ -2354,8 +2366,9 @@ class Client:
             key: In a fleet, the key that selects the database. It is ignored with `connection`.
             database: In a fleet, the name of the database. It can't be combined with `connection`.
             **options: The options of each job, as in `insert`: `kind`, `queue`, `priority`,
-                `max_attempts`, `tags`, `metadata`, `expires`, `unique_opts`, `ordering_key`,
-                `concurrency_key`, `concurrency_limit` and `sequential`. `run_at` isn't allowed.
+                `max_attempts`, `tags`, `metadata`, `expires`, `timeout`, `unique_opts`,
+                `ordering_key`, `concurrency_key`, `concurrency_limit` and `sequential`. `run_at`
+                isn't allowed.
 
         Returns:
             The stored schedule, with its next run in `next_fire_at`.
@@ -2571,6 +2584,8 @@ class Client:
         *,
         max_workers: int | None = None,
         roles: Iterable[str] | None = None,
+        all_queues: bool = False,
+        all_queues_slots: int | None = None,
     ) -> None:
         """Start a worker, which runs jobs in the background until `shutdown`.
 
@@ -2586,12 +2601,17 @@ class Client:
 
         Args:
             queues: The queues to work on. Each item is a name, a pair `(name, max_workers)`, or a
-                mapping. Without queues, the client runs only maintenance.
+                mapping. Without queues or `all_queues`, the client runs only maintenance.
             max_workers: The number of slots that all queues share. A slot runs one job at a time.
                 By default, each queue has its own slots.
             roles: "worker", "maintenance", or both (the default). Maintenance makes scheduled jobs
                 available, rescues the jobs of crashed workers, removes old jobs and runs bulk
                 operations. At least one process needs that role.
+            all_queues: Whether to also serve every other queue that has jobs of this client's
+                kinds, including queues that appear later. These queues take turns on slots of
+                their own.
+            all_queues_slots: The number of those slots. Defaults to 10, or to `max_workers` if
+                that is lower or no queue is named.
 
         Raises:
             ValidationError: If a queue or role is invalid.
@@ -2722,9 +2742,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
-                handler's process is killed. A synchronous handler needs `executor="process"` for
-                this, because a thread can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an attempt fails with `TimeoutError`. An
+                async handler is cancelled and a process is killed, but a thread goes on until it
+                returns. Defaults to the client's `task_timeout`.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
@@ -2796,9 +2816,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
-                handler's process is killed. A synchronous handler needs `executor="process"` for
-                this, because a thread can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an attempt fails with `TimeoutError`. An
+                async handler is cancelled and a process is killed, but a thread goes on until it
+                returns. Defaults to the client's `task_timeout`.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
@@ -2870,9 +2890,9 @@ class Client:
             autoretry_for: Retry only these exception types and their subclasses. Any other
                 exception fails the job immediately. By default, all except `awa.TerminalError` are
                 retried.
-            timeout: Seconds or a timedelta after which an async handler is cancelled, or the
-                handler's process is killed. A synchronous handler needs `executor="process"` for
-                this, because a thread can't be stopped. There is no timeout by default.
+            timeout: Seconds or a timedelta after which an attempt fails with `TimeoutError`. An
+                async handler is cancelled and a process is killed, but a thread goes on until it
+                returns. Defaults to the client's `task_timeout`.
             expires: When to cancel a job instead of starting it: seconds or a timedelta after it
                 was enqueued, or a timezone-aware datetime.
             executor: Pass "process" to run the handler in a process pool, for CPU-bound work. The
