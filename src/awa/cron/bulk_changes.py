@@ -314,7 +314,8 @@ async def _about_targets(conn: Connection, change: Change, groups: list[Row]) ->
     workers = await run.rows(conn, "cron/workers")
     targets = {(change.to_kind or g["kind"], change.to_queue or g["queue"]) for g in groups}
     for kind, queue in sorted(targets) if workers else ():
-        if not any(queue in w["queues"] and kind in (w["kinds"] or [kind]) for w in workers):
+        serving = [w for w in workers if w["serves_all"] or queue in w["queues"]]
+        if not any(kind in (w["kinds"] or [kind]) for w in serving):
             hint = _spelling(change.to_kind, workers, "kinds")
             hint += _spelling(change.to_queue, workers, "queues")
             warnings.append(f"No worker runs the kind {kind} in {queue}, so jobs will wait.{hint}")

@@ -69,5 +69,7 @@ SELECT awa.change_schedules(%(action)s, %(kind)s, %(search)s, %(to_kind)s, %(to_
 -- name: workers
 -- Returns the kinds (null: unknown) and the queues of live workers.
 -- index: seq scan of runtimes, a small table
-SELECT DISTINCT r.kinds, ARRAY(SELECT jsonb_object_keys(r.queues)) AS queues FROM awa.runtimes r
+SELECT DISTINCT r.kinds, ARRAY(SELECT jsonb_object_keys(r.queues)) AS queues,
+       r.all_queues_slots IS NOT NULL AS serves_all
+  FROM awa.runtimes r
  WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)

@@ -172,6 +172,7 @@ _RUNTIME: dict[str, Any] = {
     "release": "1.5.0",
     "roles": ["maintenance", "worker"],
     "queues": {"email": 50},
+    "all_queues_slots": None,
     "started_at": "2026-06-01T08:00:00Z",
     "heartbeat_at": "2026-06-01T09:30:00Z",
     "heartbeat_age_s": 1.2,

@@ -126,14 +126,18 @@ SELECT o.id, o.op_kind, o.filter, o.spec, o.state, o.submitted_by, o.submitted_a
 
 
 -- name: servers
--- Returns the number of workers and slots of each queue.
--- bound: the live runtimes, times their queues
+-- Returns the number of workers and slots of the given queues, and of all that a worker names.
+-- bound: the live runtimes, times their queues; the bound of awa.all_queues_workers
+-- params: queues
+WITH unnamed AS MATERIALIZED (SELECT * FROM awa.all_queues_workers(%(queues)s::text[]))
 SELECT s.queue, count(*) AS workers, coalesce(sum(s.slots), 0)::bigint AS slots
   FROM awa.runtimes t
  CROSS JOIN LATERAL (
        SELECT e.key AS queue, CASE WHEN jsonb_typeof(e.value) = 'number'
               THEN (e.value #>> '{}')::numeric END AS slots
-         FROM jsonb_each(t.queues) e) s
+         FROM jsonb_each(t.queues) e
+       UNION ALL
+       SELECT u.queue, t.all_queues_slots FROM unnamed u WHERE u.runtime_id = t.id) s
  WHERE t.state = 'alive' AND 'worker' = ANY (t.roles)
    -- Without a leader, nobody declares a silent worker dead.
    AND (t.heartbeat_at > now() - interval '1 minute'

@@ -119,7 +119,10 @@ async def detail(conn: Connection, queue: str) -> QueueDetail:
     return {
         **row,
         "held_by": held_by,
-        "runtimes": [{**runtime, "slots": runtime["queues"].get(queue)} for runtime in serving],
+        "runtimes": [
+            {**runtime, "slots": runtime["queues"].get(queue, runtime["all_queues_slots"])}
+            for runtime in serving
+        ],
         "operations": mask_filters(results["operations"]),
         "unknown_kinds": unknown,
         "series": series,
@@ -354,7 +357,9 @@ def _activity(names: list[str]) -> dict[str, Query[Any]]:
     return {
         "rates": statistics.sums("queue", names, statistics.NOW_S),
         "fresh": statistics.freshness(),
-        "servers": Query("queues/servers", {}, lambda rows: {row["queue"]: row for row in rows}),
+        "servers": Query(
+            "queues/servers", {"queues": names}, lambda rows: {row["queue"]: row for row in rows}
+        ),
     }
 
 

@@ -43,13 +43,16 @@ UPDATE awa.releases SET paused_at = NULL, paused_by = NULL, paused_reason = NULL
 -- Returns the paused releases that have workers, and their queues that have no other worker.
 -- bound: the paused releases, and the runtimes of the last day
 WITH workers AS MATERIALIZED (
-    SELECT t.release, t.queues, r.paused_at, r.paused_by, r.paused_reason
+    SELECT t.id, t.release, r.paused_at, r.paused_by, r.paused_reason
       FROM awa.runtimes t LEFT JOIN awa.releases r ON r.release = t.release
      WHERE t.state = 'alive' AND 'worker' = ANY (t.roles)
        AND EXISTS (SELECT FROM awa.releases p WHERE p.paused_at IS NOT NULL)
+), served AS MATERIALIZED (
+    SELECT o.release, o.paused_at, s.queue FROM workers o JOIN awa.served_queues() s USING (id)
+     WHERE EXISTS (TABLE workers)
 )
 SELECT w.release, w.paused_by, w.paused_reason, count(*) AS workers,
-       ARRAY(SELECT jsonb_object_keys(o.queues) FROM workers o WHERE o.release = w.release
-             EXCEPT SELECT jsonb_object_keys(o.queues) FROM workers o WHERE o.paused_at IS NULL
+       ARRAY(SELECT o.queue FROM served o WHERE o.release = w.release
+             EXCEPT SELECT o.queue FROM served o WHERE o.paused_at IS NULL
              ORDER BY 1) AS unserved
   FROM workers w WHERE w.paused_at IS NOT NULL GROUP BY 1, 2, 3 ORDER BY 1

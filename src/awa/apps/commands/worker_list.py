@@ -59,9 +59,12 @@ def list_processes(
 
 def _line(row: Row) -> Row:
     state = "stale" if row["stale"] else row["state"]
+    queues = [f"{queue}={slots}" for queue, slots in row["queues"].items()]
+    if row["all_queues_slots"]:
+        queues.append(f"all others={row['all_queues_slots']}")
     return row | {
         "state": f"{state}, leader" if row["is_leader"] else state,
-        "queues": "\n".join(f"{queue}={slots}" for queue, slots in row["queues"].items()) or None,
+        "queues": "\n".join(queues) or None,
         "running": row["holds"] if row["holds_exact"] else f"{row['holds']:,}+",
         "version": row["version"] or None,
         "started": short_time(row["started_at"]),

@@ -107,8 +107,8 @@ def _move(old: Row, new: Row, groups: Sequence[Row]) -> Move:
     kinds = {group["kind"] for group in groups}
     workers = _Setting(
         "workers",
-        lambda queue: _workers(queue["workers"], kinds),
-        lambda _, new: _lack_a_kind(new["workers"], kinds),
+        lambda queue: _workers(_serving(queue, kinds), kinds),
+        lambda _, new: _lack_a_kind(_serving(new, kinds), kinds),
     )
     others = sorted(old.keys() - {"name", "workers", *_SETTINGS, *_NOT_COMPARED})
     settings = _SETTINGS | {name: _plain(name) for name in others} | {"workers": workers}
@@ -134,6 +134,15 @@ def _move(old: Row, new: Row, groups: Sequence[Row]) -> Move:
 def _plain(column: str) -> _Setting:
     label = column.replace("_", " ")
     return _Setting(label, lambda queue: "not set" if queue[column] is None else queue[column])
+
+
+def _serving(queue: Row, kinds: set[str]) -> list[list[str] | None]:
+    """Return the kinds of each worker that names a queue, or would serve it for these kinds."""
+    return [
+        worker["kinds"]
+        for worker in queue["workers"]
+        if worker["is_named"] or not kinds or kinds.intersection(worker["kinds"])
+    ]
 
 
 def _lack_a_kind(workers: Sequence[list[str] | None], kinds: Collection[str]) -> bool:

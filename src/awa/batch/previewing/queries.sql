@@ -112,7 +112,7 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.tags, j.max_attempts, j.con
 -- bound: the live runtimes for each queue
 -- params: names
 SELECT q.name, m.*,
-       (SELECT coalesce(jsonb_agg(w.kinds), '[]') FROM awa.queue_workers(q.name) w) AS workers
+       (SELECT coalesce(jsonb_agg(w), '[]') FROM awa.queue_workers(q.name) w) AS workers
   FROM unnest(%(names)s::text[]) q(name) LEFT JOIN awa.queue_meta m ON m.queue = q.name
 
 

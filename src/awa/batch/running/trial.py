@@ -136,7 +136,8 @@ async def _why_waiting(conn: Connection, jobs: list[Row]) -> str | None:
     """Return what keeps these jobs from running."""
     reasons = []
     for queue in sorted({job["queue"] for job in jobs})[:REMARKS_MAX_QUEUES]:
-        reasons += await remarks.about_target(conn, queue, needs_worker=True)
+        kinds = {job["kind"] for job in jobs if job["queue"] == queue}
+        reasons += await remarks.about_target(conn, queue, kinds, needs_worker=True)
     if any(job["held"] for job in jobs):
         reasons.append("A rule holds some of these jobs.")
     if due := [job["run_at"] for job in jobs if job["state"] in ("scheduled", "retryable")]:

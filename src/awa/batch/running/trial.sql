@@ -37,7 +37,7 @@ SELECT CASE WHEN j.id IS NULL OR j.state = 'completed' THEN 'succeeded'
             WHEN (j.errors -> -1 ->> 'at')::timestamptz >= i.processed_at
                  OR j.state = 'failed' AND j.finalized_at >= i.processed_at THEN 'failed'
             WHEN j.state = 'failed' THEN 'ignored' ELSE 'waiting' END AS result,
-       j.queue, j.state, j.run_at, left(j.errors -> -1 ->> 'error', 300) AS error,
+       j.queue, j.kind, j.state, j.run_at, left(j.errors -> -1 ->> 'error', 300) AS error,
        awa.error_fingerprint(j.errors -> -1) AS fingerprint,
        EXISTS (SELECT FROM awa.deferred_jobs d
                 WHERE d.job_id = j.id AND d.held_by IS NOT NULL) AS held

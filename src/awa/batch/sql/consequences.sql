@@ -35,10 +35,14 @@ LANGUAGE sql STABLE
 
 -- Returns a row for each worker of a queue, with the kinds that it knows (null: not reported).
 -- bound: the live runtimes
-CREATE OR REPLACE FUNCTION awa.queue_workers(p_queue text) RETURNS TABLE (kinds text[])
+-- A worker that doesn't name the queue serves all queues, but only for its kinds.
+DROP FUNCTION IF EXISTS awa.queue_workers(text);
+CREATE OR REPLACE FUNCTION awa.queue_workers(p_queue text)
+RETURNS TABLE (kinds text[], is_named boolean)
 LANGUAGE sql STABLE AS $$
-    SELECT r.kinds FROM awa.runtimes r
-     WHERE r.state = 'alive' AND 'worker' = ANY (r.roles) AND r.queues ? p_queue
+    SELECT r.kinds, r.queues ? p_queue FROM awa.runtimes r
+     WHERE r.state = 'alive' AND 'worker' = ANY (r.roles)
+       AND (r.queues ? p_queue OR r.all_queues_slots IS NOT NULL)
        -- Without a leader, nobody declares a silent worker dead.
        AND (r.heartbeat_at > now() - interval '1 minute'
             OR EXISTS (SELECT FROM awa.leases l WHERE l.expires_at > now()));

@@ -13,6 +13,7 @@ from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
 from awa.core.fleet.gather import Databases, as_databases, gather, only
 from awa.core.query.advising import remarks
+from awa.core.query.filter import JobFilter
 from awa.toolkit.fleet import Target
 
 NO_LEADER: Final = (
@@ -62,7 +63,9 @@ def _no_leader_in(databases: Iterable[str]) -> list[str]:
 
 async def _delays(conn: Connection, operation: Operation) -> _Delays:
     params = {"id": operation["id"], "items_max": EXAMINED_MAX_ITEMS}
-    of_queues = await about_queues(conn, await run.value(conn, "submitting/new_queues", params))
+    queues = await run.value(conn, "submitting/new_queues", params)
+    kinds = remarks.named_kinds(JobFilter.parse(operation["filter"])) if any(queues) else []
+    of_queues = await about_queues(conn, queues, kinds)
     of_operations = []
     if operation["hold_jobs"] or operation["op_kind"] == Cancel.name:
         of_operations = await taken_jobs.from_operation(conn, operation["id"])

@@ -39,6 +39,9 @@ BEGIN
     ), served AS MATERIALIZED (
         SELECT DISTINCT jsonb_object_keys(worker.queues) AS queue FROM awa.runtimes worker
          WHERE worker.state = 'alive'
+    ), served_everywhere AS MATERIALIZED (
+        SELECT DISTINCT unnest(worker.kinds) AS kind FROM awa.runtimes worker
+         WHERE worker.state = 'alive' AND worker.all_queues_slots IS NOT NULL
     ), jobs AS (
         SELECT deferred.* FROM runs CROSS JOIN LATERAL (
             SELECT deferred.job_id,
@@ -58,6 +61,11 @@ BEGIN
         UNION ALL
         SELECT in_lane.job_id, CASE WHEN meta.paused THEN 'paused'
                                     WHEN in_lane.queue NOT IN (SELECT served.queue FROM served)
+                                         AND NOT EXISTS (
+                                             SELECT FROM awa.lane_rows entry
+                                              WHERE entry.lane_id = in_lane.lane_id
+                                                AND entry.job_id = in_lane.job_id
+                                                AND entry.kind IN (TABLE served_everywhere))
                                     THEN 'no_worker' END
           FROM awa.lane_states_of(ARRAY(
                    SELECT generate_series(greatest(runs.first, runs.last - max_children + 1),

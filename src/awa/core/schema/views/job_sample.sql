@@ -179,7 +179,8 @@ END;
 -- ahead and report ended ones in batches, so they can hold more jobs than they have slots.
 CREATE OR REPLACE FUNCTION awa.within_slots(p_runtime uuid, p_queue text, p_claimed bigint)
 RETURNS bigint LANGUAGE sql STABLE AS $$
-    SELECT least(p_claimed, (SELECT (t.queues -> p_queue)::bigint FROM awa.runtimes t
-                              WHERE t.id = p_runtime
-                                AND jsonb_typeof(t.queues -> p_queue) = 'number'));
+    SELECT least(p_claimed, (SELECT CASE jsonb_typeof(t.queues -> p_queue)
+                                         WHEN 'number' THEN (t.queues -> p_queue)::bigint
+                                         ELSE t.all_queues_slots END
+                               FROM awa.runtimes t WHERE t.id = p_runtime));
 $$;

@@ -24,7 +24,7 @@ LANGUAGE sql VOLATILE SET enable_seqscan = off SET jit = off AS $$
              FROM awa.deferred_jobs d
             WHERE d.queue = f.queue AND d.kind = f.kind AND d.unknown_until = d.run_at
             ORDER BY d.job_id LIMIT 1) j(after)
-      LEFT JOIN awa.runtimes r ON r.state = 'alive' AND r.queues ? f.queue
+      LEFT JOIN awa.runtimes r ON r.state = 'alive' AND awa.would_claim(r, f.queue, f.kind)
      GROUP BY f.queue, f.kind;
 $$;
 

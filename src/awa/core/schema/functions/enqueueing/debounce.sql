@@ -84,7 +84,8 @@ BEGIN
     ELSIF job.attempt > 0
        OR EXISTS (SELECT FROM awa.older_debounced_jobs x WHERE x.job_id = p_holder)
        -- Each call would lock the job and put it at the end of its lane, away from the workers.
-       OR holder.lane_id IS NOT NULL AND due_by <= clock_timestamp() AND awa.is_served(job.queue)
+       OR holder.lane_id IS NOT NULL AND due_by <= clock_timestamp()
+          AND awa.is_served(job.queue, job.kind)
     THEN
         INSERT INTO awa.older_debounced_jobs VALUES (p_holder, p_key) ON CONFLICT DO NOTHING;
     ELSE
@@ -109,11 +110,13 @@ EXCEPTION WHEN SQLSTATE 'AW003' THEN
     RETURN;
 END $$;
 
--- Returns whether workers are claiming the jobs of a queue.
+-- Returns whether workers are claiming the jobs of a queue and kind.
 -- index: seq scan of runtimes, a small table; queue_meta primary key
-CREATE OR REPLACE FUNCTION awa.is_served(p_queue text) RETURNS boolean
+DROP FUNCTION IF EXISTS awa.is_served(text);
+CREATE OR REPLACE FUNCTION awa.is_served(p_queue text, p_kind text) RETURNS boolean
 LANGUAGE sql STABLE
-    RETURN EXISTS (SELECT FROM awa.runtimes r WHERE r.state = 'alive' AND r.queues ? p_queue)
+    RETURN EXISTS (SELECT FROM awa.runtimes r
+                    WHERE r.state = 'alive' AND awa.would_claim(r, p_queue, p_kind))
        AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = p_queue AND m.paused);
 
 -- Keeps awa.older_debounced_jobs in step with jobs that change their state.
