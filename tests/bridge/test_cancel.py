@@ -224,6 +224,9 @@ def test_djangos_client_takes_other_connections(database_url: str) -> None:
         job = bridge.insert_job_sync(default, {}, kind="remind")
         assert client.cancel_sync(str(job.id), connection=conn).state == "cancelled"
         conn.rollback()
+        with awa.Client(database_url) as blocking, blocking.transaction() as transaction:
+            own = transaction.insert({}, kind="remind")
+            assert client.cancel_sync(own, connection=transaction).state == "cancelled"
         copy = default.copy()
         copy.set_autocommit(False)
         assert client.cancel_sync(job, connection=copy).state == "cancelled"

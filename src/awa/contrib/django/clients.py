@@ -35,6 +35,7 @@ from awa.contrib.django.threads import has_orm_thread
 from awa.core.context import CURRENT_REPLAY
 from awa.core.db.run import Connection
 from awa.core.job import Job
+from awa.jobs.client import Transaction
 from awa.toolkit.connector import Connector, Scope
 
 __all__ = ["DjangoClient", "backends", "connection_string", "main_database", "make_client"]
@@ -134,7 +135,11 @@ def _for_views(
         return await work
 
     def call_sync(client: AsyncClient, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        if kwargs.get("connection") is not None and method.__name__ != "signal":
+        connection: Any = kwargs.get("connection")
+        if isinstance(getattr(connection, "aio", None), Transaction):  # from a blocking client
+            kwargs["connection"] = connection.aio
+            return cast("T", connection._portal.run(method(client, *args, **kwargs)))
+        if connection is not None and method.__name__ != "signal":
             return call_on_blocking(method, client, *args, **kwargs)
         return client._connector.call_sync(method(client, *args, **kwargs), scope)
 
