@@ -159,6 +159,14 @@ async def test_operator_can_stop_a_hold_whose_search_has_a_hidden_value(conn, vi
     assert not page.says("hunter2")
 
 
+def test_running_operation_is_said_to_be_stopping(bare, two):
+    submitted = bare("--json", "bulk", "cancel", "queue:old", "--yes").document
+    for name in two.urls:
+        for state in ("scanning", "running"):
+            two.value(name, f"UPDATE awa.batch_operations SET state = '{state}' RETURNING id")
+    assert "is stopping" in bare("bulk", "stop", submitted["id"]).out
+
+
 def test_stop_adds_up_the_held_jobs_of_a_fleet(bare, two):
     submitted = bare("--json", "bulk", "cancel", "queue:old", "--hold-jobs", "--yes").document
     assert "released 2 held jobs" in bare("bulk", "stop", submitted["id"]).out

@@ -1,5 +1,6 @@
 """The admin pages for jobs and queues."""
 
+import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from html import unescape
@@ -123,6 +124,25 @@ def test_jobs_that_arrive_after_the_preview_are_left_out(client: awa.Client) -> 
     confirm(web, page)
     (operation,) = client.list_batch_operations()
     assert (operation["confirmed"], operation["arrived_later"]) == (60, 60)
+
+
+def test_preview_says_that_running_threads_go_on(client: awa.Client) -> None:
+    started, finished = threading.Event(), threading.Event()
+
+    @client.task(queue="letters")
+    def send() -> None:
+        started.set()
+        finished.wait(60)
+
+    send.enqueue_sync()
+    url = f"{JOBS}operation/?action=cancel&q=queue:letters&preview=1&running=True"
+    assert "is_cancelled()" not in browser("change_job", "delete_job").get(url).text
+    client.start(["letters"], roles=["worker"])
+    try:
+        until(started.is_set)
+        assert "is_cancelled()" in browser("change_job", "delete_job").get(url).text
+    finally:
+        finished.set()
 
 
 def test_queues_are_paused_and_resumed(client: awa.Client) -> None:

@@ -4,6 +4,7 @@ import psycopg
 import pytest
 
 import awa
+from tests.apps.fleet.conftest import CITUS
 from tests.fixtures.two_databases import TwoDatabases
 
 
@@ -31,3 +32,13 @@ async def test_connection_to_another_database_is_refused(two: TwoDatabases) -> N
             assert refused.value.details == {"belongs_to": "us"}
         await fleet.cancel(await fleet["eu"].get_job(1), connection=conn)
     assert two.counts("jobs WHERE state = 'cancelled'") == [1, 0]
+
+
+async def test_coordinator_is_refused(two: TwoDatabases, empty_database_url: str) -> None:
+    async with (
+        awa.Fleet() as fleet,
+        await psycopg.AsyncConnection.connect(empty_database_url) as conn,
+    ):
+        await conn.execute(CITUS.format(0))
+        with pytest.raises(awa.Conflict, match="coordinator"):
+            await fleet.cancel(two.enqueue("us"), connection=conn)
