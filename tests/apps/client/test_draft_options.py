@@ -63,6 +63,7 @@ SAMPLES = {
     "run_at": (datetime(2999, 6, 1, tzinfo=UTC), '"run_at": "2999'),
     "delay": (3600, '"state": "scheduled"'),
     "expires": (86_400, "_awa_expires"),
+    "timeout": (4321, "4321"),
     "max_attempts": (77, '"max_attempts": 77'),
     "tags": (["a_tag"], "a_tag"),
     "metadata": ({"a_name": 1}, "a_name"),
