@@ -31,9 +31,10 @@ from awa.apps.supervisor.process import REPLY_TIMEOUT_S, WorkerProcess
 from awa.apps.supervisor.replacement import abandoned_words
 from awa.apps.supervisor.supervisor import Supervisor
 from awa.apps.worker.support.status import WorkerStatus
+from awa.core.all_queues import OTHER_QUEUES
 from awa.core.logs import Log
 from awa.core.telemetry.metrics import Family
-from awa.core.units.formatting import format_span, plural
+from awa.core.units.formatting import format_span
 
 RUN_DIR_VARIABLE: Final = "AWA_RUN_DIR"
 # After this time without a working process, the container should be restarted.
@@ -166,7 +167,8 @@ def _lost_slots(status: WorkerStatus) -> str:
     if status.lost >= status.slots:
         slots = "all its slots"
     elif queues := status.lost_queues:
-        slots = f"all slots of {plural('queue', len(queues))} {', '.join(queues)}"
+        names = ["the other queues" if name == OTHER_QUEUES else f"queue {name}" for name in queues]
+        slots = f"all slots of {' and '.join(names)}"
     else:
         slots = f"{status.lost} of {status.slots} slots"
     return f"has lost {slots} to handlers that don't return"

@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 import pytest
@@ -148,3 +149,31 @@ async def test_call_that_keeps_its_slot_after_a_deadline_is_not_counted_twice(
     await fetch.enqueue()
     await eventually(is_lost)
     assert worker.trouble().abandoned_threads == 0
+
+
+async def test_lost_slot_is_logged_with_the_line_of_the_thread_that_its_cleanup_waits_for(
+    client: awa.AsyncClient,
+    release: threading.Event,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    monkeypatch.setattr("awa.apps.worker.attempts.attempt.UNWIND_S", 0.0)
+    run_in_pool = partial(asyncio.get_running_loop().run_in_executor, ThreadPoolExecutor(1))
+
+    def silent_service() -> None:
+        release.wait(600)
+
+    @client.task(max_attempts=1)
+    async def fetch() -> None:
+        try:
+            await run_in_pool(silent_service)
+        finally:
+            await run_in_pool(list)
+
+    async def is_logged() -> bool:
+        return "takes up a slot" in caplog.text
+
+    await client.start([{"queue": "default", "deadline_seconds": 0.2}], roles=["worker"])
+    await fetch.enqueue()
+    await eventually(is_logged)
+    assert "in silent_service although" in caplog.text

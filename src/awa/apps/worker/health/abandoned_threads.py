@@ -87,11 +87,23 @@ class AbandonedThreads:
         )
 
 
+def line_of_abandoned_call(attempt: Attempt) -> str | None:
+    """Return the line on which a thread of the attempt waits, or None.
+
+    The cleanup of a cancelled handler may wait for that thread, as Django's does.
+    """
+    return next((_line(call) for call in abandoned_calls(0.0) if call.attempt is attempt), None)
+
+
 def _example(call: ThreadCall) -> str:
     row = call.attempt.row
     return f"job {row.job_id} of the kind {row.kind}{_place(call)}"
 
 
 def _place(call: ThreadCall) -> str:
-    line = None if call.thread_id is None else line_of_thread(call.thread_id)
+    line = _line(call)
     return f" at {line}" if line else ""
+
+
+def _line(call: ThreadCall) -> str | None:
+    return None if call.thread_id is None else line_of_thread(call.thread_id)

@@ -12,6 +12,7 @@ from typing import Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.attempts.stacks import line_of_handler
+from awa.apps.worker.health.abandoned_threads import line_of_abandoned_call
 from awa.core.engine.working.runtimes import BLOCKED_WINDOW_S, WorkerProblems
 from awa.core.logs import Log
 from awa.core.units.formatting import format_span
@@ -45,7 +46,7 @@ class TroubleWatch:
     def _log_lost(self, lost: set[Attempt]) -> None:
         for attempt in lost - self._lost:
             row = attempt.row
-            line = line_of_handler(attempt)
+            line = line_of_abandoned_call(attempt) or line_of_handler(attempt)
             log.warning(
                 "job %d of kind %s is still running%s although its attempt has ended, and takes up "
                 "a slot of queue %s%s; give its network calls a timeout",

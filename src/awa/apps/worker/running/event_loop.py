@@ -79,8 +79,8 @@ def watch_threads(loop: Any) -> None:
         function = watched(partial(func, *args))
         if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
             return run_unwatched(executor, function)
-        call = ThreadCall(job._attempt, executor)
-        future = run_unwatched(executor, call.run, function)
+        call = ThreadCall(job._attempt, function, executor)
+        future = run_unwatched(executor, call.run)
         future.add_done_callback(call.abandon_if_cancelled)
         return future
 
@@ -107,22 +107,20 @@ class HandlerExecutor(ThreadPoolExecutor):
         async with self._awaited:
             if not isinstance(job := CURRENT_JOB.get(None), RunningJob):
                 return await self._handler_threads.run(operator.call, watched(function))
-            call = ThreadCall(job._attempt)
+            call = ThreadCall(job._attempt, watched(function))
             try:
-                return await self._handler_threads.run(
-                    partial(_call_for_attempt, call), watched(function)
-                )
+                return await self._handler_threads.run(_call_for_attempt, call)
             except asyncio.CancelledError:
                 call.abandon()
                 raise
 
 
-def _call_for_attempt(call: ThreadCall, function: Callable[[], T]) -> Any:
+def _call_for_attempt(call: ThreadCall) -> Any:
     attempt = call.attempt
     calls = attempt.ledger.thread_calls
     calls[get_ident()] = attempt
     try:
-        return call.run(function)
+        return call.run()
     except BaseException:
         attempt.note_sync_code()
         raise

@@ -22,22 +22,33 @@ _running: Final[dict[int, ThreadCall]] = {}
 class ThreadCall:
     """A call of an attempt. `pool` is its executor, if that has a limited number of threads."""
 
-    __slots__ = ("abandoned_s", "attempt", "blocks_pool", "is_reported", "pool", "thread_id")
+    __slots__ = (
+        "abandoned_s",
+        "attempt",
+        "blocks_pool",
+        "function",
+        "is_reported",
+        "pool",
+        "thread_id",
+    )
 
-    def __init__(self, attempt: Attempt, pool: Executor | None = None) -> None:
+    def __init__(
+        self, attempt: Attempt, function: Callable[[], Any], pool: Executor | None = None
+    ) -> None:
         self.attempt = attempt
+        self.function = function
         self.pool = pool
         self.thread_id: int | None = None  # once it has started
         self.abandoned_s: float | None = None  # monotonic clock
         self.blocks_pool = False  # another job has waited in vain for its thread
         self.is_reported = False
 
-    def run(self, function: Callable[[], Any]) -> Any:
+    def run(self) -> Any:
         """Call the function in the current thread."""
         self.thread_id = thread_id = get_ident()
         _running[thread_id] = self
         try:
-            return function()
+            return self.function()
         finally:
             del _running[thread_id]
 
