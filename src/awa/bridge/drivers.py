@@ -14,6 +14,7 @@ from psycopg.rows import tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg, fetched
 from awa.bridge.statements import named, numbered
+from awa.core.db import catalog
 from awa.core.db.arrays import register_dumpers
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ class Psycopg2(DriverAdapter):
         if await super().in_transaction():
             return True
         # Even in autocommit mode, `with connection` begins a transaction at its first statement.
-        await self.run("SELECT 1", None, binary=False)
+        await self.run(catalog.text("bridge/nothing"), None, binary=False)
         return self.has_begun()
 
 
