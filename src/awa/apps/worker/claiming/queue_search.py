@@ -30,6 +30,8 @@ from awa.core.support.waiting import Backoff, wait
 # The interval between two searches: after jobs have run, and when idle.
 POLL_MIN_S: Final = 0.1
 POLL_MAX_S: Final = 1.0
+# With many lanes, the interval grows by this multiple of the time that a search takes.
+REST_FACTOR: Final = 4
 CALL_MAX_LANES: Final = 250
 CALL_MAX_ROWS: Final = 20_000
 # An operation can change the kind of a job in its place. So the lanes of other kinds are read again
@@ -96,6 +98,8 @@ class _Lanes:
             self.with_other_kinds.add(lane)
         if row["read_to"]:
             self.progress[lane] = _Progress(row["read_to"], row["seen"])
+        else:
+            self.progress.pop(lane, None)
         if row["is_unfinished"]:
             self.read_later([lane])
 
@@ -146,7 +150,7 @@ class QueueSearch:
         self._soon.set()
 
     async def run(self) -> None:
-        """Search until cancelled. It waits for at least as long as it works."""
+        """Search until cancelled."""
         while True:
             began_s = monotonic()
             self._soon.clear()
@@ -156,11 +160,13 @@ class QueueSearch:
                 await self.retry.after(problem)
                 continue
             self.retry.succeeded()
-            await asyncio.sleep(min(monotonic() - began_s, POLL_MAX_S))
-            if is_complete:
-                await asyncio.sleep(POLL_MIN_S)
-                if self._soon.is_set() or await wait(self._soon, self._poll.advance()):
-                    self._poll.reset()
+            took_s = monotonic() - began_s
+            if not is_complete:
+                await asyncio.sleep(min(took_s / 2, POLL_MAX_S))
+                continue
+            await asyncio.sleep(min(POLL_MIN_S + REST_FACTOR * took_s, POLL_MAX_S))
+            if self._soon.is_set() or await wait(self._soon, self._poll.advance()):
+                self._poll.reset()
 
     async def step(self) -> bool:
         """Read a bounded number of jobs. Returns False if more are left to read."""

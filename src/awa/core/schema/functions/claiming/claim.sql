@@ -97,7 +97,12 @@ BEGIN
             aged_lanes := lane_order.aged_lanes;
             aged_share := lane_order.aged_share;
         END IF;
-        -- The loop for rules also knows how to pass the jobs of other kinds.
+        -- The loop for rules also passes the jobs of other kinds. Without any, it isn't needed.
+        IF p_kinds IS NOT NULL THEN
+            IF awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
+                p_kinds := NULL;
+            END IF;
+        END IF;
         IF has_rules OR p_kinds IS NOT NULL THEN
             IF p_kinds IS NOT NULL
                OR EXISTS (SELECT FROM awa.enforced_rules r

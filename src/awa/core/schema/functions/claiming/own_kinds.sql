@@ -2,7 +2,7 @@
 -- applications. No index has the kind, so the worker reads the lanes in which jobs have arrived, and
 -- remembers how far it has read. See apps/worker/claiming/queue_search.py.
 
--- The number of jobs that a search reads at the front of a lane, and the least that a claim reads.
+-- The number of jobs that a search reads at the front of a lane, and a claim beyond its own.
 CREATE OR REPLACE FUNCTION awa.front_jobs() RETURNS int LANGUAGE sql IMMUTABLE RETURN 200;
 
 -- Reads the next unclaimed rows of a lane. Returns their number, the position at which to continue,
@@ -37,18 +37,38 @@ BEGIN
         RETURN;
     END IF;
     dead := awa.dead_between(p_lane, seqs[1], next_seq);
-    SELECT range_agg(int8range(coalesce(job.previous + 1, p_from), job.seq + 1))
-               FILTER (WHERE job.kind = ANY (p_kinds)),
-           array_agg(DISTINCT job.kind) FILTER (WHERE job.kind <> ALL (p_kinds))
-      INTO own, other_kinds
-      FROM (SELECT entry.*, lag(entry.seq) OVER (ORDER BY entry.seq) AS previous
-              FROM unnest(seqs, kinds) entry(seq, kind)
-             WHERE (entry.seq <@ dead) IS NOT TRUE) job;
+    other_kinds := ARRAY(SELECT DISTINCT job.kind FROM unnest(seqs, kinds) job(seq, kind)
+                          WHERE job.kind <> ALL (p_kinds) AND (job.seq <@ dead) IS NOT TRUE);
+    IF kinds <@ p_kinds AND dead IS NULL THEN
+        own := int8multirange(int8range(p_from, next_seq));
+    ELSIF kinds && p_kinds THEN
+        SELECT range_agg(int8range(coalesce(job.previous + 1, p_from), job.seq + 1)) INTO own
+          FROM (SELECT entry.*, lag(entry.seq) OVER (ORDER BY entry.seq) AS previous
+                  FROM unnest(seqs, kinds) entry(seq, kind)
+                 WHERE (entry.seq <@ dead) IS NOT TRUE) job
+         WHERE job.kind = ANY (p_kinds);
+    END IF;
+END $$;
+
+-- Returns whether jobs wait in these lanes, and all that a claim may reach have these kinds.
+-- index: the indexes of awa.front_kinds
+-- bound: p_limit and awa.front_jobs() rows of each lane
+CREATE OR REPLACE FUNCTION awa.has_only_kinds(p_lanes awa.lanes[], p_kinds text[], p_limit int)
+RETURNS boolean
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    page_rows constant int := p_limit + awa.front_jobs();
+BEGIN
+    -- A page without kinds has only jobs that have left, and says nothing about those behind it.
+    RETURN (SELECT bool_and(front.kinds <@ p_kinds AND front.kinds <> '{}')
+              FROM awa.front_kinds(ARRAY(SELECT lane.lane_id FROM unnest(p_lanes) lane),
+                                   page_rows) front
+             WHERE front.walked > 0) IS TRUE;
 END $$;
 
 -- Returns the positions that a claim for these kinds may take in a lane, or null for all.
 -- index: the indexes of awa.read_kinds and awa.lane_heads
--- bound: p_limit or awa.front_jobs() rows
+-- bound: p_limit and awa.front_jobs() rows
 -- The jobs that a claim passes stay in their place, as pending ranges in each later claim row. If
 -- nobody takes them, these rows would grow without end. So beyond a limit, the worker claims the
 -- other jobs too, and returns them as it does in a queue that it names.
@@ -57,15 +77,15 @@ RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     pending_max_ranges constant int := 1000;
-    own constant int8multirange :=
-        (awa.read_kinds(p_lane, p_kinds, p_from, greatest(p_limit, awa.front_jobs()))).own;
+    page record;
 BEGIN
-    IF own IS NULL THEN
+    page := awa.read_kinds(p_lane, p_kinds, p_from, p_limit + awa.front_jobs());
+    IF page.own IS NULL THEN
         RETURN '{}';
     END IF;
     PERFORM FROM awa.lane_heads head, unnest(head.owed)
       WHERE head.lane_id = p_lane OFFSET pending_max_ranges LIMIT 1;
-    RETURN CASE WHEN NOT FOUND THEN own END;
+    RETURN CASE WHEN NOT FOUND THEN page.own END;
 END $$;
 
 -- Returns whether a queue is paused, or the release of a runtime.
@@ -111,8 +131,8 @@ END $$;
 
 -- Searches lanes for a job of these kinds, in the given order. Returns a row for each lane that it
 -- has reached.
--- index: the indexes of awa.read_kinds and awa.late_among
--- bound: the given lanes, until about p_max_rows rows were read
+-- index: the indexes of awa.front_kinds, awa.read_kinds and awa.late_among
+-- bound: the front of each lane; less than twice p_max_rows rows behind the fronts
 -- params: runtime, kinds, max_rows; for each lane, `read_to` and `seen` of its previous search (0
 --         and null: read its front)
 -- returns:
@@ -128,34 +148,45 @@ LANGUAGE plpgsql VOLATILE
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
 SET jit = off AS $$
 DECLARE
+    is_release_paused constant boolean := awa.is_paused_runtime(p_runtime);
     rows_left int := p_max_rows;
-    page_rows int;
+    lane record;
     page record;
 BEGIN
-    FOR lane_id, queue, read_to, seen IN
-        SELECT given.id, (SELECT lane.queue FROM awa.lanes lane WHERE lane.lane_id = given.id),
-               given.read_to, given.seen
-          FROM unnest(p_lanes, p_read_to, p_seen) given(id, read_to, seen)
+    seen := pg_current_snapshot();
+    FOR lane IN
+        WITH given AS MATERIALIZED (
+            SELECT given.*, stored.queue, is_release_paused OR settings.paused IS TRUE AS is_paused
+              FROM unnest(p_lanes, p_read_to, p_seen) WITH ORDINALITY given(id, read_to, seen, n)
+              JOIN awa.lanes stored ON stored.lane_id = given.id
+              LEFT JOIN awa.queue_meta settings ON settings.queue = stored.queue
+        )
+        SELECT given.*, front.walked, front.next_seq, front.kinds
+          FROM given LEFT JOIN awa.front_kinds(
+                   ARRAY(SELECT g.id FROM given g WHERE g.read_to = 0 AND NOT g.is_paused),
+                   awa.front_jobs()) front ON front.lane_id = given.id
+         ORDER BY given.n
     LOOP
-        EXIT WHEN rows_left <= 0;
-        is_paused := awa.is_paused_for(queue, p_runtime);
-        has_own := false;
-        other_kinds := NULL;
-        is_unfinished := false;
-        IF NOT is_paused THEN
-            page_rows := CASE WHEN read_to = 0 THEN awa.front_jobs() ELSE p_max_rows END;
+        lane_id := lane.id;
+        queue := lane.queue;
+        is_paused := lane.is_paused;
+        IF lane.read_to = 0 OR is_paused THEN
+            has_own := (lane.kinds && p_kinds) IS TRUE;
+            other_kinds := ARRAY(SELECT kind FROM unnest(lane.kinds) kind
+                                  WHERE kind <> ALL (p_kinds));
+            is_unfinished := NOT has_own AND coalesce(lane.walked, 0) = awa.front_jobs();
+            read_to := CASE WHEN is_unfinished THEN lane.next_seq ELSE 0 END;
+        ELSE
+            CONTINUE WHEN rows_left <= 0;
             -- An enqueue may have committed after the search had passed its position.
-            SELECT later, CASE WHEN read_to = 0 THEN 0 ELSE least(read_to, lower(awa.late_among(
-                       lane_id, int8multirange(int8range(0, read_to)), seen, later))) END
-              INTO seen, read_to FROM pg_current_snapshot() later;
-            page := awa.read_kinds(lane_id, p_kinds, read_to, page_rows);
+            read_to := least(lane.read_to, lower(awa.late_among(
+                lane.id, int8multirange(int8range(0, lane.read_to)), lane.seen, seen)));
+            page := awa.read_kinds(lane.id, p_kinds, read_to, p_max_rows);
             rows_left := rows_left - page.walked;
             has_own := page.own IS NOT NULL;
             other_kinds := page.other_kinds;
-            is_unfinished := NOT has_own AND page.walked = page_rows;
-            IF is_unfinished OR read_to > 0 THEN
-                read_to := coalesce(lower(page.own), page.next_seq);
-            END IF;
+            is_unfinished := NOT has_own AND page.walked = p_max_rows;
+            read_to := coalesce(lower(page.own), page.next_seq);
         END IF;
         RETURN NEXT;
     END LOOP;

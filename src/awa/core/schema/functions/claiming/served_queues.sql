@@ -7,35 +7,18 @@ RETURNS boolean
 LANGUAGE sql IMMUTABLE
     RETURN r.queues ? p_queue OR (r.all_queues_slots IS NOT NULL AND p_kind = ANY (r.kinds));
 
--- Returns the kinds of the first waiting jobs of a queue, or null if none waits.
--- index: the indexes of awa.read_kinds; deferred_jobs (queue, job_id) of parked jobs
--- bound: 20 jobs of each lane, and 20 parked or held ones
-CREATE OR REPLACE FUNCTION awa.first_kinds(p_queue text) RETURNS text[]
-LANGUAGE plpgsql VOLATILE
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off
-SET jit = off AS $$
-DECLARE
-    sample_jobs constant int := 20;
-BEGIN
-    RETURN nullif(ARRAY(
-        SELECT unnest(front.other_kinds)
-          FROM awa.lanes lane, awa.read_kinds(lane.lane_id, '{}', 0, sample_jobs) front
-         WHERE lane.queue = p_queue
-         UNION
-        (SELECT parked.kind FROM awa.deferred_jobs parked
-          WHERE parked.queue = p_queue AND parked.state = 'available'
-          ORDER BY parked.job_id LIMIT sample_jobs)), '{}');
-END $$;
-
 -- Returns the live workers that serve these queues without naming them. A worker counts if it knows
 -- one of a queue's first kinds, or if the queue is empty.
--- index: runtimes_unsettled, the indexes of awa.first_kinds
--- bound: the bound of awa.first_kinds for each queue; nothing if no worker serves all queues
+-- index: runtimes_unsettled, the indexes of awa.front_kinds; deferred_jobs (queue, job_id) of parked
+--        jobs
+-- bound: 20 jobs of each lane, and 20 parked ones of each queue; nothing without such workers
 -- params: queues (null: all that have lanes or parked jobs)
 CREATE OR REPLACE FUNCTION awa.all_queues_workers(p_queues text[])
 RETURNS TABLE (queue text, runtime_id uuid, is_empty boolean)
 LANGUAGE plpgsql VOLATILE ROWS 10 SET jit = off AS $$
 #variable_conflict use_column
+DECLARE
+    sample_jobs constant int := 20;
 BEGIN
     PERFORM FROM awa.runtimes r WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL;
     IF NOT FOUND THEN
@@ -52,12 +35,22 @@ BEGIN
             )
             SELECT parked.queue FROM parked WHERE parked.queue IS NOT NULL
              UNION
-            SELECT lane.queue FROM awa.lanes lane
-              JOIN awa.used_lanes() used(lane_id) USING (lane_id));
+            SELECT lane.queue FROM awa.lanes lane);
     END IF;
     RETURN QUERY
-    WITH given AS MATERIALIZED (
-        SELECT q.queue, awa.first_kinds(q.queue) AS kinds FROM unnest(p_queues) q(queue)
+    WITH lanes AS MATERIALIZED (
+        SELECT lane.lane_id, lane.queue FROM awa.lanes lane WHERE lane.queue = ANY (p_queues)
+    ), first_jobs AS (
+        SELECT lanes.queue, unnest(front.kinds) AS kind
+          FROM awa.front_kinds(ARRAY(SELECT lanes.lane_id FROM lanes), sample_jobs) front
+          JOIN lanes USING (lane_id)
+        UNION ALL
+        SELECT q.queue, parked.kind FROM unnest(p_queues) q(queue) LEFT JOIN LATERAL (
+            SELECT d.kind FROM awa.deferred_jobs d WHERE d.queue = q.queue AND d.state = 'available'
+             ORDER BY d.job_id LIMIT sample_jobs) parked ON true
+    ), given AS MATERIALIZED (
+        SELECT job.queue, array_agg(job.kind) FILTER (WHERE job.kind IS NOT NULL) AS kinds
+          FROM first_jobs job GROUP BY job.queue
     )
     SELECT given.queue, r.id, given.kinds IS NULL FROM given, awa.runtimes r
      WHERE r.state = 'alive' AND r.all_queues_slots IS NOT NULL AND NOT r.queues ? given.queue
