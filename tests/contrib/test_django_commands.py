@@ -92,6 +92,24 @@ def test_project_can_migrate_enqueue_and_run_tasks(project: Path, worker: str) -
     assert "Stopped" in seen[-1]
 
 
+@pytest.mark.long
+def test_worker_finds_its_tasks_by_path_in_all_queues(
+    project: Path, empty_database_url: str
+) -> None:
+    manage(project, "migrate")
+    manage(project, "shell", "-c", ENQUEUE)
+    with awa.Client(empty_database_url) as client:
+        (job,) = client.list_jobs()
+        client.move_job(job, "slow")
+        other = client.insert({}, kind="billing.tasks.charge", queue="theirs")
+
+        printed = manage(project, "awa_worker", "--all-queues", "--all-queues-slots=2", "--burst")
+
+        assert "all other queues (2 at a time)" in printed
+        assert "hello ada" in printed
+        assert not client.get_job(other).errors
+
+
 TESTS = """
 from django.test import TransactionTestCase
 import awa

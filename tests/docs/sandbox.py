@@ -143,6 +143,8 @@ class Sandbox:
             pytest.skip(f"{program} is not installed")
         # The page's own database replaces the embedded server, which takes seconds to start.
         script = block.text.replace("awa --embedded ", "awa ")
+        if block.verb == "background":  # the sandbox reads its output, and stops it
+            script = script.replace(" > worker.log 2>&1 &", "")
         script = PORT.sub(self._variables["PAGE_PORT"], script)
         for name, latest in (
             ("OPERATION_ID", self._client.list_batch_operations),

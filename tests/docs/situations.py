@@ -83,6 +83,17 @@ async def mail_settings(client: awa.AsyncClient) -> None:
         await client.insert_many(letters, kind="send_newsletter", queue="mail", run_at=later)
 
 
+async def all_queues_worker(client: awa.AsyncClient) -> None:
+    """The record of a worker that serves all queues. It runs no job, so the counts stay the same."""
+    async with client.transaction() as tx:
+        await tx.execute(
+            "INSERT INTO awa.runtimes"
+            " (id, host, pid, version, roles, queues, kinds, all_queues_slots, heartbeat_at)"
+            " VALUES (gen_random_uuid(), 'worker-1', 1, '', '{worker}', '{\"mail\": 10}',"
+            " '{reset_password,send_newsletter}', 10, now() + interval '1 hour')"
+        )
+
+
 async def procrastinate(client: awa.AsyncClient) -> None:
     """Create the columns of Procrastinate's table that the guide uses, with three jobs."""
     async with client.transaction() as tx:

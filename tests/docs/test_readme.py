@@ -10,7 +10,8 @@ BLOCKS = blocks(ROOT / "README.md")
 
 
 def test_examples_need_no_hidden_preparation_or_second_terminal() -> None:
-    assert [str(block) for block in BLOCKS if block.verb in ("given", "background")] == []
+    assert [str(block) for block in BLOCKS if block.verb == "given"] == []
+    assert all(block.text.endswith(" &\n") for block in BLOCKS if block.verb == "background")
 
 
 def test_commands_name_the_embedded_database() -> None:

@@ -154,6 +154,45 @@ async def test_passed_jobs_run_once_and_in_order_in_their_own_application(client
     assert len(jobs.started) == 5
 
 
+@pytest.mark.long
+async def test_passed_jobs_do_not_grow_the_claim_rows_without_end(client, jobs):
+    await jobs.conn.execute(
+        """SELECT awa.enqueue(kind, '{}', queue => 'mixed')
+             FROM generate_series(1, 1200) n, unnest('{other, own}'::text[]) kind ORDER BY n, kind"""
+    )
+
+    await client.start(all_queues=True, all_queues_slots=50)
+
+    await jobs.have_started(1200)
+    await client.shutdown()
+    assert await jobs.rows("SELECT count(*) < 1100 FROM awa.lane_heads, unnest(owed)") == [(True,)]
+    unharmed = "SELECT count(*) FROM awa.jobs WHERE kind = 'other' AND attempt = 0"
+    assert await jobs.rows(unharmed) == [(1200,)]
+
+
+async def test_jobs_behind_moved_ones_are_found(client, jobs):
+    await jobs.add("later", 300, kind="other")
+    await jobs.add("later")
+    await client.start(roles=["maintenance"])
+    await client.bulk.move_queue("kind:other", queue="theirs")
+    moved = "SELECT FROM awa.jobs WHERE queue = 'theirs' HAVING count(*) = 300"
+    await eventually(lambda: jobs.rows(moved))
+    await client.shutdown()
+
+    await client.start(all_queues=True)
+
+    await jobs.have_started(1)
+
+
+async def test_chain_of_one_concurrency_key_continues(client, jobs):
+    for _ in range(3):
+        await jobs.task.options(queue="later", concurrency_key="one").enqueue()
+
+    await client.start(all_queues=True)
+
+    await jobs.have_started(3)
+
+
 @pytest.mark.parametrize("others", [1, 300])
 async def test_enqueue_that_commits_late_is_found(jobs, idle, connect, others, monkeypatch):
     await jobs.add("mixed", others, kind="other")
