@@ -21,7 +21,6 @@ from uuid import UUID
 
 from typing_extensions import TypeVar
 
-from awa.core import interruptions
 from awa.core.callback import RESULT_KEY, TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.checks import JOB_ID_MAX
 from awa.core.context import KEY as CONTEXT_KEY
@@ -37,8 +36,11 @@ ENQUEUED_BY_KEY: Final = "_awa_enqueued_by"  # the id of the job whose handler e
 WORKFLOW_PARENT_KEY: Final = "_awa_parent"  # the id of the workflow that awaits it
 KEEP_KEY: Final = "_awa_keep"  # the seconds of the task's option `keep`
 CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
+INTERRUPTIONS_KEY: Final = "_awa_interruptions"  # how often a shutdown has cut its handler off
+INTERRUPTED_AT_KEY: Final = "_awa_interrupted_at"  # the last times of that, for its history
+RESUMES_KEY: Final = "_awa_resumes"  # its next attempt goes first, and doesn't expire
 _ADDED_KEYS: Final = frozenset(
-    {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, interruptions.RESUMES_KEY, interruptions.TIMES_KEY}
+    {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, INTERRUPTED_AT_KEY, RESUMES_KEY}
 )
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -278,7 +280,7 @@ class Job(Generic[A]):
         An interruption uses no attempt and adds no error. A handler that stops by itself when
         `should_stop()` is true isn't interrupted.
         """
-        return interruptions.count_in(self.metadata)
+        return interruptions_in(self.metadata)
 
     @property
     def callback_result(self) -> Any:
@@ -394,6 +396,18 @@ def parent_in(metadata: object) -> int | None:
         return None
     parent = metadata.get(WORKFLOW_PARENT_KEY, metadata.get(ENQUEUED_BY_KEY))
     return parent if type(parent) is int and 0 < parent <= JOB_ID_MAX else None
+
+
+def interruptions_in(metadata: object) -> int:
+    """Return how often a job was interrupted. Any program can write metadata."""
+    count = metadata.get(INTERRUPTIONS_KEY) if isinstance(metadata, dict) else None
+    return max(count, 0) if type(count) is int else 0
+
+
+def interruption_times_in(metadata: Mapping[str, Any]) -> list[Any]:
+    """Return the stored times of a job's last interruptions, oldest first."""
+    times = metadata.get(INTERRUPTED_AT_KEY)
+    return times if isinstance(times, list) else []
 
 
 def job_from_row(row: Mapping[str, Any]) -> JobRow:

@@ -10,9 +10,9 @@ from typing import Any, Final, TypedDict, cast
 from uuid import UUID
 
 from awa import batch, workflows
-from awa.core import interruptions
 from awa.core.db.run import Row
 from awa.core.errors import UnknownJobKind
+from awa.core.job import interruption_times_in
 from awa.core.tasks.prepare import WORKFLOW_KEY
 from awa.core.units.formatting import with_login
 
@@ -234,7 +234,7 @@ def _old_errors(errors: Sequence[Row], listed_attempts: set[Any]) -> Iterator[Ev
 
 
 def _of_interruptions(metadata: Mapping[str, Any]) -> Iterator[Event]:
-    for at in filter(None, map(_moment, interruptions.times_in(metadata))):
+    for at in filter(None, map(_moment, interruption_times_in(metadata))):
         yield _event(at, "interrupted", "Interrupted by a shutdown while its handler was running")
 
 

@@ -18,7 +18,6 @@ from awa.apps.client.workflows import WorkflowMethods
 from awa.batch.client.methods import BatchMethods
 from awa.callbacks.client import CallbackMethods
 from awa.core import lazy
-from awa.core.all_queues import with_all_queues
 from awa.core.checks import QUEUE_DEFAULT
 from awa.core.errors import Conflict, invalid_field
 from awa.core.job import CURRENT_JOB
@@ -41,10 +40,12 @@ from awa.workflows.client import JournalMethods
 if TYPE_CHECKING:
     from awa.bridge import at_once
     from awa.bridge.recognise import bridged
+    from awa.core.all_queues import with_all_queues
     from awa.core.db.run import Connection
 else:
     at_once = lazy.name("awa.bridge", "at_once")
     bridged = lazy.name("awa.bridge.recognise", "bridged")
+    with_all_queues = lazy.name("awa.core.all_queues", "with_all_queues")
     Connection = lazy.hint("awa.core.db.run", "Connection")
 
 T = TypeVar("T")

@@ -35,8 +35,7 @@ from awa.contrib.celery.start_checks import RateLimit, RevokedAndProbes, StartRe
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound
-from awa.core.interruptions import COUNT_KEY, RESUMES_KEY
-from awa.core.job import JOB_COLUMNS, Job
+from awa.core.job import INTERRUPTIONS_KEY, JOB_COLUMNS, RESUMES_KEY, Job
 from awa.core.outcome import Cancel, Snooze
 from awa.core.states import JobState
 from awa.core.tasks.prepare import Draft
@@ -59,7 +58,7 @@ _SHARED_FIELDS: Final = (
     "parent_id",
 )
 # A task reads its schedule's tick and its interruptions from awa.current_job().
-_SHARED_KEYS: Final = ("_awa_cron", COUNT_KEY)
+_SHARED_KEYS: Final = ("_awa_cron", INTERRUPTIONS_KEY)
 
 
 class Handlers:

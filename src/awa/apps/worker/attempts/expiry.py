@@ -12,7 +12,7 @@ from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.support.workflow_parts import AWAITS_KEY
 from awa.core.callback import RESULT_KEY
 from awa.core.errors import ValidationError
-from awa.core.interruptions import RESUMES_KEY
+from awa.core.job import RESUMES_KEY
 from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
 from awa.core.units.formatting import format_span

@@ -9,14 +9,21 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from datetime import UTC, datetime
 from time import monotonic
-from typing import Any
+from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
-from awa.core import interruptions
 from awa.core.engine.working.finish import AttemptOutcome, Ending
-from awa.core.interruptions import COUNT_KEY, KEPT_MAX_TIMES, RESUMES_KEY, TIMES_KEY
+from awa.core.job import (
+    INTERRUPTED_AT_KEY,
+    INTERRUPTIONS_KEY,
+    RESUMES_KEY,
+    interruption_times_in,
+    interruptions_in,
+)
 from awa.core.logs import Log
 from awa.core.units.formatting import format_span
+
+KEPT_MAX_TIMES: Final = 10
 
 log = Log("awa.worker")
 
@@ -74,6 +81,6 @@ def _counted(attempt: Attempt) -> dict[str, Any]:
     metadata = attempt.row.metadata or {}
     at = datetime.fromtimestamp(attempt.row.claimed_at_s + _ran_s(attempt), UTC)
     return {
-        COUNT_KEY: interruptions.count_in(metadata) + 1,
-        TIMES_KEY: [*interruptions.times_in(metadata), at.isoformat()][-KEPT_MAX_TIMES:],
+        INTERRUPTIONS_KEY: interruptions_in(metadata) + 1,
+        INTERRUPTED_AT_KEY: [*interruption_times_in(metadata), at.isoformat()][-KEPT_MAX_TIMES:],
     }
