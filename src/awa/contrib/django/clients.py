@@ -18,7 +18,7 @@ from psycopg.pq import TransactionStatus as Status
 
 from awa.apps.client.client import AsyncClient, Node, call_on_blocking
 from awa.apps.client.discovery import import_related
-from awa.apps.worker.support.options import queue_options
+from awa.apps.worker.support.options import queue_options, total_slots
 from awa.bridge import at_once
 from awa.bridge.django import Django
 from awa.bridge.facade import Facade
@@ -227,8 +227,9 @@ class DjangoClient(AsyncClient):
         self, queues: Iterable[Any], roles: frozenset[str] | None, max_workers: int | None
     ) -> Node:
         node = super()._make_node(queues := list(queues), roles, max_workers)
-        slots = sum(queue.max_workers for queue in queue_options(queues, max_workers))
-        warn_about_small_pools(min(slots, max_workers or slots))
+        options = queue_options(queues, max_workers)
+        slots = sum(queue.max_workers for queue in options)
+        warn_about_small_pools(min(slots, total_slots(options, max_workers)))
         return node
 
     def _load_tasks(self) -> None:
