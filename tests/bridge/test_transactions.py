@@ -224,6 +224,7 @@ async def test_duplicate_does_not_abort_the_transaction(
     )
     assert [one.insertion for one in ignored] == ["ignored", "inserted", "ignored"]
     assert [one.id for one in ignored] == [job.id, ignored[1].id, job.id]
+    assert (ignored[0].args, ignored[0].metadata, ignored[0].errors) == (SendEmail(), {}, ())
     await opened.commit()
     assert [seen.args["to"] for seen in await client.list_jobs()] == ["b", AWKWARD]
 

@@ -3,27 +3,18 @@
 Its library decodes values in its own way, and its role may only be allowed to enqueue.
 """
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any, Final
-from uuid import UUID
+from typing import Any
 
 from psycopg.errors import InsufficientPrivilege
 
 from awa.core.db import run
-from awa.core.db.loaders import load_json
 from awa.core.db.run import Connection
 from awa.core.engine.change import no_job
+from awa.core.engine.job_texts import decoded
 from awa.core.errors import DatabaseError
 from awa.core.job import Job, job_from_row
-
-_DECODERS: Final[dict[str, Callable[[str], object]]] = {
-    "args": load_json,
-    "metadata": load_json,
-    "errors": load_json,
-    "progress": load_json,
-    "runtime_id": UUID,
-}
 
 
 async def read_job(conn: Connection, job_id: int) -> Job[Any]:
@@ -31,10 +22,7 @@ async def read_job(conn: Connection, job_id: int) -> Job[Any]:
     row = await run.row(conn, "jobs/job_with_texts", {"id": job_id})
     if row is None:
         raise no_job(job_id)
-    for column, decode in _DECODERS.items():
-        if row[column] is not None:
-            row[column] = decode(row[column])
-    return job_from_row(row)
+    return job_from_row(decoded(row))
 
 
 @asynccontextmanager

@@ -230,9 +230,12 @@ RETURNING id
 
 -- name: unique_holders
 -- Returns the job for each id. Its columns are null if it doesn't exist, or if the role can't read
--- jobs.
+-- jobs. JSON and UUIDs are text: see job_texts.py.
 -- params: ids
-SELECT readable, j.*
+SELECT readable, j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts,
+       j.args::text AS args, j.tags, j.metadata::text AS metadata, j.errors::text AS errors,
+       j.run_at, j.created_at, j.ready_at, j.attempted_at, j.finalized_at, j.deadline_at,
+       j.runtime_id::text AS runtime_id, j.enqueue_shard, j.progress::text AS progress
   FROM pg_catalog.unnest(%(ids)s::bigint[]) u(holder)
  CROSS JOIN has_table_privilege('awa.jobs', 'SELECT') readable
   LEFT JOIN LATERAL (SELECT * FROM awa.find_job(u.holder) WHERE readable OFFSET 0) j ON true

@@ -6,6 +6,7 @@ from awa.core import json
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.engine.inserting.route import Route
+from awa.core.engine.job_texts import decoded
 from awa.core.tasks.prepare import NewJob
 
 
@@ -30,7 +31,7 @@ async def holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, Row
     rows = await run.rows(conn, "engine/unique_holders", {"ids": list(ids)})
     if not all(row["readable"] for row in rows):
         return None
-    return {row["id"]: row for row in rows if row["id"] is not None}
+    return {row["id"]: decoded(row) for row in rows if row["id"] is not None}
 
 
 async def deleted_holders(conn: Connection | Route, ids: Sequence[int]) -> dict[int, str]:
