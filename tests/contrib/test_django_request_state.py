@@ -1,6 +1,7 @@
 """Jobs have their own cache backends, language and time zone, as Django's requests do."""
 
 import asyncio
+import copy
 import gc
 import inspect
 import threading
@@ -188,12 +189,13 @@ async def test_borrowed_backend_behaves_like_the_backend(worker):
             isinstance(backend, NamedCache),
             backend is caches["default"],
             inspect.iscoroutinefunction(backend.aget),
+            type(copy.copy(backend)) is NamedCache,
             "key" in cache,
             "other" not in caches,
             (mocked, read()) == ("mocked", backend.name),
         ]
 
-    assert await results(worker, [await examine.enqueue()]) == [[True] * 6]
+    assert await results(worker, [await examine.enqueue()]) == [[True] * 7]
 
 
 @pytest.mark.usefixtures("instrumented")

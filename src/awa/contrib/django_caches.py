@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from functools import wraps
 from inspect import iscoroutinefunction, isfunction
 from types import SimpleNamespace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, SupportsIndex
 from weakref import ref
 
 from django.core.cache import caches
@@ -142,6 +142,9 @@ class _Handle:
 
     def __contains__(self, key: object) -> bool:
         return key in self._awa_backend
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> Any:  # for `copy`
+        return self._awa_backend.__reduce_ex__(protocol)
 
     def __repr__(self) -> str:
         return repr(self._awa_backend)
