@@ -1,5 +1,6 @@
 """Django's tasks end at their time limit, also while the ORM's thread is busy."""
 
+import asyncio
 from importlib import import_module
 
 import pytest
@@ -70,7 +71,8 @@ def test_invalid_limit_is_refused():
 
 
 async def test_async_task_fails_while_its_query_runs(slow, finished, database_url, monkeypatch):
-    monkeypatch.setattr("awa.apps.worker.running.timeouts.CLEANUP_MAX_S", 0.01)
+    monkeypatch.setattr("awa.apps.worker.running.timeouts.OWN_THREAD_MAX_S", 0.01)
+    monkeypatch.setattr("awa.apps.worker.running.timeouts.CLEANUP_MAX_S", 3600)
     async with awa.AsyncClient(database_url) as client:
         client.tasks = DjangoTasks()
 
@@ -88,3 +90,22 @@ async def test_async_task_fails_while_its_query_runs(slow, finished, database_ur
             slow.may_end.set()
         await eventually(lambda: len(finished) == 1)
         assert finished[0].errors[-1].exception_class is TimeoutError
+
+
+async def test_attempt_waits_for_a_cleanup_that_the_orm_does_not_block(
+    django_db, database_url, monkeypatch
+):
+    monkeypatch.setattr("awa.apps.worker.running.timeouts.OWN_THREAD_MAX_S", 0.5)
+    async with awa.AsyncClient(database_url) as client:
+        client.tasks = DjangoTasks()
+
+        @client.task(timeout=0.1, max_attempts=1)
+        async def partly() -> str:
+            try:
+                await asyncio.Event().wait()
+            except asyncio.CancelledError:
+                await asyncio.sleep(1)
+            return "partial"
+
+        await client.start(["default"], roles=["worker"])
+        assert await client.result(await partly.enqueue(), timeout=60) == "partial"

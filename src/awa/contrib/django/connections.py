@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final
 
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.db import connections, reset_queries
 
+from awa.apps.worker.running.job import RunningJob
 from awa.contrib.connection_users import end_own_work
 from awa.contrib.django.test_runs import use_inherited_addresses
 from awa.contrib.django.threads import orm_thread
@@ -54,6 +55,8 @@ def with_orm_thread(task: Task[Any]) -> Task[Any]:
 
     async def run_async(job: Job[Any]) -> object:
         thread = _free_threads.pop() if _free_threads else ThreadSensitiveContext()
+        if isinstance(job, RunningJob):
+            job._attempt.note_own_thread(partial(_wait_until_free, thread))
         with orm_thread(thread), application_code():
             await close()
             has_raised = True
@@ -66,6 +69,11 @@ def with_orm_thread(task: Task[Any]) -> Task[Any]:
                 _free_threads.append(thread)
 
     return replace(task, handler=wraps(handler)(run_async))
+
+
+async def _wait_until_free(thread: ThreadSensitiveContext) -> None:
+    with orm_thread(thread):
+        await sync_to_async(lambda: None)()
 
 
 @contextmanager

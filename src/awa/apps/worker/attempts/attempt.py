@@ -163,6 +163,7 @@ class Attempt:
         "timeout_error",
         "unsaved",
         "unsaved_changes",
+        "wait_for_own_thread",
         "why",
     )
 
@@ -170,6 +171,7 @@ class Attempt:
     ending: AttemptResult
     busy_s: float
     _secrets: JobSecrets  # set on first use
+    wait_for_own_thread: Callable[[], Awaitable[object]]  # set by `note_own_thread`
 
     def __init__(self, row: ClaimedJob, ledger: HeldAttempts, claimed_s: float) -> None:
         self.row: ClaimedJob = row
@@ -258,6 +260,10 @@ class Attempt:
         self._note_stop(why)
         if self.executor is not None:
             self.executor.stop(self, grace_s)
+
+    def note_own_thread(self, wait: Callable[[], Awaitable[object]]) -> None:
+        """Record that an async handler's calls share one thread. `wait` returns once it is free."""
+        self.wait_for_own_thread = wait
 
     def note_timeout(self, message: str | None) -> None:
         """Record that the handler has reached its timeout, or with None that it starts again."""

@@ -23,7 +23,9 @@ H = TypeVar("H", bound=Callable[..., Any])
 T = TypeVar("T")
 
 # How long an attempt waits for the cleanup of a handler that was cancelled at its timeout.
-CLEANUP_MAX_S: Final = 1.0
+CLEANUP_MAX_S: Final = 10.0
+# How long it waits for a call in the handler's own thread, which would block that cleanup.
+OWN_THREAD_MAX_S: Final = 1.0
 
 
 def applies_timeout(handler: H) -> H:
@@ -79,6 +81,7 @@ class TimeLimit:
         self._began_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
         self._message: str | None = None
+        self._thread_check: asyncio.Task[None] | None = None
         attempt.note_timeout(None)  # a middleware may call the handler again
 
     async def wait_for_thread(self, call: asyncio.Future[T]) -> T:
@@ -104,6 +107,8 @@ class TimeLimit:
             raise
         finally:
             self._stop_timer()
+            if self._thread_check is not None:
+                self._thread_check.cancel()
 
     def _abandon_thread(self, call: asyncio.Future[Any]) -> None:
         if not call.done():  # its result may have arrived in this turn of the event loop
@@ -117,6 +122,15 @@ class TimeLimit:
             self._attempt.note_timeout(self._message)
             elapsed_s = self._loop.time() - self._began_s
             self._start_timer(elapsed_s + CLEANUP_MAX_S, self._end_attempt, self._message)
+            if (wait := getattr(self._attempt, "wait_for_own_thread", None)) is not None:
+                self._thread_check = asyncio.create_task(self._end_if_stuck(wait, self._message))
+
+    async def _end_if_stuck(self, wait: Callable[[], Awaitable[object]], message: str) -> None:
+        try:
+            async with asyncio.timeout(OWN_THREAD_MAX_S):
+                await wait()
+        except TimeoutError:
+            self._end_attempt(message)
 
     def _end_attempt(self, message: str) -> None:
         self._attempt.end_at_timeout(message, self._loop.time() - self._began_s)
