@@ -44,13 +44,13 @@ MUTATIONS = (
     without(
         "an overdue debounced job keeps its place in the lane",
         races.test_overdue_job_is_left_to_the_workers_while_calls_continue,
-        "AND awa.is_served(job.queue)",
+        "AND awa.is_served(job.queue, job.kind)",
         "AND false",
     ),
     without(
         "an overdue debounced job takes calls while it can't run",
         races.test_overdue_job_takes_more_calls_while_no_worker_serves_its_queue,
-        "AND awa.is_served(job.queue)",
+        "AND awa.is_served(job.queue, job.kind)",
     ),
     without(
         "a new debounced job cancels the retry of an older one",
