@@ -193,6 +193,18 @@ async def test_chain_of_one_concurrency_key_continues(client, jobs):
     await jobs.have_started(3)
 
 
+async def test_workflow_and_its_child_run_in_other_queues(client, jobs):
+    @client.workflow(queue="flows")
+    async def flow() -> str:
+        await jobs.task.options(queue="children").run()
+        return "done"
+
+    await client.start(all_queues=True)
+
+    assert await client.result(await flow.enqueue(), 120) == "done"
+    assert jobs.started == ["children"]
+
+
 @pytest.mark.parametrize("others", [1, 300])
 async def test_enqueue_that_commits_late_is_found(jobs, idle, connect, others, monkeypatch):
     await jobs.add("mixed", others, kind="other")
