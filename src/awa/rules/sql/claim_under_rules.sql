@@ -64,7 +64,7 @@ BEGIN
                     PERFORM awa.sweep_lane(lane.lane_id, 1, 250);
                 END IF;
                 IF p_kinds IS NOT NULL THEN
-                    own := awa.own_positions(
+                    own := awa.positions_of_kinds(
                         lane.lane_id, p_kinds,
                         coalesce((p_read_to ->> lane.lane_id::text)::bigint, 0), lane_limit);
                     EXIT WHEN isempty(own);

@@ -1,7 +1,7 @@
 -- name: claim_kinds
 -- Like engine/claim, but passes the jobs of other kinds.
 -- moves: available -> running
--- bound: max_jobs; the bound of awa.own_positions for each lane
+-- bound: max_jobs; the bound of awa.positions_of_kinds for each lane
 -- params: those of engine/claim; kinds, read_to (see awa.claim)
 SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, attempt,
        max_attempts, tags, metadata,

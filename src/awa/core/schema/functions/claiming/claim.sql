@@ -3,8 +3,8 @@
 -- index: the indexes of awa.claim_lane
 -- bound: p_limit jobs; lanes that another worker is claiming from are skipped
 -- params: queue, limit, runtime (registered and alive), deadline_s (seconds per attempt, or null);
---         kinds (null: all; see awa.own_positions), read_to (by lane id, the position at which to
---         look for those kinds; without one, the front of the lane)
+--         kinds (null: all; see awa.positions_of_kinds), read_to (by lane id, the position at
+--         which to look for those kinds; without one, the front of the lane)
 -- If the lanes have too few jobs, rules may release held jobs in the same call.
 --
 -- The last row may be a note without a job_id. Its `kind` tells the worker when to claim again:

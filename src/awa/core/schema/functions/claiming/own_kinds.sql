@@ -72,8 +72,8 @@ END $$;
 -- The jobs that a claim passes stay in their place, as pending ranges in each later claim row. If
 -- nobody takes them, these rows would grow without end. So beyond a limit, the worker claims the
 -- other jobs too, and returns them as it does in a queue that it names.
-CREATE OR REPLACE FUNCTION awa.own_positions(p_lane int, p_kinds text[], p_from bigint, p_limit int)
-RETURNS int8multirange
+CREATE OR REPLACE FUNCTION awa.positions_of_kinds(
+    p_lane int, p_kinds text[], p_from bigint, p_limit int) RETURNS int8multirange
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     pending_max_ranges constant int := 1000;
