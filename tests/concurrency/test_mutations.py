@@ -4,10 +4,11 @@ import psycopg
 import pytest
 from psycopg.errors import DeadlockDetected, LockNotAvailable, QueryCanceled
 
+from awa.core.db import catalog
 from awa.core.errors import AwaError
 from tests.concurrency.mutations import MUTATIONS
 from tests.concurrency.mutations.base import Mutation
-from tests.concurrency.stage import Stage
+from tests.concurrency.stage import Stage, replaced
 from tests.fixtures.waiting import InvariantBroken, StagingFailed
 
 pytestmark = pytest.mark.lanes
@@ -21,6 +22,17 @@ async def test_proof_fails_without_its_guard(stage: Stage, mutation: Mutation) -
         await mutation.test(stage)
     if not is_expected(failure.value, mutation.database_error):
         raise failure.value
+
+
+def test_every_mutation_finds_its_texts() -> None:
+    """Most passes run only a sample of the mutations, and would miss an outdated one."""
+    definitions = dict(catalog.definitions())
+    for mutation in MUTATIONS:
+        texts: dict[str, str] = {}
+        for file, old, new in mutation.rewrites:
+            text = texts.get(file) or definitions.get(file) or catalog.text(file)
+            texts[file] = replaced(file, text, old, new)
+            assert texts[file] != text, mutation.guard
 
 
 def is_expected(failure: BaseException, database_error: type[psycopg.Error] | None) -> bool:
