@@ -6,9 +6,11 @@ from importlib import import_module
 import pytest
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connection
 from django.test import override_settings
 
 import awa
+from awa.bridge import insert_job_sync
 from awa.contrib.django.backend import AwaBackend, draft
 from awa.contrib.django.clients import make_client
 from awa.contrib.django.library import signals
@@ -109,3 +111,24 @@ async def test_attempt_waits_for_a_cleanup_that_the_orm_does_not_block(
 
         await client.start(["default"], roles=["worker"])
         assert await client.result(await partly.enqueue(), timeout=60) == "partial"
+
+
+def test_call_takes_a_limit_in_the_transaction_of_django(slow):
+    job = insert_job_sync(connection, draft(slow.poll), timeout=60)
+    assert job.metadata["_awa_timeout"] == 60
+
+
+async def test_error_names_the_task_that_waits_in_a_query(django_db, database_url, conn):
+    async with awa.AsyncClient(database_url) as client:
+        client.tasks = DjangoTasks()
+
+        @client.task(timeout=0.5, max_attempts=1)
+        def locked() -> None:
+            with connection.cursor() as cursor:
+                cursor.execute("SELECT pg_advisory_xact_lock(7)")
+
+        await client.start(["default"], roles=["worker"])
+        async with conn.transaction():
+            await conn.execute("SELECT pg_advisory_xact_lock(7)")
+            ended = await client.wait_job(await locked.enqueue(), timeout=60)
+    assert ended.errors[-1]["error"].endswith(" in locked")

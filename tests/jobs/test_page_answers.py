@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 import awa
+from awa.core.db import run
 from awa.core.units.formatting import STATES
 from awa.dead_letters import service as dead_letters
 from awa.jobs import pages, table
@@ -279,6 +280,14 @@ async def test_estimate_allows_for_aged_jobs_with_a_lower_priority(
     assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 40 s")
     await world.conn.execute("UPDATE awa.lanes SET effective_priority = 1")
     assert (await console.get(f"/jobs/{job_id}")).says("8 jobs ahead, starts in about 50 s")
+
+
+async def test_interrupted_job_is_ahead_of_its_backlog(world: World) -> None:
+    ids = await world.enqueue(4)
+    await world.finish(await world.claim(1), "returned", metadata={"_awa_resumes": True})
+    params = [{"id": job_id, "queue": "default", "sample": 100} for job_id in ids]
+    ahead = [await run.row(world.conn, "jobs/ahead", one) for one in params]
+    assert [row["jobs"] for row in ahead] == [0, 1, 2, 3]
 
 
 async def test_jobs_that_wait_for_their_key_are_not_ahead_of_a_new_job(

@@ -142,7 +142,8 @@ async def cancel_job(
             reason=reason,
         )
     if warn and was_running:
-        warn([f"It was running, and its handler is asked to stop. {batch.THREAD_GOES_ON}"])
+        asked = "It was running, and its handler is asked to stop."
+        warn([f"{asked} {batch.THREAD_GOES_ON} Until then, a retry would run beside it."])
     if warn and released:
         warn([f"This releases {quantity(released)}, which will run without the cancelled job."])
     is_unwarned = warn is None and SEQUENTIAL_KEY in job.metadata

@@ -162,12 +162,16 @@ SELECT awa.released_by(f.concurrency_key, ARRAY[f.job_id])
 -- bound: `sample` rows
 -- params: id, queue, sample
 WITH job AS MATERIALIZED (
-    SELECT l.effective_priority, l.priority, w.lane_seq
+    SELECT l.effective_priority, l.priority, w.lane_seq, l.copy = awa.resume_copy() AS resumes
       FROM awa.lane_waiting_by_id w JOIN awa.lanes l ON l.lane_id = w.lane_id WHERE w.id = %(id)s
+), resume_lanes AS MATERIALIZED (
+    SELECT l.lane_id FROM awa.lanes l WHERE l.queue = %(queue)s AND l.copy = awa.resume_copy()
 ), lanes AS MATERIALIZED (
     SELECT j.lane_id, sum(j.weight) AS jobs, bool_and(j.exact) AS exact
       FROM awa.job_sample('{available}', ARRAY[%(queue)s::text], NULL, %(sample)s::int) j
-     WHERE j.priority <> (SELECT priority FROM job) OR j.lane_seq < (SELECT lane_seq FROM job)
+     WHERE j.priority <> (SELECT priority FROM job)
+        OR (j.lane_id NOT IN (SELECT lane_id FROM resume_lanes), j.lane_seq)
+           < (SELECT NOT resumes, lane_seq FROM job)
      GROUP BY j.lane_id
 )
 SELECT o.effective_priority < o.priority AS aged, k.*,

@@ -26,8 +26,9 @@ NOT_FOR_BREAKERS: Final = ("TerminalError", "RuntimeLost", "ProcessDied", "Worke
 # Rare queues and kinds share their statistics, in a row without a name.
 _RARE: Final = "the less busy queues"
 _NO_ERRORS: Final = (
-    "No job is failed or in a backoff now, so the cause may be over. If the jobs have asked to be "
-    "repeated because of a service's quota, give the queue a rate limit."
+    "No job is failed or in a backoff now, so the cause may be over, unless the retries wait in a "
+    "backlog. If the jobs have asked to be repeated because of a service's quota, give the queue a "
+    "rate limit."
 )
 
 

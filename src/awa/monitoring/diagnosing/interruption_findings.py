@@ -41,8 +41,9 @@ def _about_kind(kind: str, jobs: list[Row]) -> Finding:
         Severity.WARNING,
         f"Shutdowns keep interrupting jobs of the kind {kind}",
         f"{detail}. A job that needs longer than the time between deploys may never finish.",
-        "Save a checkpoint and return awa.Snooze(0) when job.should_stop() is true, or raise the "
-        "shutdown timeout (AWA_SHUTDOWN_TIMEOUT_S) and the time that your platform allows.",
+        "When job.should_stop() is true, save a checkpoint and return awa.Snooze(0). In a "
+        "workflow, use shorter steps. Or raise the shutdown timeout (AWA_SHUTDOWN_TIMEOUT_S), and "
+        "the time that your platform allows.",
         str(Command.of("job", "list", f"{word('kind', kind)} is:interrupted")),
         queues=tuple(sorted({job["queue"] for job in jobs})[:NAMES_MAX]),
         subject=kind,

@@ -174,16 +174,27 @@ def _stall(
         f"Queue {name} is stuck"
         + (f" behind jobs of the kind {kind}" if kind else ": jobs wait, and none ends"),
         " ".join([summary, *causes]),
-        "Check what these jobs wait for. If they hang, cancel them, and give their calls a timeout "
-        "or the queue a deadline. If they are only slow, let them report progress, or add workers."
-        if kind
-        else "Check the logs of its workers for errors.",
+        _advice(kind, has_only_lost_slots=bool(queue["lost_slots"]) and not running),
         f"awa job show {job_id}" if job_id else "",
         page="queues",
         queues=(name,),
         subject=name,
         kind=kind,
         job_id=job_id,
+    )
+
+
+def _advice(kind: str | None, *, has_only_lost_slots: bool) -> str:
+    if has_only_lost_slots:
+        return (
+            "The attempts of these handlers have ended, so there is nothing to cancel. The "
+            "worker's log names their lines: give the calls there a timeout."
+        )
+    if kind is None:
+        return "Check the logs of its workers for errors."
+    return (
+        "Check what these jobs wait for. If they hang, cancel them, and give their calls a timeout "
+        "or the queue a deadline. If they are only slow, let them report progress, or add workers."
     )
 
 

@@ -19,10 +19,9 @@ from awa.apps.worker.attempts.attempt import Attempt, Stack
 FRAMES_MAX: Final = 100
 CODE_MAX_CHARS: Final = 200
 PROCESS_WAIT_S: Final = 0.5
-_LIBRARIES: Final = tuple(
-    path + os.sep
-    for name, path in sysconfig.get_paths().items()
-    if name in {"stdlib", "platstdlib", "purelib", "platlib"}
+_LIBRARIES: Final = (
+    *(sysconfig.get_path(name) + os.sep for name in ("stdlib", "platstdlib", "purelib", "platlib")),
+    f"{Path(__file__).parents[3]}{os.sep}",  # Awa, which may be installed from a checkout
 )
 _ENGINE: Final = ("awa.apps.worker", "awa.core")
 _EVENT_LOOP: Final = ("asyncio.events", "asyncio.base_events", "asyncio.runners")
