@@ -62,3 +62,20 @@ async def test_search_returns_to_a_job_that_it_could_not_see(stage: Stage) -> No
         assert (has_own, read_to > 0) == (False, True)
     has_own, _, _ = await worker.fetch(SEARCH, worker.runtime_id, read_to, seen)
     assert has_own
+
+
+async def test_claim_takes_the_jobs_that_another_application_has_returned(stage: Stage) -> None:
+    worker, other = await stage.actors(2)
+    own = await worker.enqueue(2, kind="own")
+    await other.enqueue(kind="neither")
+    await other.return_unknown()
+    assert await claim_own(worker) == own
+    await stage.audit()
+
+
+async def test_claim_leaves_a_job_that_was_returned_for_an_argument(stage: Stage) -> None:
+    (worker,) = await stage.actors(1)
+    await worker.enqueue(kind="own")
+    error = {"error": "no argument", "kind": "UnknownJobKind", "arguments": ["new"]}
+    await worker.finish(await worker.claim(), "snoozed", delay_s=60.0, error=error)
+    assert await claim_own(worker) == []

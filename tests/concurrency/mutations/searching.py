@@ -24,6 +24,16 @@ MUTATIONS = (
         races.test_enqueue_that_was_open_during_a_search_arrives_later,
     ),
     Mutation(
+        "a claim for some kinds sees the jobs that it has taken back",
+        (Rewrite("claiming/claim", "taken_back = 0 AND", ""),),
+        races.test_claim_takes_the_jobs_that_another_application_has_returned,
+    ),
+    Mutation(
+        "it leaves the jobs with unknown arguments",
+        (Rewrite("claiming/unknown_kinds", "NOT job.errors -> -1 ? 'arguments'", "true"),),
+        races.test_claim_leaves_a_job_that_was_returned_for_an_argument,
+    ),
+    Mutation(
         "a search goes back to late jobs",
         (Rewrite(KINDS, "int8range(0, lane.read_to)", "int8range(0, 0)"),),
         races.test_search_returns_to_a_job_that_it_could_not_see,

@@ -170,6 +170,18 @@ async def test_passed_jobs_do_not_grow_the_claim_rows_without_end(client, jobs):
     assert await jobs.rows(unharmed) == [(1200,)]
 
 
+async def test_jobs_that_another_application_returns_are_run(client, jobs, idle, world):
+    await jobs.add("mixed", 3)
+    taken = await world.claim(queue="mixed")
+    await client.start(all_queues=True, roles=["worker"])
+    await idle()
+
+    error = {"error": "no handler", "kind": "UnknownJobKind"}
+    await world.finish(taken, "snoozed", delay_s=3600.0, error=error)
+
+    await jobs.have_started(3)
+
+
 async def test_jobs_behind_moved_ones_are_found(client, jobs):
     await jobs.add("later", 300, kind="other")
     await jobs.add("later")

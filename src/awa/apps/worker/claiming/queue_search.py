@@ -38,6 +38,7 @@ CALL_MAX_ROWS: Final = 20_000
 # after this time, or later if that would take more than this share of the time.
 REREAD_AFTER_S: Final = 30.0
 REREAD_SHARE: Final = 0.002
+RETURNED_MAX_KINDS: Final = 100
 REMEMBERED_KINDS: Final = 10_000
 
 log = Log("awa.worker")
@@ -198,7 +199,7 @@ class QueueSearch:
             self._is_rereading = True
 
     async def _find_arrivals(self, conn: Connection) -> set[str]:
-        """Note the lanes to read, and return the queues in which rules hold this worker's jobs."""
+        """Note the lanes to read, and return the queues in which its jobs wait outside of lanes."""
         arrivals = self._arrivals
         params = {
             "runtime": self._worker.ledger.runtime_id,
@@ -207,6 +208,7 @@ class QueueSearch:
             "seen": arrivals.seen,
             "settled": arrivals.settled,
             "mark": arrivals.mark,
+            "max_kinds": RETURNED_MAX_KINDS,
             "paused": list(self._lanes.paused),
         }
         (row,) = await run.rows(conn, "claiming/arrivals", params)

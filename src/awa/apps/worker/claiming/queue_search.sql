@@ -6,17 +6,24 @@ UPDATE awa.runtimes SET all_queues_slots = %(slots)s WHERE id = %(runtime)s
 
 
 -- name: arrivals
--- Returns the lanes that a search has to read, and the queues in which rules hold its jobs.
--- index: the indexes of awa.find_arrivals and awa.queues_holding_kinds
+-- Returns the lanes that a search has to read, and the queues in which its jobs wait outside of
+-- lanes, because a rule holds them or another worker has returned them.
+-- index: the indexes of awa.find_arrivals, awa.queues_holding_kinds and awa.unknown_kinds
 -- bound: the bounds of these functions, and the paused lanes
--- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes)
+-- params: runtime, kinds; named, seen, settled, mark (see awa.find_arrivals); paused (lanes);
+--         max_kinds
 SELECT found.last_position, found.mark::text, found.seen::text, found.lanes,
        pg_postmaster_start_time() AS server_started_at,
        ARRAY(SELECT lane.lane_id FROM awa.lanes lane
               WHERE lane.lane_id = ANY (%(paused)s::int[])
                 AND NOT EXISTS (SELECT FROM awa.queue_meta m WHERE m.queue = lane.queue AND m.paused)
                 AND NOT (SELECT awa.is_paused_runtime(%(runtime)s))) AS resumed,
-       ARRAY(SELECT held.queue FROM awa.queues_holding_kinds(%(kinds)s::text[]) held(queue)
+       ARRAY(SELECT held.queue
+               FROM (SELECT awa.queues_holding_kinds(%(kinds)s::text[])
+                      UNION
+                     SELECT returned.queue FROM awa.unknown_kinds(%(max_kinds)s::int) returned
+                      WHERE returned.kind = ANY (%(kinds)s::text[]) AND returned.knowing > 0)
+                    held(queue)
               WHERE held.queue <> ALL (%(named)s::text[])
                 AND NOT awa.is_paused_for(held.queue, %(runtime)s)) AS holding
   FROM awa.find_arrivals(%(named)s::text[], %(seen)s::pg_snapshot, %(settled)s::bigint,

@@ -3,6 +3,7 @@
 -- moves: available -> running
 -- bound: max_jobs; the bound of awa.positions_of_kinds for each lane
 -- params: those of engine/claim; kinds, read_to (see awa.claim)
+-- With confirms_later, no job starts before awa.confirm_claim has committed, as in engine/claim.
 SELECT job_id, lane_id, claim_no, lane_seq, queue, priority, kind, args::text, attempt,
        max_attempts, tags, metadata,
        errors, date_part('epoch', run_at), date_part('epoch', created_at),

@@ -36,6 +36,7 @@ DECLARE
     is_limited boolean;
     has_rate boolean;
     queue_limit record;
+    taken_back int;
 
     -- The loop over its lanes
     lane_order record;
@@ -97,9 +98,11 @@ BEGIN
             aged_lanes := lane_order.aged_lanes;
             aged_share := lane_order.aged_share;
         END IF;
-        -- The loop for rules also passes the jobs of other kinds. Without any, it isn't needed.
+        -- The loop for rules also passes the jobs of other kinds, and sees those that this
+        -- transaction has put back. Without either, it isn't needed.
         IF p_kinds IS NOT NULL THEN
-            IF awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
+            taken_back := awa.take_back_returned(p_queue, p_kinds, p_limit);
+            IF taken_back = 0 AND awa.has_only_kinds(lanes, p_kinds, p_limit) THEN
                 p_kinds := NULL;
             END IF;
         END IF;

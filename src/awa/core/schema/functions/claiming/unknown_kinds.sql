@@ -56,3 +56,29 @@ BEGIN
     PERFORM awa.announce_jobs(q) FROM unnest(queues) q;
     RETURN cardinality(ids);
 END $$;
+
+-- Puts jobs of these kinds back into their lanes, after workers of another application have
+-- returned them, and returns their number. A claim for these kinds takes them in the same
+-- transaction.
+-- moves: scheduled -> available
+-- index: deferred_jobs (queue, kind, job_id) of these jobs
+-- bound: p_limit jobs; locked rows are left for the next call
+-- A worker that serves all queues gets no notification. So after awa.promote_known, an idle worker
+-- that names the queue would always be quicker, and return the jobs again.
+CREATE OR REPLACE FUNCTION awa.take_back_returned(p_queue text, p_kinds text[], p_limit int)
+RETURNS int
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    ids constant bigint[] := ARRAY(
+        SELECT job.job_id
+          FROM (SELECT d.job_id, d.errors FROM awa.deferred_jobs d
+                 WHERE d.queue = p_queue AND d.kind = ANY (p_kinds) AND d.unknown_until = d.run_at
+                 ORDER BY d.kind, d.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED) job
+         WHERE NOT job.errors -> -1 ? 'arguments');  -- which the caller may not know either
+BEGIN
+    IF ids <> '{}' THEN
+        UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() WHERE d.job_id = ANY (ids);
+        PERFORM awa.make_ready(pg_current_xact_id(), ids);
+    END IF;
+    RETURN cardinality(ids);
+END $$;
