@@ -163,3 +163,9 @@ async def test_growing_queue_is_not_called_keeping_up(world, awa):
     assert "keeping up" not in title(0, 0)[0]
     assert "recorded" in title(0, 0)[1]  # jobs may have started since the last statistics
     assert "a (100 waiting) has no known rate" in (await asyncio.to_thread(awa, "status")).out
+
+
+def test_queue_without_a_worker_gets_no_estimate():
+    queue = {"paused": False, "empty_in_s": 35.0, "worked_off_in_s": 30.0}
+    assert outlook_words(queue | {"workers": 1}) == "will be empty in about 35 s"
+    assert outlook_words(queue | {"workers": 0}) == "won't get shorter until a worker serves it"

@@ -59,6 +59,8 @@ def outlook_words(queue: Mapping[str, Any]) -> str:
     """Describe where a queue's backlog is heading: "will be empty in about 4 min"."""
     if queue["paused"]:
         return "is paused"
+    if queue.get("workers") == 0 and (queue["empty_in_s"] or queue["worked_off_in_s"]):
+        return "won't get shorter until a worker serves it"
     if queue["empty_in_s"]:
         return f"will be empty in about {format_span(queue['empty_in_s'])}"
     if queue["worked_off_in_s"]:

@@ -17,6 +17,7 @@ from awa.jobs.causes.period import Period, read_period
 from awa.jobs.causes.remedies import Remedy
 from awa.jobs.causes.why import Explanation, explain
 from awa.toolkit.cli.activity import activity
+from awa.toolkit.cli.options import refuse_repeated
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, run
@@ -39,6 +40,7 @@ def count(
     """Count the jobs of a search by kind, tag, argument, release or cause."""
     from awa.jobs.causes import grouping_advice  # slow to import, and `awa why` doesn't need it
 
+    refuse_repeated(context, "--by")
     job_filter = read_search(context, words)
     groups.check_by(by, _mask())
 
