@@ -69,4 +69,4 @@ async def test_kinds_of_a_vanished_worker_are_named(world, client):
 
 
 def test_first_message_spells_queues_as_given():
-    assert "on sendEU " in _activity(queue_options([("sendEU", 1)], None), ["worker"], None)
+    assert "on sendEU " in _activity(queue_options([("sendEU", 1)], None), None, ["worker"], None)

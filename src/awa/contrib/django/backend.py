@@ -241,14 +241,6 @@ def backoff_of(task: Any) -> DelayOf:
     return backoff or getattr(task.get_backend(), "backoff", None) or (lambda attempt, error: None)
 
 
-def timeout_of(task: Any) -> float | None:
-    """Return the time limit of a task or its backend, in seconds."""
-    if isinstance(task, AwaTask) and task.timeout is not None:
-        return check_time_limit(task.timeout)
-    backend = task.get_backend()
-    return backend.task_timeout if isinstance(backend, AwaBackend) else None
-
-
 def awa_priority(priority: int) -> int:
     """Convert Django's priority (-100 to 100, higher first) to 1 (first) to 4. The default 0
     becomes 2.

@@ -14,7 +14,7 @@ from django.utils import timezone
 
 from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import error_in, is_from_outside
-from awa.contrib.django.backend import AwaBackend, backoff_of, task_paths, timeout_of
+from awa.contrib.django.backend import AwaBackend, AwaTask, backoff_of, task_paths
 from awa.contrib.django.library import (
     TaskContext,
     TaskResultStatus,
@@ -36,6 +36,7 @@ from awa.core.engine.working.results import encode_result
 from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.json import refuse_not_finite
+from awa.core.options import check_time_limit
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
 from awa.core.tasks.task import Handler, Task
 
@@ -87,7 +88,7 @@ def task_at(kind: str) -> Task[Any]:
         is_async=is_async,
         decode=decoder(dict),
         backoff=backoff_of(task),
-        timeout_s=timeout_of(task),
+        timeout_s=_timeout_of(task),
         calls=without_context(task),
         is_django=True,
     )
@@ -127,6 +128,14 @@ def _async_handler(task: Any) -> Callable[[Job[Any]], Any]:
         return outcome
 
     return handler
+
+
+def _timeout_of(task: Any) -> float | None:
+    """Return the time limit of a task or its backend, in seconds."""
+    if isinstance(task, AwaTask) and task.timeout is not None:
+        return check_time_limit(task.timeout)
+    backend = task.get_backend()
+    return backend.task_timeout if isinstance(backend, AwaBackend) else None
 
 
 def _final(kind: type[Exception], message: str) -> Exception:
