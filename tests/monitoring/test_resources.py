@@ -43,10 +43,12 @@ async def test_worker_is_not_ready_after_a_write_has_failed(database_url, full_d
             return await asyncio.to_thread(answers[name])
 
         async def status():
-            return SimpleNamespace(stopping=False, loop_blocked_s=0, slots=1, lost=0, queues=[])
+            return SimpleNamespace(stopping=False, loop_blocked_s=0, lost_queues=[], queues=[])
 
         exited = SimpleNamespace(done=lambda: False)
-        process = SimpleNamespace(is_starting=False, exited=exited, status=status, request=request)
+        process = SimpleNamespace(
+            is_starting=False, is_stalled=False, exited=exited, status=status, request=request
+        )
         assert await health._problem(process) is None
         with pytest.raises(awa.DatabaseError, match="disk is full") as raised:
             await client.insert({}, kind="k")

@@ -106,10 +106,13 @@ async def cancel_job(
     released = 0
     was_running = False
 
-    async def waiting(locked: list[engine.Waiting]) -> bool:
+    async def waiting() -> bool:
+        if (position := await engine.lock_one(conn, job_id)) is None:
+            return False
         if still is not None:
             await still()
-        return bool(await engine.cancel_waiting(conn, locked, reason=reason))
+        await engine.cancel_one(conn, job_id, position, reason)
+        return True
 
     async def claimed() -> bool:
         nonlocal was_running
@@ -163,8 +166,9 @@ async def set_job_priority(
     """Change the priority of a waiting job. Raises NotFound, and Conflict if it doesn't wait."""
     check_priority(priority)
 
-    async def waiting(locked: list[engine.Waiting]) -> bool:
-        return _relocated(await engine.relocate(conn, locked, priority=priority))
+    async def waiting() -> bool:
+        locked = await engine.lock_waiting(conn, [job_id])
+        return bool(locked) and _relocated(await engine.relocate(conn, locked, priority=priority))
 
     spec = {"priority": priority}
     async with _warning(conn, job_id, "set_priority", spec, warn):
@@ -188,8 +192,11 @@ async def move_job(
     if priority is not None:
         check_priority(priority)
 
-    async def waiting(locked: list[engine.Waiting]) -> bool:
-        return _relocated(await engine.relocate(conn, locked, queue=queue, priority=priority))
+    async def waiting() -> bool:
+        locked = await engine.lock_waiting(conn, [job_id])
+        return bool(locked) and _relocated(
+            await engine.relocate(conn, locked, queue=queue, priority=priority)
+        )
 
     with_priority = f" with priority {priority}" if priority else ""
     change = RecordedChange("moved", f"to {queue}{with_priority}")
@@ -212,8 +219,9 @@ async def reschedule_job(
     """Change when a waiting job is due. Raises NotFound, and Conflict if it doesn't wait."""
     due = check_run_at(run_at)
 
-    async def waiting(locked: list[engine.Waiting]) -> bool:
-        return _relocated(await engine.reschedule(conn, locked, due))
+    async def waiting() -> bool:
+        locked = await engine.lock_waiting(conn, [job_id])
+        return bool(locked) and _relocated(await engine.reschedule(conn, locked, due))
 
     change = RecordedChange("rescheduled", f"to {due:%Y-%m-%d %H:%M} UTC")
     spec = {"run_at": due}
@@ -252,14 +260,14 @@ async def _change(
     job_id: int,
     change: RecordedChange,
     actor: str | None,
-    waiting: Callable[[list[engine.Waiting]], Awaitable[bool]],
+    waiting: Callable[[], Awaitable[bool]],
     *,
     sets: Mapping[str, object],
     claimed: Callable[[], Awaitable[bool]] | None = None,
     ended: Callable[[], Awaitable[bool]] | None = None,
     reason: str | None = None,
 ) -> Job[Any]:
-    """Lock and change a waiting job, or raise the error that explains why not."""
+    """Change a job, or raise the error that explains why not. `waiting` also locks it."""
 
     async def record() -> None:
         async with _because(conn, reason):
@@ -269,11 +277,10 @@ async def _change(
     began_s = monotonic()
     while True:
         async with conn.transaction():
-            locked = await engine.lock_waiting(conn, [job_id])
-            if locked and await waiting(locked):
+            if await waiting():
                 await record()
                 break
-        obstacle = (await engine.explain_not_waiting(conn, [job_id])).get(job_id, "not_found")
+        obstacle = await engine.explain_one(conn, job_id)
         if otherwise := {"claimed": claimed, "finished": ended}.get(obstacle):
             async with conn.transaction():
                 if await otherwise():

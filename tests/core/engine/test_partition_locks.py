@@ -175,6 +175,25 @@ async def test_change_of_a_schedule_locks_no_closed_slot(world, client):
         assert await locked_slots(world) == []
 
 
+@pytest.mark.parametrize("state", ["scheduled", "retried", "available", "completed"])
+@pytest.mark.parametrize("name", ["plain", "keyed", "sequential", "unique"])
+async def test_cancellation_locks_a_closed_slot_only_for_a_job_in_it(world, client, name, state):
+    @client.task(**TASKS[name])
+    async def sync(n: int) -> None: ...
+
+    later = sync.options(delay=600) if state == "scheduled" and name != "sequential" else sync
+    jobs = [await later.enqueue(n) for n in range(CALLS)]
+    if state in ("retried", "completed"):
+        await world.finish(await world.claim(), state, delay_s=600.0)
+    await close_slot(world)
+    async with world.rolled_back():
+        for job in jobs:
+            with pytest.raises(awa.Conflict) if state == "completed" else nullcontext():
+                await client.cancel(job, connection=world.conn)
+        is_in_lane = later is sync and state in ("scheduled", "available")
+        assert await locked_slots(world) == ([0] if is_in_lane else [])
+
+
 def test_every_method_that_takes_a_connection_is_tried():
     methods = inspect.getmembers(awa.AsyncClient, inspect.isfunction)
     joining = {
@@ -182,7 +201,7 @@ def test_every_method_that_takes_a_connection_is_tried():
         for name, method in methods
         if not name.startswith("_") and "connection" in inspect.signature(method).parameters
     }
-    assert joining == {"signal", "set_cron_job", "remove_cron_job"}
+    assert joining == {"cancel", "signal", "set_cron_job", "remove_cron_job"}
 
 
 LOCKED_BY = """

@@ -29,6 +29,14 @@ class Waiting(NamedTuple):
     priority: int
 
 
+class Position(NamedTuple):
+    """The place of a job in a lane. All fields are None for a deferred job."""
+
+    lane: int | None
+    seq: int | None
+    slot: int | None
+
+
 class Relocated(NamedTuple):
     """The result of moving a job: moved, noop, unique_conflict, locked or waiting_external.
 
@@ -86,6 +94,22 @@ async def cancel_waiting(
     """Cancel locked jobs. Returns their ids."""
     params = _positions(locked) | {"reason": reason}
     return [row[0] for row in await run.tuples(conn, "awa.cancel_waiting", params)]
+
+
+async def lock_one(conn: Connection, job_id: int) -> Position | None:
+    """Lock a waiting job, and no partition but its own. None if it is locked or doesn't wait."""
+    rows = await run.tuples(conn, "awa.lock_holder", {"job": job_id})
+    return Position(*rows[0]) if rows else None
+
+
+async def cancel_one(conn: Connection, job_id: int, at: Position, reason: str | None) -> None:
+    """Cancel the job that `lock_one` has locked."""
+    await run.rows(conn, "awa.cancel_one", {"job": job_id, "reason": reason, **at._asdict()})
+
+
+async def explain_one(conn: Connection, job_id: int) -> str:
+    """Return why a job isn't waiting, like `explain_not_waiting`. Keeps no partition locked."""
+    return str(await run.value(conn, "awa.explain_holder", {"job": job_id}) or "not_found")
 
 
 async def cancel_running(

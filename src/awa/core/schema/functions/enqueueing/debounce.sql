@@ -177,35 +177,7 @@ BEGIN
            AND d.state <> 'waiting_external' AND NOT awa.continues_work(d.metadata)
            FOR UPDATE OF d SKIP LOCKED
     LOOP
-        PERFORM awa.cancel_deferred(older.job_id,
-                                    format('superseded by job %s, a later call', older.newer));
+        PERFORM awa.cancel_one(older.job_id,
+                               format('superseded by job %s, a later call', older.newer));
     END LOOP;
-END $$;
-
--- As awa.cancel_waiting, for one locked job with both keys in awa.deferred_jobs. That function's
--- plans would lock all partitions of the ring until the application's transaction ends.
--- moves: scheduled | retryable | available (parked) -> cancelled
--- index: deferred_jobs primary key; the indexes of awa.follow_keys and awa.admit
-CREATE OR REPLACE FUNCTION awa.cancel_deferred(p_job bigint, p_reason text) RETURNS void
-LANGUAGE plpgsql VOLATILE AS $$
-DECLARE
-    own_txid constant xid8 := pg_current_xact_id();
-    now_ constant timestamptz := clock_timestamp();
-    job record;
-BEGIN
-    PERFORM awa.require_read_committed();
-    INSERT INTO awa.finished_jobs
-           (job_id, created_at, run_at, finalized_at, priority, attempt, max_attempts, route_shard,
-            state, queue, kind, args, tags, metadata, errors, kept_columns)
-    SELECT d.job_id, d.created_at, d.run_at, now_, d.priority, d.attempt, d.max_attempts,
-           d.route_shard, 'cancelled', d.queue, d.kind, d.args, d.tags, d.metadata,
-           awa.with_operator_error(d.errors, awa.cancel_error(p_reason), d.attempt, now_),
-           d.kept_columns
-      FROM awa.deferred_jobs d WHERE d.job_id = p_job;
-    DELETE FROM awa.deferred_jobs d WHERE d.job_id = p_job
-    RETURNING d.state, d.queue, d.unique_key, d.concurrency_key INTO job;
-    PERFORM awa.follow_keys(ARRAY[p_job], ARRAY[job.unique_key], ARRAY[job.queue],
-                            ARRAY[job.state], '{cancelled}');
-    PERFORM awa.release_places(own_txid, ARRAY[p_job], ARRAY[job.concurrency_key]);
-    PERFORM awa.admit(own_txid, ARRAY[job.concurrency_key]);
 END $$;

@@ -1,5 +1,5 @@
--- Functions that find and lock the job which a duplicate replaces. They run in the application's
--- transaction, so they lock only that job's partition: see
+-- Functions that find and lock the job which a duplicate replaces, or a program cancels. They run in
+-- the application's transaction, so they lock only that job's partition: see
 -- docs/internals/storage.md#partition-locks.
 
 -- As awa.lock_waiting_by_id, for one job. Returns no row if it is locked or doesn't wait.
@@ -65,9 +65,9 @@ SET plan_cache_mode = force_custom_plan SET enable_seqscan = off SET jit = off A
 DECLARE
     job awa.deferred_jobs;
 BEGIN
-    SELECT r.job_id, r.created_at, l.priority, r.attempt, r.max_attempts, r.route_shard,
+    SELECT r.job_id, r.created_at, r.run_at, l.priority, r.attempt, r.max_attempts, r.route_shard,
            'available', l.queue, r.kind, r.args, r.tags, r.metadata, r.errors, r.kept_columns
-      INTO job.job_id, job.created_at, job.priority, job.attempt, job.max_attempts,
+      INTO job.job_id, job.created_at, job.run_at, job.priority, job.attempt, job.max_attempts,
            job.route_shard, job.state, job.queue, job.kind, job.args, job.tags, job.metadata,
            job.errors, job.kept_columns
       FROM awa.ready_entries r JOIN awa.lanes l ON l.lane_id = p_lane
