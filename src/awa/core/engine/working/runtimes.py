@@ -41,7 +41,7 @@ class WorkerProblems(NamedTuple):
     abandoned_by: tuple[str, ...] = ()
     """A job and its line for each of their kinds."""
     is_retiring: bool = False
-    """Its supervisor has told it to claim no more jobs, and to finish the running ones."""
+    """Its supervisor is replacing it, so it claims no more jobs and finishes the running ones."""
     replacement_waits: str | None = None
     """The reason why its supervisor can't replace it yet."""
 

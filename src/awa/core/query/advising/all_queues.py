@@ -1,4 +1,4 @@
-"""What happens to jobs in a queue that no worker names, if some workers serve all queues."""
+"""Remarks about a queue that no worker names, if some workers serve all queues."""
 
 from collections.abc import Collection
 from typing import Final

@@ -4,7 +4,7 @@ ALTER TABLE awa.runtimes
     ADD COLUMN abandoned_threads int,
     -- A job and its line for each of their kinds
     ADD COLUMN abandoned_by text[],
-    -- Its supervisor has told it to claim no more jobs, and to finish the running ones.
+    -- Its supervisor is replacing it, so it claims no more jobs and finishes the running ones.
     ADD COLUMN is_retiring boolean,
     -- The reason why its supervisor can't replace it yet
     ADD COLUMN replacement_waits text;
