@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from awa.batch.kinds.effects import Effect
     from awa.batch.operation import throttle_in_words
     from awa.batch.previewing.outline import outline as preview_outline
+    from awa.batch.previewing.preview import PreviewOptions
     from awa.batch.previewing.preview import preview_jobs as preview_operation
     from awa.batch.previewing.running_jobs import THREAD_GOES_ON
     from awa.batch.previewing.taken_jobs import from_queue as jobs_taken_from_queue
@@ -42,7 +43,7 @@ else:
             "awa.batch.kinds.effects": ["Effect"],
             "awa.batch.operation": ["throttle_in_words"],
             "awa.batch.previewing.outline": ["outline as preview_outline"],
-            "awa.batch.previewing.preview": ["preview_jobs as preview_operation"],
+            "awa.batch.previewing.preview": ["PreviewOptions", "preview_jobs as preview_operation"],
             "awa.batch.previewing.running_jobs": ["THREAD_GOES_ON"],
             "awa.batch.previewing.taken_jobs": [
                 "from_queue as jobs_taken_from_queue",
@@ -70,6 +71,7 @@ __all__ = [
     "Kind",
     "Move",
     "PlanDrifted",
+    "PreviewOptions",
     "Result",
     "Times",
     "approval_in_words",

@@ -281,7 +281,7 @@ async def unmatched(databases: Databases, operation_id: UUID) -> Unmatched:
             return await report_of(conn)
     operation = await get(databases, operation_id)
     reports = await each(only(databases, operation["databases"]), report_of)
-    report = lists.merged(list(reports.values()), is_complete=len(reports) == len(databases))
+    report = lists.merge_reports(list(reports.values()), is_complete=len(reports) == len(databases))
     return report | {"unreachable": operation["unreachable"]}
 
 
@@ -429,5 +429,5 @@ async def _stored_request(databases: Databases, operation: Operation) -> Row:
     """Return the kind, the filter and the spec of an operation, with no value masked."""
     async with databases[next(iter(operation["databases"]))]() as conn:
         (stored,) = await run.rows(conn, "records/parts", {"ids": [operation["id"]]})
-        stored["filter"] = await lists.with_values(conn, stored["filter"])
+        stored["filter"] = await lists.expand_stored_lists(conn, stored["filter"])
     return {name: stored[name] for name in ("op_kind", "filter", "spec")}

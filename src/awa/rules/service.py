@@ -8,7 +8,7 @@ workers can confirm it. In a fleet, a rule has the same id in each database, and
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import UTC, datetime, timedelta
 from operator import itemgetter
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar, Unpack, cast
 from uuid import UUID, uuid4
 
 from psycopg.types.json import Jsonb
@@ -118,7 +118,7 @@ async def preview(
     filter: Any,
     *,
     settings: Settings | None = None,
-    **limits: Any,
+    **options: Unpack[batch.PreviewOptions],
 ) -> RulePreview:
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)
@@ -135,7 +135,7 @@ async def preview(
         (action, rule.spec.to_json()) if has_noops else ("set_priority", {"priority": 1})
     )
     bulk_preview = await batch.preview_operation(
-        databases, kind, rule.filter, bulk_spec, rule=rule.spec, **limits
+        databases, kind, rule.filter, bulk_spec, rule=rule.spec, **options
     )
     predicate = compile_filter(rule.filter)
     running = run.statement("rules/running").format(filter=predicate.sql)

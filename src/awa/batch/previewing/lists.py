@@ -36,34 +36,34 @@ SHOWN_MAX_VALUES: Final = 10
 SHOWN_MAX_CHARS: Final = 40
 
 
-async def previewed(
+async def preview_and_check_list(
     target: Target, filter: Any, preview: Callable[[Any], Awaitable[Preview]]
 ) -> Preview:
     """Return the `preview` of a filter. Raises ValidationError if its list has near matches."""
-    if not _needs_settling(filter):
+    if not _has_terms_to_resolve(filter):
         return await preview(filter)
     job_filter = JobFilter.parse(filter)
     settled = await near_matches.settle(target, job_filter)
     result = await preview(settled.filter)
     if job_filter.args_in is not None and job_filter.near_matches is None:
         report = result["unmatched"]
-        if _has_unchecked_similar(report):
+        if _has_unchecked_near_matches(report):
             await near_matches.check_to_the_end(target, listed_jobs.in_any_state(settled.filter))
         else:
             near_matches.refuse(job_filter, report.get("similar", {}))
     return result | {"warnings": coded(Code.LIST, settled.remarks) + result["warnings"]}
 
 
-def _has_unchecked_similar(report: Unmatched) -> bool:
+def _has_unchecked_near_matches(report: Unmatched) -> bool:
     """Return whether a value that resembles the value of a job may still have a job of its own."""
     return not report.get("similar", {}).keys().isdisjoint(report["unchecked"])
 
 
-async def to_submit(
+async def filter_to_submit(
     target: Target, filter: Any, options: Mapping[str, Any]
 ) -> tuple[Any, list[str]]:
-    """Return the filter to store, and remarks. Raises ValidationError as `previewed`."""
-    if not _needs_settling(filter):
+    """Return the filter to store, and remarks. Raises ValidationError for near matches."""
+    if not _has_terms_to_resolve(filter):
         return filter, []
     key = options.get("idempotency_key")
     is_checked = options.get("plan_token") is not None
@@ -76,13 +76,13 @@ async def to_submit(
     return settled.filter, settled.remarks
 
 
-def _needs_settling(filter: Any) -> bool:
+def _has_terms_to_resolve(filter: Any) -> bool:
     fields = filter.given() if isinstance(filter, JobFilter) else filter
     names = {"args_in", "near_matches", "operation_id", "exclude"}
     return isinstance(fields, Mapping) and not names.isdisjoint(fields)
 
 
-async def with_values(conn: Connection, stored: Row) -> Row:
+async def expand_stored_lists(conn: Connection, stored: Row) -> Row:
     """Return an operation's filter with the values of its lists, for another database."""
     expanded = dict(stored)
     if "list" in expanded.get("args_in", ()):
@@ -121,12 +121,14 @@ async def look_up(
     compared = await listed_jobs.compare(conn, in_any_state, others, PRESENT_MAX_MS)
     return (
         narrowed,
-        _shown(_explained(job_filter, others, compared)),
+        _with_masked_values(_unmatched_report(job_filter, others, compared)),
         near_matches.unfinished(compared),
     )
 
 
-def _explained(job_filter: JobFilter, values: list[str], compared: listed_jobs.Comparison) -> Row:
+def _unmatched_report(
+    job_filter: JobFilter, values: list[str], compared: listed_jobs.Comparison
+) -> Row:
     """Return the report about values that have no eligible job."""
     path = None if job_filter.args_in is None else job_filter.args_in["path"]
     report: Row = {"path": path, **{reason: [] for reason in REASONS}}
@@ -136,7 +138,7 @@ def _explained(job_filter: JobFilter, values: list[str], compared: listed_jobs.C
     return report | {"similar": compared.similar} if compared.similar else report
 
 
-def merged(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
+def merge_reports(parts: Sequence[Unmatched], *, is_complete: bool) -> Unmatched:
     """Return the report of a fleet: the values that select a job in none of its databases."""
     reasons = [
         {value: category for category in REASONS for value in part[category]} for part in parts
@@ -163,7 +165,7 @@ def warnings(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
     if report is None:
         return []
     similar = near_matches.remarks(
-        job_filter, report.get("similar", {}), is_complete=not _has_unchecked_similar(report)
+        job_filter, report.get("similar", {}), is_complete=not _has_unchecked_near_matches(report)
     )
     return coded(Code.UNMATCHED_VALUES, summary(job_filter, report)) + coded(Code.LIST, similar)
 
@@ -174,13 +176,13 @@ def summary(job_filter: JobFilter, report: Unmatched | None) -> list[str]:
         return []
     noun = "id" if report["path"] is None else "value"
     return [
-        f"{words} for {quantity(len(report[reason]), noun)}: {_some(report[reason])}."
+        f"{words} for {quantity(len(report[reason]), noun)}: {_format_values(report[reason])}."
         for reason, words in REASONS.items()
         if report[reason]
     ]
 
 
-def _some(values: Sequence[str]) -> str:
+def _format_values(values: Sequence[str]) -> str:
     shown = [value[:SHOWN_MAX_CHARS] for value in values[:SHOWN_MAX_VALUES]]
     shown = [f"“{value}”" if "," in value or " " in value else value for value in shown]
     more = len(values) - len(shown)
@@ -208,10 +210,12 @@ async def of_operation(conn: Connection, operation_id: UUID | str) -> Unmatched:
         refuse_hidden_fields(JobFilter.model_construct(args_in={"path": row["path"]}))
         if hidden_from_filters.get().may_hide(row["path"]):  # as in the operation's filter
             row |= {reason: [MASKED] * len(row[reason]) for reason in REASONS if reason in row}
-    return remarks.added(_shown(row | {"unchecked": []}), [ERASED] if is_erased else [])
+    return remarks.added(
+        _with_masked_values(row | {"unchecked": []}), [ERASED] if is_erased else []
+    )
 
 
-def _shown(report: Row) -> Unmatched:
+def _with_masked_values(report: Row) -> Unmatched:
     shown: Row = {reason: list(map(shown_value, report[reason])) for reason in REASONS}
     if "similar" in report:
         shown["similar"] = {

@@ -10,8 +10,9 @@ Each database returns a `Part`: `searching.py` finds its jobs, and `counting.py`
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import Any, TypedDict, Unpack
 
+from awa.batch.kinds.base import Kind
 from awa.batch.previewing import advice, already_cancelled, limit, lists, still_starting
 from awa.batch.previewing.approvals import with_approval
 from awa.batch.previewing.part import Part
@@ -24,11 +25,28 @@ from awa.batch.selecting.plan import ParsedOperation
 from awa.core.fleet.gather import Gathered, as_databases, borrowed, gather, is_fleet, named_errors
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
+from awa.core.settings import PlanLimits
 from awa.core.warning_codes import Code, coded, without
 from awa.toolkit.fleet import Target
 
 
-async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits: Any) -> Preview:
+class PreviewOptions(TypedDict, total=False):
+    """The options that a preview passes to each database."""
+
+    plan_limits: PlanLimits | None
+    max_ms: int  # the time limit of each count
+    priority: int  # of the operation, which decides the operations that it waits for
+
+
+async def preview(
+    target: Target,
+    op_kind: str,
+    filter: Any,
+    spec: Any,
+    *,
+    max_jobs: int | None = None,
+    **options: Unpack[PreviewOptions],
+) -> Preview:
     """Count and sample the jobs that the operation would change now.
 
     An empty filter is allowed. `ineligible` counts by state the jobs that match but can't be
@@ -36,8 +54,10 @@ async def preview(target: Target, op_kind: str, filter: Any, spec: Any, **limits
     of empty. `plan_token` is None for a database role that may not submit. Raises `ValidationError`
     as `submit` does, and `TooSlow`.
     """
-    preview_filter = partial(preview_jobs, target, op_kind, spec=spec, with_policy=True, **limits)
-    return await lists.previewed(target, filter, preview_filter)
+    preview_filter = partial(
+        preview_jobs, target, op_kind, spec=spec, max_jobs=max_jobs, with_policy=True, **options
+    )
+    return await lists.preview_and_check_list(target, filter, preview_filter)
 
 
 async def preview_jobs(
@@ -50,7 +70,8 @@ async def preview_jobs(
     max_jobs: int | None = None,
     with_policy: bool = False,
     masked_filter: Mapping[str, Any] | None = None,
-    **limits: Any,
+    rule: Kind | None = None,
+    **options: Unpack[PreviewOptions],
 ) -> Preview:
     """As `preview`, by default without the approval policy.
 
@@ -63,7 +84,8 @@ async def preview_jobs(
     warnings = []
     async with borrowed(target) as databases:
         refuse_old_ids(databases, operation.filter)
-        parts = (await gather(databases, partial(preview_part, operation, **limits))).check()
+        preview_one = partial(preview_part, operation, rule=rule, **options)
+        parts = (await gather(databases, preview_one)).check()
         if not is_subset and any(part.summary["skipped"] for part in parts.results.values()):
             warnings += coded(Code.SEARCH, await missing_step.check(databases, operation))
         search = operation.filter if masked_filter is None else None
@@ -71,7 +93,7 @@ async def preview_jobs(
             databases, parts, search, is_subset=is_subset, max_jobs=max_jobs
         )
     shown_filter = masked_filter or summary["filter"]
-    is_rule = limits.get("rule") is not None
+    is_rule = rule is not None
     warnings += advice.about_ineligible(operation.spec, summary, shown_filter, is_rule=is_rule)
     cancelled_by = [row for part in parts.results.values() for row in part.cancelled_by]
     warnings += already_cancelled.warnings(cancelled_by, shown_filter)

@@ -84,5 +84,5 @@ def _totals(parts: dict[str, Row], unreachable: dict[str, str]) -> Preview:
         "unreachable": unreachable,
     }
     if reports := [row.pop("unmatched") for row in rows if "unmatched" in row]:
-        totals["unmatched"] = lists.merged(reports, is_complete=not unreachable)
+        totals["unmatched"] = lists.merge_reports(reports, is_complete=not unreachable)
     return cast("Preview", rows[0] | totals)

@@ -9,7 +9,7 @@ A request for an approval stores its jobs, too. However long the operation then 
 leaves out every other job, and counts it in `arrived_later`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
@@ -146,24 +146,39 @@ class Submission:
         return self.candidates.reading(conn, self._max_ms, "nothing was submitted")
 
     async def record(
-        self,
-        conn: Connection,
-        plan_token: str | None,
-        why: str | None = None,
-        *,
-        is_checked: bool = False,
+        self, conn: Connection, plan_token: str | None, why: str | None = None
     ) -> UUID | None:
         """Record the operation and return its id, or None if its idempotency key was used before.
 
         Under an approval policy, its jobs are counted. With `why`, it needs an approval anyway.
-        `is_checked` means that the plan was compared with the jobs a moment ago.
         """
+        if plan_token is None:
+            return await self._under_policy(conn, self._insert_without_plan, why)
+        insert = partial(self.insert_and_check_plan, plan_token=plan_token)
+        return await self._under_policy(conn, insert, why)
+
+    async def record_part(
+        self, conn: Connection, plan_token: str | None, why: str | None
+    ) -> UUID | None:
+        """As `record`, for a fleet whose databases have all checked their plans a moment ago."""
+        if plan_token is None:
+            return await self.record(conn, None, why)
+        insert = partial(self._insert_with_checked_plan, plan_token=plan_token)
+        return await self._under_policy(conn, insert, why)
+
+    async def _under_policy(
+        self,
+        conn: Connection,
+        insert: Callable[[Connection], Awaitable["Recorded | None"]],
+        why: str | None,
+    ) -> UUID | None:
+        """Insert the operation, and decide in the same transaction whether it needs an approval."""
         why = why or self.why
         if why is None and await approval.policy(conn) is None:
-            recorded = await self.insert(conn, plan_token, is_checked=is_checked)
+            recorded = await insert(conn)
         else:
             async with self._reading(conn):
-                if recorded := await self.insert(conn, plan_token, is_checked=is_checked):
+                if recorded := await insert(conn):
                     jobs = await self.candidates.narrowed(conn)
                     stored = recorded.counts
                     why = why or await self._reason_with_others(conn, recorded)
@@ -180,35 +195,54 @@ class Submission:
         jobs = min(jobs, self.params["max_jobs"] or jobs)
         return await approval.reason_for(conn, self.for_policy, jobs + descendants)
 
-    async def insert(
-        self, conn: Connection, plan_token: str | None, *, is_checked: bool = False
-    ) -> "Recorded | None":
-        """As `record`, without counting the jobs for an approval."""
-        if plan_token is None:
-            if (operation_id := await run.value(conn, "submitting/submit", self.params)) is None:
-                return None
-            if self.candidates.among is None:
-                return Recorded(operation_id)
-            async with self._reading(conn):
-                jobs = await self.candidates.narrowed(conn)
-                counts = await _confirm_jobs(conn, operation_id, self.subject, jobs)
-            return Recorded(operation_id, counts)
+    async def _insert_without_plan(self, conn: Connection) -> "Recorded | None":
+        """Insert the operation. Its jobs are stored only if it selects among given ids."""
+        if (operation_id := await self._insert_row(conn)) is None:
+            return None
+        if self.candidates.among is None:
+            return Recorded(operation_id)
+        async with self._reading(conn):
+            jobs = await self.candidates.narrowed(conn)
+            counts = await _confirm_jobs(conn, operation_id, self.subject, jobs)
+        return Recorded(operation_id, counts)
+
+    async def insert_and_check_plan(self, conn: Connection, plan_token: str) -> "Recorded | None":
+        """Insert the operation with the jobs of its plan, unless that has expired or drifted."""
         planned, now = await plan.unsealed(conn, plan_token, self.subject)
         async with self._reading(conn):
             # A repeated request returns the first operation, however much has changed since.
-            if (operation_id := await run.value(conn, "submitting/submit", self.params)) is None:
+            if (operation_id := await self._insert_row(conn)) is None:
                 return None
-            if not is_checked:
-                planned.check_fresh(now)
+            planned.check_fresh(now)
             counts, count = await self._bind(conn, operation_id, planned)
-            limits = self.options.get("plan_limits") or PlanLimits()
-            tolerance = limits.tolerance(planned.count.jobs)
-            # With also_ran, every job of the undone operation is meant.
-            is_checked = is_checked or bool(self.subject.spec.get("also_ran"))
-            drift = None if is_checked else drift_between(planned.count, count, tolerance)
-            if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
-                raise PlanDrifted.of(drift)
+            self._check_drift(planned, counts, count)
         return Recorded(operation_id, counts)
+
+    async def _insert_with_checked_plan(
+        self, conn: Connection, plan_token: str
+    ) -> "Recorded | None":
+        """Insert the operation with the jobs of its plan."""
+        planned, _ = await plan.unsealed(conn, plan_token, self.subject)
+        async with self._reading(conn):
+            if (operation_id := await self._insert_row(conn)) is None:
+                return None
+            counts, _ = await self._bind(conn, operation_id, planned)
+        return Recorded(operation_id, counts)
+
+    async def _insert_row(self, conn: Connection) -> UUID | None:
+        """Return the new operation's id, or None if its idempotency key was used before."""
+        operation_id: UUID | None = await run.value(conn, "submitting/submit", self.params)
+        return operation_id
+
+    def _check_drift(self, planned: Plan, counts: list[Row], count: Count) -> None:
+        """Raise PlanDrifted if the stored jobs differ too much from the preview."""
+        if self.subject.spec.get("also_ran"):  # every job of the undone operation is meant
+            return
+        limits = self.options.get("plan_limits") or PlanLimits()
+        tolerance = limits.tolerance(planned.count.jobs)
+        drift = drift_between(planned.count, count, tolerance)
+        if drift and drift_between(planned.count, _not_run(counts, count), tolerance):
+            raise PlanDrifted.of(drift)
 
     async def _bind(
         self, conn: Connection, operation_id: UUID, planned: Plan

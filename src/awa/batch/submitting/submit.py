@@ -72,7 +72,7 @@ async def submit(
     the jobs takes longer than `plan_max_ms`.
     """
     databases = as_databases(target)
-    filter, of_request = await lists.to_submit(target, filter, options)
+    filter, of_request = await lists.filter_to_submit(target, filter, options)
     if options.get("plan_token") is None:  # otherwise its preview has checked this
         of_request += await missing_step.check_request(target, op_kind, filter, spec)
         of_request += await unpreviewed.of_request(target, op_kind, filter, spec)
@@ -317,7 +317,9 @@ class FleetSubmission:
                     return replace(checked, exists=True)
                 if tokens and name not in tokens:
                     return replace(checked, is_planned=False)
-                recorded = await submission.insert(conn, tokens[name]) if tokens else None
+                recorded = None
+                if tokens:
+                    recorded = await submission.insert_and_check_plan(conn, tokens[name])
                 params = submission.params
                 if has_policy or params["max_jobs"] is not None or params["trial"]:
                     jobs, descendants = await submission.count(conn, recorded)
@@ -345,7 +347,7 @@ class FleetSubmission:
                     share = {"jobs": parts.samples.get(name, 0), "shared": True}
                     submission.params["trial"] = Jsonb(trial.obj | share)
                 token = parts.checked[name].plan_token
-                is_new = await submission.record(conn, token, parts.why, is_checked=True)
+                is_new = await submission.record_part(conn, token, parts.why)
                 if not is_new and submission.params["idempotency_key"]:
                     await existing(conn, submission.params)
             await run.count(conn, "submitting/note_parts", {"id": self.id, **note})

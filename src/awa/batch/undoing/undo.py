@@ -205,7 +205,7 @@ async def undo(
 
     Raises `NotFound`, `Conflict` if the operation can't be undone, and the errors of `submit`.
     """
-    filter, warnings = await lists.to_submit(target, filter, options)
+    filter, warnings = await lists.filter_to_submit(target, filter, options)
     selection: dict[str, Any] = {"filter": search_of(filter), "also_ran": also_ran}
     async with located(target, id_or_prefix) as (operation_id, databases):
         parts.refuse_old_ids(databases, filter)
@@ -275,7 +275,7 @@ async def preview_undo(
 
     `ineligible` counts the other jobs by reason. Raises the errors of `undo`, and `TooSlow`.
     """
-    filter, list_warnings = await lists.to_submit(target, filter, {})
+    filter, list_warnings = await lists.filter_to_submit(target, filter, {})
     preview = await preview_restored(target, id_or_prefix, filter, **limits)
     return preview | {"warnings": coded(Code.LIST, list_warnings) + preview["warnings"]}
 
