@@ -3,6 +3,9 @@
 Each replay enters the block again. The deadline is recorded under the place where the workflow
 first waited in the block. A replay that passes this place finds the block among the suspended
 frames.
+
+An expiry that fails the attempt is *voided*, so that the next attempt restarts the block. The keys
+of these entries are stored in journals, so their format must never change.
 """
 
 from __future__ import annotations
@@ -28,6 +31,30 @@ TIMEOUT: Final = "~timeout"
 EXPIRED: Final = "expired"
 
 
+def expiry_event(place: str, depth: int) -> str:
+    """Return the event of a block's expiry at a place. `depth` tells nested blocks apart."""
+    return f"{place}{TIMEOUT}{depth}"
+
+
+def _deadline_key(place: str, depth: int, restarts: int) -> str:
+    """Return the key of the entry with a block's end. Each restart has an end of its own."""
+    first_key = expiry_event(place, depth) + OUTCOME
+    return f"{first_key}{restarts}{OUTCOME}" if restarts else first_key
+
+
+def _place_of(deadline_key: str) -> str:
+    return deadline_key.rpartition(TIMEOUT)[0]
+
+
+def _voiding_key(event: str, number: int) -> str:
+    """Return the key of the entry that voids the nth occurrence of an expiry."""
+    return f"{event}{OUTCOME}{number}"
+
+
+def _event_of(voiding_key: str) -> str:
+    return voiding_key.rpartition(OUTCOME)[0]
+
+
 class Deadline(NamedTuple):
     """The end of a block, by the database's clock."""
 
@@ -44,16 +71,16 @@ class Deadlines:
     def __init__(self, journal: Journal) -> None:
         self.places: set[str] = set()
         self._entries: dict[str, Entry] = {}
-        self._forgiven: dict[str, int] = defaultdict(int)  # by event
+        self._voided_expiries: dict[str, int] = defaultdict(int)  # by event
         self._restarts: dict[str | None, int] = defaultdict(int)  # by the place of a first wait
         for key, entry in journal.entries.items():
             if entry.type != "handled" or TIMEOUT not in key:
                 continue
             if entry.wake_at_s is not None:
-                self.places.add(key.rpartition(TIMEOUT)[0])
+                self.places.add(_place_of(key))
                 self._entries[key] = entry
             else:
-                self._forgiven[key.rpartition(OUTCOME)[0]] += 1
+                self._voided_expiries[_event_of(key)] += 1
                 self._restarts[json.loads(entry.value or "null")] += 1
         self.skipped: str | None = None  # the place of a timer that a test lets end at once
         self.open: list[Deadline] = []  # a heap
@@ -64,7 +91,7 @@ class Deadlines:
         self.has_expired = False
         # Each try of a block begins at the wait that has ended the previous one.
         self._starts: dict[asyncio.Timeout, set[str]] = defaultdict(set)
-        # The number of tries of each block that expired in a wait, by its `forgiving` key.
+        # The number of tries of each block that expired in a wait, by its voiding key.
         self._tries: dict[str, int] = {}
 
     def note(self, replay: ReplayState, branch: Branch, place: str, *, records: bool) -> None:
@@ -74,9 +101,7 @@ class Deadlines:
             if when_s is None or block.expired() or self._is_known(block):
                 continue
             self._starts[block].add(place)
-            key = f"{place}{TIMEOUT}{depth}{OUTCOME}"
-            if restarts := self._restarts[place]:
-                key = f"{key}{restarts}{OUTCOME}"
+            key = _deadline_key(place, depth, self._restarts[place])
             if (entry := self._entries.get(key)) is None:
                 if not records:
                     continue
@@ -103,10 +128,10 @@ class Deadlines:
             heappop(self.open)
         return self.open[0] if self.open else None
 
-    def forgiving(self, event: str, block: asyncio.Timeout, branch: Branch) -> Entry:
+    def voiding_entry(self, event: str, block: asyncio.Timeout, branch: Branch) -> Entry:
         """Return the entry that voids an expiry and restarts the block's timer."""
         place = self._known[block][0].place if block in self._known else None
-        key = f"{event}{OUTCOME}{self._forgiven[event] + 1}"
+        key = _voiding_key(event, self._voided_expiries[event] + 1)
         self.has_expired = True
         if not any(wait.is_step for wait in branch.waits()):
             self._tries[key] = 1 + sum(self._restarts[at] for at in {place, *self._starts[block]})
@@ -135,11 +160,11 @@ class Deadlines:
             spent = {key for key, tries in self._tries.items() if tries % job.max_attempts == 0}
             root.unhandled = [entry for entry in root.unhandled if entry.key not in spent]
 
-    def without_forgiven(self, events: list[str]) -> list[str]:
+    def without_voided(self, events: list[str]) -> list[str]:
         """Return the recorded order without the expiries that were voided."""
-        if not self._forgiven:
+        if not self._voided_expiries:
             return events
-        to_skip = self._forgiven.copy()
+        to_skip = self._voided_expiries.copy()
         remaining = []
         for event in events:
             if to_skip[event]:

@@ -18,7 +18,7 @@ from pydantic_core import to_json
 from awa.core.interpreter.frames import timeouts_in
 from awa.workflows.journal import OUTCOME, Entry, Journal
 from awa.workflows.replay.branches import Branch, Branches
-from awa.workflows.replay.deadlines import TIMEOUT, Deadlines
+from awa.workflows.replay.deadlines import TIMEOUT, Deadlines, expiry_event
 from awa.workflows.replay.late_signals import (
     ListeningReplay,
     signalled,
@@ -48,7 +48,7 @@ class Events(Generic[R]):
         self.deadlines = Deadlines(journal)
         if self.deadlines.places:
             self.branches.on_suspend = self._note_suspended
-        self._history = self.deadlines.without_forgiven(journal.order)
+        self._history = self.deadlines.without_voided(journal.order)
         self._rounds = journal.rounds
         # An event is recorded again if a change of the code has delayed it.
         self._ranks = {event: rank for rank, event in enumerate(self._history)}
@@ -266,8 +266,8 @@ class Events(Generic[R]):
         if (branch, timeout) in self.branches.expired:
             self.branches.expired.remove((branch, timeout))
         self._replay.note_failure([])
-        event = f"{_place(branch)}{TIMEOUT}{timeouts_in(branch.body).index(timeout)}"
-        branch.unhandled.append(self.deadlines.forgiving(event, timeout, branch))
+        event = expiry_event(_place(branch), timeouts_in(branch.body).index(timeout))
+        branch.unhandled.append(self.deadlines.voiding_entry(event, timeout, branch))
         self.cause_s = inf
         self.branches.cancel(branch)
         branch.unhandled += self._replay.take_given_up()
@@ -277,7 +277,7 @@ class Events(Generic[R]):
         while self.branches.expired:
             branch, timeout = self.branches.expired.popleft()
             if branch.parked_at is not None and timeout in (around := timeouts_in(branch.body)):
-                self._round.append(f"{_place(branch)}{TIMEOUT}{around.index(timeout)}")
+                self._round.append(expiry_event(_place(branch), around.index(timeout)))
                 self._has_advanced = True
                 self.is_replaying = False
                 self.is_repeated = False
