@@ -10,7 +10,6 @@ import awa
 from awa.apps.worker.support import pacing
 from awa.apps.worker.support.pacing import MARGIN_S, LimitWait, Rate
 from awa.core.engine.working.claim import ClaimThrottle
-from awa.queues import service as queues
 from tests.fixtures.waiting import eventually
 
 
@@ -164,36 +163,30 @@ async def test_worker_rarely_claims_while_a_limit_is_reached(
     client: awa.AsyncClient,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It continues at once when the limit is removed."""
-    queries = 0
-    done = 0
-    wait = LimitWait.wait
+    """It claims every five seconds, so it continues long before a removed limit would lapse."""
+    pauses_s = []
+    done = []
+    limit_removed = asyncio.Event()
 
-    async def counted(self: LimitWait, held: ClaimThrottle, *, served: bool) -> None:
-        nonlocal queries
-        queries += 1
-        await wait(self, held, served=served)
+    async def pause_until_removed(_event: asyncio.Event, seconds: float) -> None:
+        pauses_s.append(seconds)
+        await limit_removed.wait()
 
-    monkeypatch.setattr(LimitWait, "wait", counted)
-    await client.set_queue_limits("default", rate_limit=1, rate_period_seconds=3)
+    monkeypatch.setattr(pacing, "wait", pause_until_removed)
+    await client.set_queue_limits("default", rate_limit=1, rate_period_seconds=86_400)
 
     @client.task(Work)
     async def handle(job: awa.Job[Work]) -> None:
-        nonlocal done
-        done += 1
+        done.append(job.args.n)
 
     await client.insert_many([Work(n) for n in range(3)])
     await client.start([("default", 20)])
+    try:
+        await eventually(lambda: done and pauses_s)
+        assert done == [0]
+        await client.set_queue_limits("default", rate_limit=None)
+    finally:
+        limit_removed.set()
 
-    async def one_done() -> bool:
-        return done >= 1
-
-    await eventually(one_done)
-    async with client.connection() as conn:
-        await queues.set_limits(conn, "default", {"rate_limit": None, "rate_period_s": None})
-
-    async def all_done() -> bool:
-        return done == 3
-
-    await eventually(all_done, invariant=True)
-    assert queries <= 3
+    await eventually(lambda: len(done) == 3, invariant=True)
+    assert pauses_s == [5.0]
