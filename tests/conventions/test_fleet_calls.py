@@ -72,7 +72,9 @@ def loops(source: str) -> list[str]:
 def test_no_interface_loops_over_databases() -> None:
     problems = {name: loops(source) for name, source in interfaces().items()}
     assert problems.keys() > {"queues/cli.py", "queues/client.py", "batch/pages/new.py"}
-    assert {name: own for name, own in problems.items() if own} == {}, "see ARCHITECTURE.md"
+    assert {name: own for name, own in problems.items() if own} == {}, (
+        "see docs/internals/recipes/fleets.md"
+    )
 
 
 def test_only_listed_commands_run_in_turn() -> None:
