@@ -14,6 +14,8 @@ A comment before a code block controls how the tests run it:
     <!-- run: given schema, jobs 20 failed --> call these functions of `situations.py`
 
 In a shell block, OPERATION_ID and RULE_ID stand for the ids of the latest operation and rule.
+
+In the README, an `awa` command inside a sentence runs too, like a shell block at that place.
 """
 
 import re
@@ -25,6 +27,7 @@ from tests.conventions.walk import ROOT
 
 FENCE = re.compile(r"^(?P<indent> *)```(?P<language>\w*)\s*$")
 DIRECTIVE = re.compile(r"<!--\s*run:\s*(?P<words>.*?)\s*-->")
+INLINE_COMMAND = re.compile(r"`(awa [^`]+)`")
 HEADING = re.compile(r"^#{1,6}\s+(?P<title>.*)$")
 LINK = re.compile(r"(?<!!)\[[^\]\n]*\]\((?P<target>[^)\s]+)\)")
 
@@ -100,6 +103,9 @@ def blocks(page: Path) -> list[Block]:
                 words = ""
         elif line.strip():
             words = ""
+            if page == ROOT / "README.md":
+                commands = INLINE_COMMAND.findall(line)
+                found += [Block(name_of(page), number, "sh", f"{one}\n", "") for one in commands]
     return found
 
 

@@ -3,6 +3,7 @@
 import re
 import shlex
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -10,7 +11,7 @@ from awa.apps.commands import former_spellings
 from awa.toolkit.cli import errors
 from tests.conventions.walk import ROOT
 from tests.docs.commands import check_command
-from tests.docs.pages import Block, blocks, pages, text_of
+from tests.docs.pages import INLINE_COMMAND, Block, blocks, name_of, pages, text_of
 
 
 def test_all_exit_codes_are_documented() -> None:
@@ -47,6 +48,15 @@ def test_commands_in_code_blocks_exist(block: Block) -> None:
         elif words[0] == "make":
             makefile = (ROOT / "Makefile").read_text()
             assert re.search(rf"^{words[1]}:", makefile, re.M), words
+
+
+@pytest.mark.parametrize("page", pages(), ids=name_of)
+def test_commands_inside_sentences_exist(page: Path) -> None:
+    """A sentence may also name a group of commands, or leave a part out."""
+    for text in INLINE_COMMAND.findall(page.read_text()):
+        if not re.search(r"[…|\[]|COMMAND", text):
+            words = shlex.split(text)
+            check_command(["awa", "help", words[1]] if len(words) == 2 else words)
 
 
 def _lines_of(text: str) -> Iterator[list[str]]:

@@ -68,6 +68,8 @@ def test_all_pages_can_be_reached_from_the_readme() -> None:
             continue
         reached.add(page)
         for target in links(page):
+            if "://" in target:
+                continue
             path = (page.parent / target.partition("#")[0]).resolve()
             # A link to a folder includes the pages in it.
             found += sorted(path.glob("*.md")) if path.is_dir() else [path]

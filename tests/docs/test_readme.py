@@ -4,7 +4,7 @@ import re
 
 from awa import AsyncClient
 from tests.conventions.walk import ROOT
-from tests.docs.pages import blocks
+from tests.docs.pages import INLINE_COMMAND, blocks, text_of
 
 BLOCKS = blocks(ROOT / "README.md")
 
@@ -18,6 +18,12 @@ def test_commands_name_the_embedded_database() -> None:
     """The sandbox that runs them sets AWA_DATABASE_URL, which the reader hasn't set."""
     script = "".join(block.text for block in BLOCKS if block.language == "sh")
     assert set(re.findall(r"^awa (\S+)", script, re.M)) == {"--embedded"}
+
+
+def test_commands_inside_sentences_run_like_blocks() -> None:
+    inline = {f"{command}\n" for command in INLINE_COMMAND.findall(text_of("README.md"))}
+    assert inline
+    assert inline <= {block.text for block in BLOCKS if block.language == "sh" and not block.verb}
 
 
 async def test_function_submits_the_move(database_url: str) -> None:

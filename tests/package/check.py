@@ -24,7 +24,7 @@ def main() -> None:
         python = install(wheel, folder / "venv")
         activate(python, folder)
         readme.run_examples()
-        readme.run_move()
+        readme.check_move_and_undo()
         exported_types.check(python)
 
 
