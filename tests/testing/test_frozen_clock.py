@@ -1,5 +1,7 @@
 """`drain` judges by the clock that a test has frozen, whether that is behind or ahead."""
 
+import subprocess
+import sys
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -9,6 +11,21 @@ import awa
 from awa.testing import drain
 
 HOUR = timedelta(hours=1)
+# freezegun loads the rest of Awa while `datetime` is a class that this pydantic doesn't know.
+APPLICATION_WITH_A_MODEL = """
+import sys
+from datetime import UTC, datetime
+import awa, freezegun, pydantic
+
+class Order(pydantic.BaseModel):
+    number: int
+
+with awa.Client(sys.argv[1]) as client:
+    with freezegun.freeze_time("2120-03-01", real_asyncio=True):
+        client.insert(Order(number=1))
+        print(len(client.list_jobs(filter={"created_at_lt": datetime.now(UTC)})))
+    print(len(client.list_jobs(filter={"created_at_lt": datetime(2020, 1, 1, tzinfo=UTC)})))
+"""
 
 
 @pytest.fixture(params=["2020-03-01", "2120-03-01"])
@@ -61,3 +78,8 @@ async def test_workflow_gets_its_signal_and_sleeps_until_the_clock_has_moved(cli
         await drain(client, reraise=True)
         assert (await client.get_job(job.id)).state == state
         clock.tick(2 * HOUR)
+
+
+def test_application_with_pydantic_can_freeze_time_before_awa_is_loaded(database_url):
+    command = [sys.executable, "-c", APPLICATION_WITH_A_MODEL, database_url]
+    assert subprocess.check_output(command, text=True).split() == ["1", "0"]

@@ -16,9 +16,17 @@ from typing import Annotated, Any, ClassVar, Final, Literal, Self
 from uuid import UUID
 
 import orjson
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    GetPydanticSchema,
+    WithJsonSchema,
+    model_validator,
+)
 from pydantic import ValidationError as PydanticError
-from pydantic_core import PydanticCustomError
+from pydantic_core import PydanticCustomError, core_schema
 
 from awa.core.checks import (
     CONCURRENCY_KEY_MAX_CHARS,
@@ -181,7 +189,9 @@ JobId = Annotated[int, Field(ge=1, le=JOB_ID_MAX)]
 OperationId = Annotated[str, BeforeValidator(_operation_id)]
 Priority = Annotated[int, Field(ge=PRIORITY_FIRST, le=PRIORITY_LAST)]
 Attempt = Annotated[int, Field(ge=0, le=ATTEMPT_MAX)]
-Moment = Annotated[datetime, BeforeValidator(aware_datetime)]
+# If freezegun has replaced `datetime` when this module loads, pydantic doesn't recognize the class.
+_AS_DATETIME: Final = GetPydanticSchema(lambda _type, _handler: core_schema.datetime_schema())
+Moment = Annotated[datetime, _AS_DATETIME, BeforeValidator(aware_datetime)]
 State = Annotated[JobState, BeforeValidator(_state)]
 ArgsIn = Annotated[Any, BeforeValidator(listed.check_args_in), WithJsonSchema(listed.SCHEMA)]
 ContextIn = Annotated[
