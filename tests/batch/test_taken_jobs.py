@@ -152,7 +152,7 @@ async def test_overtaken_move_continues_when_the_hold_is_stopped(conn, runner, t
 
 async def test_repair_keeps_its_held_jobs_until_it_has_changed_them(conn, runner, taking):
     move, search = await taking()
-    edit = await submit(conn, "edit_args", search, {"set": {"n": 2}}, hold_jobs=True)
+    edit = await submit(conn, "edit_args", search, {"set": {"n": 2}}, hold_jobs=True, priority=1)
     await control.pause(conn, edit["id"])
     await finish(conn, runner, move)
     await control.resume(conn, edit["id"])

@@ -20,11 +20,6 @@ from awa.core.units.formatting import quantity
 from awa.core.warning_codes import Code
 
 
-def _not_covered(name: str) -> str:
-    """Return the sentence about the jobs that the named operation takes away from a hold."""
-    return f"A hold doesn't cover the jobs that {name} takes out of the search."
-
-
 @dataclass(frozen=True, slots=True)
 class Overlap:
     """A change with its footprint and its priority, and another operation."""
@@ -37,19 +32,24 @@ class Overlap:
     @property
     def waits(self) -> bool:
         """True if the change waits for the other operation."""
+        return not self.goes_first and self.own.must_follow(self.other.footprint)
+
+    @property
+    def goes_first(self) -> bool:
+        """True if the change neither waits for the other operation nor runs beside it."""
         other = self.other
         if other.is_paused or other.is_scheduled or other.operation.priority > self.priority:
-            return False
+            return True
         if other.is_requested and self.own.stops_jobs:
-            return False
-        return self.own.must_follow(other.footprint)
+            return True
+        return self.own.overtakes(other.footprint)
 
     @property
     def may_lose_jobs(self) -> bool:
         """True if the other operation may go first, and take jobs that a hold would have kept."""
         can_hold = self.spec.can_hold and JobState.AVAILABLE in self.spec.eligible
         takes_jobs = can_hold and self.other.footprint.can_take_from(self.own)
-        return takes_jobs and (self.waits or self._has_two_readings)
+        return takes_jobs and (not self.goes_first or self._has_two_readings)
 
     @property
     def is_overwritten(self) -> bool:
@@ -66,7 +66,7 @@ class Overlap:
         code = Code.TURN_TO_CHOOSE if self._has_two_readings else Code.JOBS_TAKEN
         if self._has_two_readings and self._goes_first_with_hold:
             code = Code.HOLD_DECIDES_TURN
-        if not self.waits:
+        if self.goes_first:
             text = (
                 f"This also cancels the jobs that {other.name} is to take out of the search. To "
                 f"let it take them, submit with priority {other.operation.priority} "
@@ -79,7 +79,7 @@ class Overlap:
                 f"search. To go first, hold the jobs, or pause it: {other.command('pause')}"
             )
         else:
-            text = f"{_not_covered(other.name)} This waits for it. To go first, "
+            text = f"{self._not_covered()} To go first, "
             if other.operation.priority > PRIORITY_FIRST:
                 text += f"submit with priority {PRIORITY_FIRST} (--operation-priority), or "
             text += f"pause it: {other.command('pause')}"
@@ -99,11 +99,8 @@ class Overlap:
         return [self.other.warning(Code.JOBS_TAKEN, text)]
 
     def after_submission(self) -> str:
-        """Return that warning for a change that has been submitted, and `waits`."""
-        text = (
-            f"{_not_covered(self.other.name)} This waits for it. To go first, "
-            f"pause it: {self.other.command('pause')}"
-        )
+        """Return that warning for a change that has been submitted, and doesn't go first."""
+        text = f"{self._not_covered()} To go first, pause it: {self.other.command('pause')}"
         return self.other.warning(Code.JOBS_TAKEN, text)
 
     def about_shared_jobs(self) -> str:
@@ -146,6 +143,10 @@ class Overlap:
             "that, because it searches for a hidden value."
         )
         return self.other.warning(Code.OVERLAP, text)
+
+    def _not_covered(self) -> str:
+        text = f"A hold doesn't cover the jobs that {self.other.name} takes out of the search."
+        return f"{text} This waits for it." if self.waits else f"{text} This runs beside it."
 
     def _freeing(self) -> str:
         other = self.other
@@ -230,4 +231,4 @@ class Overlap:
 
     @property
     def _goes_first_with_hold(self) -> bool:
-        return not replace(self.own, holds_jobs=True).must_follow(self.other.footprint)
+        return replace(self.own, holds_jobs=True).overtakes(self.other.footprint)

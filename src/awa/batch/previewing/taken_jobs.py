@@ -27,7 +27,7 @@ from awa.batch.selecting.stored_footprints import footprint_of, read_operations
 from awa.core.checks import PRIORITY_DEFAULT
 from awa.core.db import run
 from awa.core.db.run import Connection, Row
-from awa.core.errors import TooSlow
+from awa.core.errors import Forbidden, TooSlow
 from awa.core.query.filter import JobFilter
 from awa.core.warning_codes import Code
 
@@ -64,11 +64,13 @@ async def from_operation(conn: Connection, operation_id: UUID) -> list[str]:
 
     def about(other: OtherOperation) -> str | None:
         overlap = Overlap(parsed.spec, own, operation.priority, other)
-        return overlap.after_submission() if overlap.waits else None
+        return None if overlap.goes_first else overlap.after_submission()
 
-    return await _warnings(
-        conn, parsed, [row for row in ahead if row["id"] not in overtaken], about
-    )
+    not_overtaken = [row for row in ahead if row["id"] not in overtaken]
+    try:
+        return await _warnings(conn, parsed, not_overtaken, about)
+    except Forbidden:  # an operator may approve or resume a search that only admins can run
+        return []
 
 
 async def _from_restriction(

@@ -4,13 +4,14 @@ Before its scan, it waits for those that can make jobs match it. Before each chu
 those that it can disturb or outrun, if they select a job of that chunk. A job can have any two
 tags, so often only the jobs themselves show that two operations have nothing in common.
 
-An operation that holds its jobs and doesn't wait for an older one has *overtaken* it. From then on,
-the older one waits before it would take one of these jobs out of the hold.
+An operation that holds its jobs *overtakes* an older one that is paused or has a lower priority. If
+it stops jobs, it also overtakes one that it needn't wait for. From then on, the older one waits
+before it would take one of these jobs out of the hold.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, NotRequired, TypedDict
+from typing import Final, TypedDict
 from uuid import UUID
 
 from psycopg import sql
@@ -55,10 +56,8 @@ class Neighbour(TypedDict):
     id: str
     op_kind: str
     state: str
-    priority: int
     is_listed: bool
     is_requested: bool
-    has_overtaken: NotRequired[bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +69,7 @@ class Neighbours:
     older: Sequence[Neighbour]
     """If it holds jobs: those that were submitted before it, unless it has overtaken them."""
     newer: Sequence[Neighbour]
-    """Those that were submitted after it, and have overtaken it or may be about to."""
+    """Those that were submitted after it, and have overtaken it, or will by their priority."""
 
 
 class Order:
@@ -82,12 +81,20 @@ class Order:
     async def waits_to_begin(
         self, conn: Connection, operation: BatchOperation, neighbours: Neighbours
     ) -> bool:
-        """Make a pending operation wait if an earlier one can add to its jobs, or can stop the job
-        that it would keep in the place of duplicates, or is named in its filter.
-        """
+        """Make a pending operation wait for an earlier one, or record those that it overtakes."""
         if approval.is_requested(operation.approval):
             return False
-        earlier = await self._overtake(conn, operation, neighbours)
+        if await self._waits_to_select(conn, operation, neighbours.earlier):
+            return True
+        await self._overtake(conn, operation, neighbours)
+        return False
+
+    async def _waits_to_select(
+        self, conn: Connection, operation: BatchOperation, earlier: Sequence[Neighbour]
+    ) -> bool:
+        """Make an operation wait if an earlier one can add to its jobs, or can stop the job that
+        it would keep in the place of duplicates, or is named in its filter.
+        """
         is_fixed = operation.confirmed is not None or operation.undo_of is not None
         merges = Effect.MERGES in KINDS.get(operation.op_kind, Kind).effect
         named = await _named_operations(conn, operation) if earlier else []
@@ -113,18 +120,17 @@ class Order:
         if not operation.pending:
             return False
         params = {"id": operation.id, "after": operation.cursor.get("after", 0), "rows": rows}
-        earlier = await self._overtake(conn, operation, neighbours)
-        if await self._waits_for_earlier(conn, operation, earlier, params):
+        await self._overtake(conn, operation, neighbours)
+        if await self._waits_for_earlier(conn, operation, neighbours.earlier, params):
             return True
         return await self._waits_for_newer(conn, operation, neighbours.newer, params)
 
     async def _overtake(
         self, conn: Connection, operation: BatchOperation, neighbours: Neighbours
-    ) -> list[Neighbour]:
+    ) -> None:
         """Record the operations that this one passes, and that could take its held jobs.
 
-        Returns the earlier operations that remain. The record outlasts the reason for passing, such
-        as a pause of the other operation.
+        The record outlasts the reason for passing, such as a pause of the other operation.
         """
         own, older = await self._with_footprints(conn, operation, neighbours.older)
         ahead = {other["id"] for other in neighbours.earlier if not _is_ignored(other, own)}
@@ -132,11 +138,10 @@ class Order:
             other["id"]
             for other, footprint in older
             if footprint.can_take_from(own)
-            and not (other["id"] in ahead and own.must_follow(footprint))
+            and (other["id"] not in ahead or own.overtakes(footprint))
         ]
         if overtaken:
             await run.count(conn, "running/overtake", {"id": operation.id, "overtaken": overtaken})
-        return [other for other in neighbours.earlier if other["id"] not in overtaken]
 
     async def _waits_for_newer(
         self,
@@ -152,12 +157,7 @@ class Order:
         own, others = await self._with_footprints(conn, operation, newer)
         chunk = run.statement("running/next_jobs")
         for other, footprint in others:
-            goes_first = (
-                other["has_overtaken"]
-                or other["priority"] < operation.priority
-                or not footprint.must_follow(own)
-            )
-            if not (goes_first and own.can_take_from(footprint)):
+            if not own.can_take_from(footprint):
                 continue
             if await _selects_any(conn, other, footprint.filter_around([]), chunk, params):
                 return await _wait_for(conn, operation, other, reason=WENT_FIRST)

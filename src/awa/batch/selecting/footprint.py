@@ -161,6 +161,13 @@ class Footprint:
         """Return whether this operation waits for an earlier one before it changes their jobs."""
         return self.can_disturb(earlier) or self.can_outrun(earlier)
 
+    def overtakes(self, earlier: "Footprint") -> bool:
+        """Return whether this operation goes ahead of an earlier one with the same priority.
+
+        Only a stop does. Other operations that needn't follow run beside the earlier one.
+        """
+        return self.stops_jobs and not self.must_follow(earlier)
+
     def sets_same_column(self, other: "Footprint") -> bool:
         """Return whether the second change to a job replaces the first."""
         return bool((self.writes.keys() & other.writes.keys()) - NOT_OVERWRITTEN)

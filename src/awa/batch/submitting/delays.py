@@ -11,6 +11,7 @@ from awa.batch.rows import Operation
 from awa.core.db import run
 from awa.core.db.run import Connection
 from awa.core.engine.working import runtimes
+from awa.core.errors import ValidationError
 from awa.core.fleet.gather import Databases, as_databases, gather, only
 from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
@@ -64,9 +65,16 @@ def _no_leader_in(databases: Iterable[str]) -> list[str]:
 async def _delays(conn: Connection, operation: Operation) -> _Delays:
     params = {"id": operation["id"], "items_max": EXAMINED_MAX_ITEMS}
     queues = await run.value(conn, "submitting/new_queues", params)
-    kinds = remarks.named_kinds(JobFilter.parse(operation["filter"])) if any(queues) else []
+    kinds = _named_kinds(operation) if any(queues) else []
     of_queues = await about_queues(conn, queues, kinds)
     of_operations = []
     if operation["hold_jobs"] or operation["op_kind"] == Cancel.name:
         of_operations = await taken_jobs.from_operation(conn, operation["id"])
     return _Delays(of_queues, of_operations, has_leader=await runtimes.leader(conn) is not None)
+
+
+def _named_kinds(operation: Operation) -> list[str]:
+    try:
+        return remarks.named_kinds(JobFilter.parse(operation["filter"]))
+    except ValidationError:  # it was submitted with SQL, and the leader will report the error
+        return []
