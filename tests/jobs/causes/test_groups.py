@@ -155,9 +155,9 @@ async def test_console_offers_values_and_each_line_narrows_the_search(conn, cons
     assert "t0ps3cret" not in refused.html
 
 
-def test_command_refuses_a_second_grouping(awa):
+def test_command_warns_about_a_second_grouping(awa):
     ran = awa("job", "count", "--by", "queue", "--by", "kind")
-    assert (ran.code != 0, "--by is given 2 times" in ran.err) == (True, True)
+    assert (ran.code, "Only the last --by counts" in ran.out) == (0, True)
 
 
 def test_command_counts_a_fleet_together_and_names_a_missing_database(two, bare):

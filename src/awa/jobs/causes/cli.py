@@ -17,7 +17,7 @@ from awa.jobs.causes.period import Period, read_period
 from awa.jobs.causes.remedies import Remedy
 from awa.jobs.causes.why import Explanation, explain
 from awa.toolkit.cli.activity import activity
-from awa.toolkit.cli.options import refuse_repeated
+from awa.toolkit.cli.options import given_values
 from awa.toolkit.cli.output import Column, Output
 from awa.toolkit.cli.search import SearchWords, read_search
 from awa.toolkit.cli.session import Session, run
@@ -40,7 +40,6 @@ def count(
     """Count the jobs of a search by kind, tag, argument, release or cause."""
     from awa.jobs.causes import grouping_advice  # slow to import, and `awa why` doesn't need it
 
-    refuse_repeated(context, "--by")
     job_filter = read_search(context, words)
     groups.check_by(by, _mask())
 
@@ -53,6 +52,8 @@ def count(
             warnings = await session.call(
                 grouping_advice.about_groups, job_filter, counts, mask=mask, without=session.errors
             )
+        if len(given_values(context, "--by")) > 1:
+            warnings.append(f"Only the last --by counts, so the jobs are grouped by {by}.")
         if session.out.as_json:
             session.out.json(remarks.added(counts, warnings))
         else:
