@@ -74,7 +74,6 @@ def test_invalid_limit_is_refused():
 
 async def test_async_task_fails_while_its_query_runs(slow, finished, database_url, monkeypatch):
     monkeypatch.setattr("awa.apps.worker.running.timeouts.OWN_THREAD_MAX_S", 0.01)
-    monkeypatch.setattr("awa.apps.worker.running.timeouts.CLEANUP_MAX_S", 3600)
     async with awa.AsyncClient(database_url) as client:
         client.tasks = DjangoTasks()
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import threading
 from collections.abc import Iterator
 from traceback import walk_tb
 from typing import Any
@@ -13,6 +14,7 @@ from sentry_sdk.integrations.logging import LoggingIntegration
 from sentry_sdk.transport import Transport
 
 import awa
+from awa.apps.worker.running.event_loop import watch_threads
 from awa.contrib.sentry import instrument
 from awa.core.telemetry import tracing
 from awa.testing import drain, run_job
@@ -92,6 +94,28 @@ async def test_worker_reports_each_failure_once_with_its_job(
     assert raised["contexts"]["job"]["args"] == {"user": "ada", "card": "•••"}
     assert late["fingerprint"] == ["hang", "DeadlineExceeded"]
     assert secret not in str(events)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_timeout_is_reported_once_although_its_thread_goes_on(events, client, is_async):
+    may_end = threading.Event()
+
+    def call_server() -> None:
+        may_end.wait(120)
+        raise ConnectionError
+
+    async def call_in_thread() -> None:
+        await asyncio.to_thread(call_server)
+
+    instrument(client)
+    handler = call_in_thread if is_async else call_server
+    task = client.task(handler, timeout=0.2, max_attempts=1, concurrency_key="a", sequential=True)
+    watch_threads(asyncio.get_running_loop())
+    await client.start(["default"], roles=["worker"])
+    await client.wait_job(await task.enqueue(), timeout=60)
+    may_end.set()
+    await client.shutdown()
+    assert [event["exception"]["values"][-1]["type"] for event in events] == ["TimeoutError"]
 
 
 @pytest.mark.parametrize(("retries", "reported"), [(True, ["1", "2"]), (False, ["2"])])

@@ -14,6 +14,7 @@ from sentry_sdk.scope import add_global_event_processor
 
 from awa.apps.client.blocking import Client
 from awa.apps.client.client import AsyncClient
+from awa.apps.worker.running.job import RunningJob
 from awa.apps.worker.support.exceptions import error_in
 from awa.core.job import Job
 from awa.core.outcome import TerminalError
@@ -102,6 +103,8 @@ class _Reporter:
                 del decision  # its traceback refers to this frame
 
     def _report(self, job: Job[Any], raised: Exception) -> None:
+        if isinstance(job, RunningJob) and job._has_ended_at_timeout():
+            return  # `ended` has reported that, and this late error counts for nothing
         is_final = isinstance(raised, TerminalError) or job.attempt >= job.max_attempts
         if (is_final or self.retries) and (problem := error_in(raised)) is not None:
             _capture(problem)

@@ -71,6 +71,29 @@ async def test_interruptions_are_counted_logged_and_found(client, conn, export, 
     assert [event["what"] for event in history] == ["enqueued", *cut, *cut, "claimed", "completed"]
 
 
+async def test_handler_sees_the_same_metadata_after_an_interruption(client, seen):
+    @client.task
+    async def forward(job: awa.Job) -> None:
+        seen.append(job.metadata)
+        if not job.interruptions:
+            await asyncio.Event().wait()
+
+    await forward.options(metadata={"tenant": "acme"}).enqueue()
+    await deploy(client, seen)
+    await drain(client)
+    assert seen == [{"tenant": "acme"}] * 2
+
+
+async def test_imported_copy_was_never_interrupted(client, conn, export, seen, *, awa, tmp_path):
+    await export.enqueue()
+    await deploy(client, seen)
+    file = str(tmp_path / "jobs.ndjson")
+    for words in ("job", "export", "kind:export", "--output", file), ("enqueue", "--file", file):
+        assert (await asyncio.to_thread(awa, *words)).code == 0
+    stored = await conn.execute("SELECT metadata = '{}' FROM awa.jobs ORDER BY id")
+    assert await stored.fetchall() == [(False,), (True,)]
+
+
 async def test_thread_that_goes_on_is_interrupted(client, seen, monkeypatch):
     monkeypatch.setattr("awa.apps.worker.runtime.UNWIND_S", 0.05)
     release = threading.Event()

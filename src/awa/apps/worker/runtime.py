@@ -367,6 +367,7 @@ class Worker:
         ledger = HeldAttempts(runtime_id, db_now, self.heartbeat.flush, self.callbacks)
         ledger.on_failed = on_failed
         ledger.on_timeout = self._end_at_timeout
+        ledger.report_end = self.finisher.end
         ledger.kinds = kinds
         ledger.journals = self.journals
         ledger.stopping = self.stopping

@@ -8,6 +8,7 @@ import typer
 
 from awa.core.callback import RESULT_KEY
 from awa.core.checkpoint import without_checkpoint
+from awa.core.job import INTERRUPTED_AT_KEY, INTERRUPTIONS_KEY, RESUMES_KEY
 from awa.core.options import JOB_OPTIONS
 from awa.core.query.redaction.marks import texts_in
 from awa.core.query.redaction.masking import CUT, MASKED, is_placeholder
@@ -23,6 +24,9 @@ _STARTED: Final = ("running", "waiting_external")
 # These belong to the attempts and moves of the original.
 _HISTORY: Final = (
     RESULT_KEY,
+    INTERRUPTIONS_KEY,
+    INTERRUPTED_AT_KEY,
+    RESUMES_KEY,
     "_awa_progress",
     "_awa_original_queue",
     "_awa_original_priority",

@@ -9,7 +9,6 @@ import pytest
 
 import awa
 from awa import testing
-from awa.apps.worker.running import timeouts
 from awa.apps.worker.running.event_loop import watch_threads
 from awa.core.options import TIMEOUT_KEY
 from tests.fixtures.process_tasks import act
@@ -24,11 +23,6 @@ def may_end():
     event = threading.Event()
     yield event
     event.set()
-
-
-@pytest.fixture
-def short_cleanup(monkeypatch):
-    monkeypatch.setattr(timeouts, "CLEANUP_MAX_S", 0.01)
 
 
 async def hang() -> None:
@@ -94,8 +88,7 @@ async def test_shorter_deadline_of_the_queue_applies(client, may_end):
     assert (await last_error(client, await task.enqueue()))["kind"] == "DeadlineExceeded"
 
 
-@pytest.mark.parametrize("waits_in", ["thread", "to_thread", "cleanup"])
-@pytest.mark.usefixtures("short_cleanup")
+@pytest.mark.parametrize("waits_in", ["thread", "to_thread"])
 async def test_sequential_key_waits_for_the_handler(client, world, may_end, waits_in):
     writes = []
 
@@ -107,13 +100,7 @@ async def test_sequential_key_waits_for_the_handler(client, world, may_end, wait
     async def to_thread(plan: str) -> None:
         await asyncio.to_thread(thread, plan)
 
-    async def cleanup(plan: str) -> None:
-        try:
-            await (hang() if plan == "trial" else asyncio.sleep(0))
-        finally:
-            await to_thread(plan)
-
-    handler = {"thread": thread, "to_thread": to_thread, "cleanup": cleanup}[waits_in]
+    handler = {"thread": thread, "to_thread": to_thread}[waits_in]
     task = client.task(handler, concurrency_key="account", sequential="continue", max_attempts=1)
     first, second = await task.options(timeout=0.2).enqueue("trial"), await task.enqueue("pro")
     watch_threads(asyncio.get_running_loop())
@@ -157,27 +144,49 @@ async def test_workflow_waits_for_the_thread_of_its_failed_child(client, world, 
     assert writes == ["charge", "refund"]
 
 
-@pytest.mark.usefixtures("short_cleanup")
-async def test_slow_cleanup_goes_on_after_the_attempt_has_failed(client):
-    may_finish, has_finished = asyncio.Event(), asyncio.Event()
-
-    @client.task(timeout=SHORT_S, max_attempts=1)
-    async def stubborn() -> None:
+async def test_middleware_decides_about_a_sequential_job_whose_thread_goes_on(client, may_end):
+    @client.middleware
+    async def never_charge_twice(job, call_next):
         try:
-            await hang()
-        except asyncio.CancelledError:
-            await may_finish.wait()
-            has_finished.set()
+            return await call_next(job)
+        except TimeoutError:
+            asyncio.get_running_loop().call_soon(may_end.set)
+            raise awa.TerminalError("the charge may have been made") from None
+
+    @client.task(concurrency_key="account", sequential=True, timeout=0.2, backoff=0)
+    async def charge() -> None:
+        await asyncio.to_thread(may_end.wait, 120)
+
+    watch_threads(asyncio.get_running_loop())
+    await client.start(["default"])
+    ended = await client.wait_job(await charge.enqueue(), timeout=60)
+    assert (ended.state, [error["kind"] for error in ended.errors]) == ("failed", ["TerminalError"])
+
+
+async def test_only_the_thread_that_an_async_handler_leaves_should_stop(client, may_end):
+    stops = []
+
+    def call_server(job):
+        may_end.wait(120)
+        stops.append(job.should_stop())
+
+    @client.task(timeout=0.2, max_attempts=1)
+    async def fetch(job: awa.Job) -> None:
+        try:
+            await asyncio.to_thread(call_server, job)
+        finally:
+            stops.append(job.should_stop())  # a handler would snooze, as for a shutdown
 
     await client.start(["default"], roles=["worker"])
-    error = await last_error(client, await stubborn.enqueue())
-    assert (error["kind"], error["error"].endswith(" in hang")) == ("TimeoutError", True)
-    may_finish.set()
-    await eventually(has_finished.is_set)
+    await last_error(client, await fetch.enqueue())
+    may_end.set()
+    await eventually(lambda: len(stops) == 2)
+    assert stops == [False, True]
 
 
-async def test_async_handler_can_return_a_partial_result(monkeypatch):
-    monkeypatch.setattr(timeouts, "CLEANUP_MAX_S", 60)
+async def test_async_handler_can_return_a_partial_result_after_a_long_cleanup(monkeypatch):
+    loop = asyncio.get_running_loop()
+    real_time = loop.time
     client = awa.AsyncClient()
 
     @client.task(timeout=SHORT_S)
@@ -185,7 +194,8 @@ async def test_async_handler_can_return_a_partial_result(monkeypatch):
         try:
             await hang()
         except asyncio.CancelledError:
-            await asyncio.sleep(0)
+            monkeypatch.setattr(loop, "time", lambda: real_time() + 3600)
+            await asyncio.sleep(0.01)
         return "partial"
 
     assert (await testing.run_job(client, search)).returned == "partial"

@@ -276,6 +276,13 @@ class Attempt:
             self._note_stop(StopReason.DEADLINE)
             self.ledger.on_timeout(self, message, busy_s)
 
+    def end_beside_thread(self, ending: AttemptResult, busy_s: float) -> None:
+        """Report the failure of an async handler at its timeout, while its thread goes on."""
+        if ending.error is not None and not self.ended and self.why is not StopReason.SHUTDOWN:
+            self._note_stop(StopReason.DEADLINE)
+            ending = ending._replace(error=ending.error | {"still_running": True})
+            self.ledger.report_end(self, ending, busy_s)
+
     def refuse_start(self) -> NoReturn:
         """Give up before the handler or a step. The job is handed back, unless it was stopped."""
         self._note_stop(StopReason.SHUTDOWN)
@@ -288,7 +295,8 @@ class Attempt:
 
     def should_stop(self) -> bool:
         """Return whether the handler should stop, and record that it has seen the request."""
-        if self.why or self.ledger.stopping or self.is_unwanted or self.timeout_error:
+        has_outlived_timeout = self.timeout_error is not None and self.ended
+        if self.why or self.ledger.stopping or self.is_unwanted or has_outlived_timeout:
             self.saw_stop = True
             return True
         return False
@@ -474,6 +482,7 @@ class HeldAttempts(Ledger[Attempt]):
         "on_failed",
         "on_timeout",
         "processes",
+        "report_end",
         "start_until_s",
         "steps_until_s",
         "stopping",
@@ -504,6 +513,8 @@ class HeldAttempts(Ledger[Attempt]):
         self.on_failed: list[str] = []
         # Reports an attempt whose handler outlives its timeout, with the error and the seconds.
         self.on_timeout: Callable[[Attempt, str, float], None] = lambda *_: None
+        # Reports an attempt that keeps its slot, with its result and the seconds.
+        self.report_end: Callable[[Attempt, AttemptResult, float], None] = lambda *_: None
         # All kinds that this runtime knows, as registered.
         self.kinds: list[str] = []
         # The threads that run a call of `asyncio.to_thread`, and the attempts that made the calls.

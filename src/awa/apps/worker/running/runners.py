@@ -212,9 +212,12 @@ async def _wait_for_threads(attempt: Attempt, ending: AttemptResult, busy_s: flo
     """
     is_child = PARENT_KEY in (attempt.row.metadata or ())
     is_awaited = is_child or attempt.row.sequential
-    timeout_error = attempt.timeout_error if ending.error is not None else None
-    if timeout_error and is_awaited and not is_child and attempt.calling_thread() is not None:
-        attempt.end_at_timeout(timeout_error, busy_s)
+    # A middleware may have replaced the error, and the key waits only after a TimeoutError.
+    has_timed_out = (
+        attempt.timeout_error and ending.error and ending.error["kind"] == "TimeoutError"
+    )
+    if has_timed_out and is_awaited and not is_child and attempt.calling_thread() is not None:
+        attempt.end_beside_thread(ending, busy_s)
     is_stopped = attempt.ended or (is_awaited and ending.error is not None)
     while is_stopped and attempt.calling_thread() is not None:  # noqa: ASYNC110
         await asyncio.sleep(THREAD_CHECK_S)

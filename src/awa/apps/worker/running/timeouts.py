@@ -1,7 +1,7 @@
 """The `timeout` of an attempt: which limit applies, and what happens when it has passed.
 
 An async handler is cancelled, and raises TimeoutError through its middleware. A handler that goes
-on, because it runs in a thread or is slow to unwind, loses its attempt as at a deadline.
+on, because it runs in a thread or waits for its own, loses its attempt as at a deadline.
 """
 
 from __future__ import annotations
@@ -22,9 +22,7 @@ from awa.core.tasks.task import Task
 H = TypeVar("H", bound=Callable[..., Any])
 T = TypeVar("T")
 
-# How long an attempt waits for the cleanup of a handler that was cancelled at its timeout.
-CLEANUP_MAX_S: Final = 10.0
-# How long it waits for a call in the handler's own thread, which would block that cleanup.
+# How long to wait for a call in a cancelled handler's own thread, which blocks its cleanup.
 OWN_THREAD_MAX_S: Final = 1.0
 
 
@@ -86,7 +84,7 @@ class TimeLimit:
 
     async def wait_for_thread(self, call: asyncio.Future[T]) -> T:
         """Return the result of a call in a thread. The attempt ends at the limit without it."""
-        self._start_timer(self._timeout_s, self._abandon_thread, call)
+        self._start_timer(self._abandon_thread, call)
         try:
             return await call
         finally:
@@ -99,7 +97,7 @@ class TimeLimit:
         try:
             async with scope:
                 task = asyncio.current_task()
-                self._start_timer(self._timeout_s, self._cancel, scope, task, is_workflow)
+                self._start_timer(self._cancel, scope, task, is_workflow)
                 return await call
         except TimeoutError as problem:
             if scope.expired():
@@ -120,8 +118,6 @@ class TimeLimit:
         scope.reschedule(self._loop.time())
         if not is_workflow:  # which waits for its steps, so that none runs twice at once
             self._attempt.note_timeout(self._message)
-            elapsed_s = self._loop.time() - self._began_s
-            self._start_timer(elapsed_s + CLEANUP_MAX_S, self._end_attempt, self._message)
             if (wait := getattr(self._attempt, "wait_for_own_thread", None)) is not None:
                 self._thread_check = asyncio.create_task(self._end_if_stuck(wait, self._message))
 
@@ -135,9 +131,9 @@ class TimeLimit:
     def _end_attempt(self, message: str) -> None:
         self._attempt.end_at_timeout(message, self._loop.time() - self._began_s)
 
-    def _start_timer(self, after_s: float, callback: Callable[..., None], *args: object) -> None:
+    def _start_timer(self, callback: Callable[..., None], *args: object) -> None:
         # asyncio keeps cancelled timers for a while, and the current context contains the job.
-        when_s = self._began_s + after_s
+        when_s = self._began_s + self._timeout_s
         self._timer = self._loop.call_at(when_s, callback, *args, context=Context())
 
     def _stop_timer(self) -> None:
