@@ -117,6 +117,17 @@ async def test_only_the_job_limit_yields_and_only_for_free_slots(
     assert caplog.text.count("takes no new jobs") == is_logged
 
 
+@pytest.mark.parametrize(
+    ("older", "cause", "logged"),
+    [(3, "max_jobs", "the limit of old processes yields"), (6, None, "takes no new jobs")],
+)
+async def test_job_limit_of_one_never_yields(scene, caplog, older, cause, logged):
+    scene.replacement = Replacement(scene.process, scene.older, Policy(isolates_jobs=True))
+    scene.set([1] * older, "max_jobs")
+    assert [await scene.after(seconds, status_of(1)) for seconds in (0, 5)] == [None, cause]
+    assert (scene.waivers, logged in caplog.text) == ([], True)
+
+
 async def test_job_limit_yields_while_an_old_process_has_the_spare_connections(
     scene: Scene, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -21,6 +21,7 @@ from awa.apps.commands.worker_burst import run_burst
 from awa.apps.supervisor.forks import fork_ahead
 from awa.apps.supervisor.health import serve_health
 from awa.apps.supervisor.link import SupervisorLink
+from awa.apps.supervisor.policy import Policy
 from awa.apps.supervisor.supervisor import StartFailed, Stopped, Supervisor
 from awa.core.errors import AwaError
 from awa.core.units.formatting import describe_exit, quantity
@@ -62,6 +63,7 @@ def supervise(
     reload: bool = False,
     burst: bool = False,
     maintenance_apart: bool = False,
+    isolates_jobs: bool = False,
 ) -> None:
     """Run worker processes until a signal. Raises the error of a worker that can't start.
 
@@ -69,7 +71,10 @@ def supervise(
     """
     out = Output(as_json=options.as_json)
     suggestions.pass_on()
-    supervisor = Supervisor(_command(options), processes, maintenance_apart=maintenance_apart)
+    policy = Policy(isolates_jobs=isolates_jobs)
+    supervisor = Supervisor(
+        _command(options), processes, policy, maintenance_apart=maintenance_apart
+    )
     supervisor.health_url = address_of(listener) if listener else None
     start = _reloading(supervisor, out, options) if reload else supervisor.start
     if burst:

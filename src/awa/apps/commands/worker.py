@@ -234,7 +234,13 @@ def run(
             configure_logging(log_format, debug=options.debug)
             health = None if health_port is None else listen(health_host, health_port)
             supervise(
-                options, processes, health, reload=reload, burst=burst, maintenance_apart=has_both
+                options,
+                processes,
+                health,
+                reload=reload,
+                burst=burst,
+                maintenance_apart=has_both,
+                isolates_jobs=max_jobs_per_process == 1,
             )
         return
     role_names = link.config.roles(role_names)

@@ -42,7 +42,7 @@ def run_within_budget(client: AsyncClient, link: SupervisorLink, main: Coroutine
     except AwaError:
         main.close()  # it may not have begun
         raise
-    limit_exit()
+    limit_exit(client.settings.shutdown_timeout_s)
     return result
 
 

@@ -14,14 +14,12 @@ from awa.core.interpreter.process import run_exit_handlers
 
 # A call that was abandoned more recently, such as by the shutdown itself, may still return.
 HUNG_AFTER_S: Final = 5.0
-# The time for the application's other threads.
-EXIT_WAIT_S: Final = 2.0
 
 
-def limit_exit() -> None:
-    """Make sure that the process ends soon, if abandoned calls would keep it alive."""
+def limit_exit(wait_s: float) -> None:
+    """End the process after this time if abandoned calls keep it alive. They may only be slow."""
     if _pool_thread_hangs():
-        timer = threading.Timer(EXIT_WAIT_S, _exit_if_hung)
+        timer = threading.Timer(wait_s, _exit_if_hung)
         timer.daemon = True
         timer.start()
 

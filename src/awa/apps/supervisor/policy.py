@@ -19,6 +19,8 @@ class Policy:
     """A replacement that has waited this long is reported, and the job limit yields."""
     waiver_s: float = 60.0
     """The job limit yields for this long. Then the process tries again to finish its jobs."""
+    isolates_jobs: bool = False
+    """The job limit is 1. Jobs may rely on that, so `draining_max_processes` yields instead."""
     backoff_s: float = 1.0
     backoff_max_s: float = 60.0
     stable_after_s: float = 60.0

@@ -3,7 +3,7 @@
 A replaced process finishes its jobs beside its successor, so long jobs could leave ever more
 processes running. A replacement therefore waits for room. Meanwhile, a process with hung handlers
 goes on with its other slots, and a process at its job limit takes further jobs. A process above its
-memory limit takes none.
+memory limit takes none, and neither does one with a job limit of 1.
 """
 
 from __future__ import annotations
@@ -80,6 +80,9 @@ class Replacement:
             # Otherwise it could claim a long job while its successor starts.
             await self._waive_job_limit(is_waived=False)
             return None
+        if self._needs_extra_process(cause) and len(older) >= self._policy.draining_max_processes:
+            message = "%s %s. To keep --max-jobs-per-process, the limit of old processes yields."
+            log.warning(message, self._process, cause.words)
         await self._process.note_wait(None)
         return cause
 
@@ -110,13 +113,20 @@ class Replacement:
     ) -> str | None:
         """Return why no successor may start beside the jobs that are still running, or None."""
         policy = self._policy
-        most = policy.predecessors_max_processes if cause.is_hung else policy.draining_max_processes
+        most = policy.draining_max_processes
+        if cause.is_hung or self._needs_extra_process(cause):
+            most = policy.predecessors_max_processes
         if len(older) >= most:
             return f"the limit of {quantity(most, 'old process')} with running jobs is reached"
         running = status.running + sum(old.running for old in older if old)
         if not cause.is_hung and running >= status.slots:
             return f"its jobs and those of old processes are as many as its slots ({status.slots})"
         return None
+
+    def _needs_extra_process(self, cause: Cause) -> bool:
+        """Return whether a job limit that can't yield has waited long enough."""
+        has_waited = self._waited_s >= self._policy.replacement_wait_s
+        return cause.code == "max_jobs" and self._policy.isolates_jobs and has_waited
 
     def _can_go_first(self, cause: Cause, status: WorkerStatus) -> bool:
         """Return whether a process without room for a successor should end first.
@@ -138,17 +148,17 @@ class Replacement:
         if not (cause.is_hung or has_free_slots or self._waived_s is not None):
             return  # a successor would have nothing to do
         limit = self._limit()
-        is_job_limit = limit is not None and limit.code == "max_jobs"
-        if is_job_limit and self._waived_s is None:
+        yields = limit is not None and limit.code == "max_jobs" and not self._policy.isolates_jobs
+        if yields and self._waived_s is None:
             await self._waive_job_limit(is_waived=True)
         if limit is None:
             meanwhile = "it goes on with its other slots"
-        elif is_job_limit:
+        elif yields:
             meanwhile = "--max-jobs-per-process yields, so it takes more jobs"
         else:
             meanwhile = "it takes no new jobs"
         words = f"{cause.words}, but can't be replaced yet: {obstacle}. Meanwhile, {meanwhile}"
-        claims = limit is None or is_job_limit
+        claims = limit is None or yields
         if (cause.code, claims) not in self._logged:
             self._logged.add((cause.code, claims))
             log.warning("%s %s.", process, words)
