@@ -155,7 +155,7 @@ async def test_cancelled_timers_keep_no_backends(worker):
         async with asyncio.timeout(600):
             return await cache.aget("key")
 
-    names = await results(worker, await use.enqueue_many([()] * 30), 1)
+    _opened_by_django, *names = await results(worker, await use.enqueue_many([()] * 30), 1)
     assert len(set(names)) <= 1 + django_caches.SPARE_BACKENDS
 
 
@@ -185,6 +185,7 @@ async def test_borrowed_backend_behaves_like_the_backend(worker):
         backend = caches["default"]
         with patch.object(cache, "get", return_value="mocked"):
             mocked = await cache.aget("key")
+            cache.get.assert_called_once()
         return [
             isinstance(backend, NamedCache),
             backend is caches["default"],
@@ -195,7 +196,16 @@ async def test_borrowed_backend_behaves_like_the_backend(worker):
             (mocked, read()) == ("mocked", backend.name),
         ]
 
-    assert await results(worker, [await examine.enqueue()]) == [[True] * 7]
+    assert await results(worker, await examine.enqueue_many([()] * 2)) == [[True] * 7] * 2
+
+
+async def test_closing_the_caches_opens_no_unused_one(worker):
+    @worker.task(max_attempts=1)
+    async def close() -> int:
+        caches.close_all()
+        return len(caches.all(initialized_only=True))
+
+    assert await results(worker, await close.enqueue_many([()] * 2)) == [0, 0]
 
 
 @pytest.mark.usefixtures("instrumented")
@@ -234,6 +244,7 @@ async def test_async_jobs_reuse_no_backend_that_is_still_owned(worker, leftover,
         return cache.name
 
     monkeypatch.setattr(NamedCache, "get", slow_get)
+    await use.enqueue()  # Django opens the first backend itself, and that one is never lent
     jobs = [await leave.enqueue(), *await use.enqueue_many([()] * 10)]
     try:
         first, *later = await results(worker, jobs, 1)

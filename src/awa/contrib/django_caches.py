@@ -15,7 +15,7 @@ import threading
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 from functools import wraps
-from inspect import iscoroutinefunction, isfunction
+from inspect import iscoroutinefunction, isfunction, isroutine
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple, SupportsIndex
 from weakref import ref
@@ -123,7 +123,8 @@ class _Handle:
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(self._awa_backend, name)
-        if not isfunction(getattr(type(self._awa_backend), name, None)):
+        is_method = isfunction(getattr(type(self._awa_backend), name, None))
+        if not (is_method and isroutine(value)):  # a test must get its mock back
             return value
 
         def call(*args: Any, _awa_handle: _Handle = self, **kwargs: Any) -> Any:
@@ -228,6 +229,7 @@ class _Storage:
     _awa_original: object
     _awa_thread: _ThreadBackends
     _awa_pools: _LoopPools
+    _awa_opened: set[str]  # the aliases that Django has opened at least once
     _awa_scope: ContextVar[_Scope]
 
     def __init__(self, original: object) -> None:
@@ -235,13 +237,15 @@ class _Storage:
             _awa_original=original,
             _awa_thread=_ThreadBackends(),
             _awa_pools=_LoopPools(),
+            _awa_opened=set(),
             _awa_scope=ContextVar("awa_django_caches"),
         )
 
     def __getattr__(self, alias: str) -> Any:
         backends = self._awa_backends()
         scope = self._awa_scope.get(None)
-        is_missing = not hasattr(backends, alias) and alias in caches.settings
+        # `close_all` asks for every alias, including those that a worker can't open.
+        is_missing = not hasattr(backends, alias) and alias in self._awa_opened
         if is_missing and scope is not None and backends is scope.backends:
             setattr(backends, alias, self._awa_pools.of(alias).lend(scope))
         return getattr(backends, alias)
@@ -249,6 +253,8 @@ class _Storage:
     def __setattr__(self, alias: str, backend: object) -> None:
         backends = self._awa_backends()
         setattr(backends, alias, backend)
+        if alias in caches.settings:
+            self._awa_opened.add(alias)
         if backends is self._awa_thread.backends:
             self._awa_thread.settings[alias] = _settings_of(backend)
 
