@@ -488,3 +488,15 @@ async def test_wrong_ranges_dont_move_the_cursor_past_future_jobs(stage: Stage) 
     await actor.claim()
     query = "SELECT max(cursor) <= pg_sequence_last_value('awa.job_positions') + 1"
     assert await actor.fetch(f"{query} FROM awa.lane_heads") == (True,)
+
+
+@pytest.mark.parametrize(
+    ("action", "spec"),
+    [("set_priority", {"priority": 1}), ("move_queue", {"queue": "default", "priority": 1})],
+)
+async def test_claims_do_not_pass_a_flood_whose_priority_a_rule_raises(stage, action, spec):
+    actor = await new_actor(stage)
+    resets = await actor.enqueue(FLOOD, kind="reset")
+    await actor.enqueue(SLOTS, kind="news")
+    await create(actor, action, spec, kind="reset")
+    assert await take_ids(actor, SLOTS) == resets[:SLOTS]

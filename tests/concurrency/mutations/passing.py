@@ -26,6 +26,15 @@ FULL_SPEED = {
 
 MUTATIONS = (
     Mutation(
+        "jobs that a rule makes more urgent aren't passed",
+        (Rewrite(PAGES, "AND NOT awa.raises_priority(holder.rule_id, p_lane)", ""),),
+        partial(
+            floods.test_claims_do_not_pass_a_flood_whose_priority_a_rule_raises,
+            action="set_priority",
+            spec={"priority": 1},
+        ),
+    ),
+    Mutation(
         "a small window doesn't end the search",
         (Rewrite(STEPS, "o_end := NULL;", ""),),
         tombstones.test_claim_continues_behind_locked_jobs_in_a_lane_with_tombstones,
