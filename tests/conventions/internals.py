@@ -8,6 +8,7 @@ can go unnoticed.
 import ast
 import sys
 from collections.abc import Iterator
+from functools import cache
 
 from tests.conventions.walk import SOURCE
 
@@ -38,6 +39,7 @@ UNSTABLE_NAMES = {
 }
 
 
+@cache
 def uses_by_module() -> dict[str, set[str]]:
     """Return the uses of each module that has any."""
     trees = {

@@ -3,10 +3,10 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from freezegun import freeze_time
 
 import awa
 from awa.testing import drain, drain_sync, use_database
+from tests.fixtures.clocks import frozen_at
 
 HOUR = timedelta(hours=1)
 
@@ -101,7 +101,7 @@ async def test_operation_stays_behind_an_unapproved_one_that_it_depends_on(clien
 @pytest.mark.parametrize("today", ["2020-03-01", "2120-03-01"])
 async def test_delayed_operation_follows_a_frozen_clock(client, today):
     await client.insert({}, kind="news", queue="mail")
-    with freeze_time(today, real_asyncio=True, ignore=["_pytest.timing"]) as clock:
+    with frozen_at(today) as clock:
         cancel = await client.bulk.cancel("kind:news", not_before=datetime.now(UTC) + HOUR)
         move = await client.bulk.move_queue("kind:news", queue="slow")
         await drain(client)
@@ -112,7 +112,7 @@ async def test_delayed_operation_follows_a_frozen_clock(client, today):
 
 
 async def test_operation_finds_the_jobs_that_are_scheduled_by_a_frozen_clock(client):
-    with freeze_time("2020-03-01", real_asyncio=True, ignore=["_pytest.timing"]):
+    with frozen_at("2020-03-01"):
         await client.insert({}, kind="news", run_at=datetime.now(UTC) + HOUR)
         cancel = await client.bulk.cancel("state:scheduled")
         await drain(client)

@@ -5,10 +5,10 @@ import sys
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from freezegun import freeze_time
 
 import awa
 from awa.testing import drain
+from tests.fixtures.clocks import frozen_at
 
 HOUR = timedelta(hours=1)
 # freezegun loads the rest of Awa while `datetime` is a class that this pydantic doesn't know.
@@ -30,8 +30,7 @@ with awa.Client(sys.argv[1]) as client:
 
 @pytest.fixture(params=["2020-03-01", "2120-03-01"])
 def clock(request, client):
-    # pytest needs the real clock for the durations that it prints.
-    with freeze_time(request.param, real_asyncio=True, ignore=["_pytest.timing"]) as clock:
+    with frozen_at(request.param) as clock:
         yield clock
 
 

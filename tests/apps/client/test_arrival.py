@@ -8,11 +8,11 @@ from zoneinfo import ZoneInfo
 import pendulum
 import pydantic
 import pytest
-from freezegun import freeze_time
 from typing_extensions import TypedDict
 
 import awa
 from awa.testing import drain, run_job
+from tests.fixtures.clocks import frozen_at
 
 pytestmark = pytest.mark.filterwarnings("error::awa.ArgumentWarning")
 
@@ -154,5 +154,5 @@ async def test_options_accept_the_times_of_pendulum(client):
 
 
 async def test_jobs_work_while_freezegun_stops_the_clock(client):
-    with freeze_time("2020-03-01", real_asyncio=True):
+    with frozen_at("2020-03-01"):
         await enqueue_with_times(client, datetime.now(UTC), timedelta(hours=1))
