@@ -199,20 +199,20 @@ sql-check: $(STAMP) ## Check the functions of both storages with plpgsql_check, 
 	    $(BIN)/python -m pytest -rfEs tests/core/db/test_plpgsql_check.py $(ARGS)
 
 .PHONY: pg15
-pg15: $(STAMP) ## Run the selected tests of SQL on PostgreSQL 15 (PG15_BIN)
-	$(ON_PG15) $(PYTEST) -m "selected and server" $(ARGS)
+pg15: $(STAMP) ## Run the main tests of SQL on PostgreSQL 15 (PG15_BIN)
+	$(ON_PG15) $(PYTEST) -m "crosschecked and server" $(ARGS)
 
 .PHONY: pg15-rest
 pg15-rest: $(STAMP) ## Run the other tests of SQL on PostgreSQL 15
-	$(ON_PG15) $(PYTEST) -m "server and not selected and not long and not soak" $(ARGS)
+	$(ON_PG15) $(PYTEST) -m "server and not crosschecked and not long and not soak" $(ARGS)
 
 .PHONY: canonical
-canonical: $(STAMP) ## Run the selected tests of SQL on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "selected and storage and not slow" $(ARGS)
+canonical: $(STAMP) ## Run the main tests of SQL on the canonical storage
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "crosschecked and storage and not slow" $(ARGS)
 
 .PHONY: canonical-rest
 canonical-rest: $(STAMP) ## Run the other tests of SQL on the canonical storage
-	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and (slow or not selected) and not long and not soak" $(ARGS)
+	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and (slow or not crosschecked) and not long and not soak" $(ARGS)
 
 .PHONY: selection
 selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes about an hour
