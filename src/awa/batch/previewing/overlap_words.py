@@ -146,7 +146,7 @@ class Overlap:
 
     def _not_covered(self) -> str:
         text = f"A hold doesn't cover the jobs that {self.other.name} takes out of the search."
-        return f"{text} This waits for it." if self.waits else f"{text} This runs beside it."
+        return f"{text} This waits for it." if self.waits else text
 
     def _freeing(self) -> str:
         other = self.other

@@ -11,7 +11,7 @@ before it would take one of these jobs out of the hold.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 from uuid import UUID
 
 from psycopg import sql
@@ -56,8 +56,10 @@ class Neighbour(TypedDict):
     id: str
     op_kind: str
     state: str
+    priority: int
     is_listed: bool
     is_requested: bool
+    has_overtaken: NotRequired[bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +71,7 @@ class Neighbours:
     older: Sequence[Neighbour]
     """If it holds jobs: those that were submitted before it, unless it has overtaken them."""
     newer: Sequence[Neighbour]
-    """Those that were submitted after it, and have overtaken it, or will by their priority."""
+    """Those that were submitted after it, and have overtaken it or may be about to."""
 
 
 class Order:
@@ -97,7 +99,7 @@ class Order:
         """
         is_fixed = operation.confirmed is not None or operation.undo_of is not None
         merges = Effect.MERGES in KINDS.get(operation.op_kind, Kind).effect
-        named = await _named_operations(conn, operation) if earlier else []
+        named = await _named_operations(conn, operation.id) if earlier else []
         if is_fixed and not (merges or named):
             return False
         own, others = await self._to_wait_for(conn, operation, earlier)
@@ -158,6 +160,12 @@ class Order:
         chunk = run.statement("running/next_jobs")
         for other, footprint in others:
             if not own.can_take_from(footprint):
+                continue
+            goes_first = other["has_overtaken"] or other["priority"] < operation.priority
+            if not goes_first and footprint.overtakes(own):
+                named = await _named_operations(conn, UUID(other["id"]))
+                goes_first = str(operation.id) not in named
+            if not goes_first:
                 continue
             if await _selects_any(conn, other, footprint.filter_around([]), chunk, params):
                 return await _wait_for(conn, operation, other, reason=WENT_FIRST)
@@ -226,9 +234,9 @@ def _is_ignored(earlier: Neighbour, own: Footprint) -> bool:
     return earlier["is_requested"] and own.stops_jobs
 
 
-async def _named_operations(conn: Connection, operation: BatchOperation) -> list[str]:
+async def _named_operations(conn: Connection, operation_id: UUID) -> list[str]:
     """Return the operations in the filter whose further changes would alter the selection."""
-    ids: list[str] = await run.value(conn, "running/named_operations", {"id": operation.id})
+    ids: list[str] = await run.value(conn, "running/named_operations", {"id": operation_id})
     return ids
 
 

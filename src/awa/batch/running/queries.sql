@@ -145,7 +145,7 @@ WITH due AS (
 ), active AS MATERIALIZED (
     SELECT id, state, priority, submitted_at, not_before, hold_jobs, waits_for,
            (not_before > coalesce(%(now)s::timestamptz, clock_timestamp())) IS NOT TRUE AS is_due,
-           jsonb_build_object('id', id, 'op_kind', op_kind, 'state', state,
+           jsonb_build_object('id', id, 'op_kind', op_kind, 'state', state, 'priority', priority,
                               'is_listed', coalesce(paused_from, state) = 'running',
                               'is_requested', (approval ->> 'state' = 'requested') IS TRUE)
                AS summary
@@ -162,10 +162,10 @@ SELECT o.*, o.id <> (SELECT turn FROM choice) AS has_passed,
        ARRAY(SELECT e.summary FROM active e
               WHERE o.hold_jobs AND (e.submitted_at, e.id) < (o.submitted_at, o.id)
                 AND NOT awa.has_overtaken(o.id, e.id)) AS older,
-       ARRAY(SELECT e.summary FROM active e
+       ARRAY(SELECT e.summary || jsonb_build_object('has_overtaken', has_overtaken)
+               FROM active e, awa.has_overtaken(e.id, o.id) has_overtaken
               WHERE (e.submitted_at, e.id) > (o.submitted_at, o.id)
-                AND (awa.has_overtaken(e.id, o.id)
-                     OR e.hold_jobs AND e.is_due AND e.priority < o.priority)
+                AND (has_overtaken OR e.hold_jobs AND e.is_due AND e.priority <= o.priority)
               ORDER BY e.submitted_at) AS newer
   FROM (SELECT b FROM awa.batch_operations b
          WHERE b.id = (SELECT coalesce(passing, turn) FROM choice)
