@@ -302,7 +302,9 @@ async def run_job(
     threads = threads_for(client.tasks)
     try:
         async with Lifespans(client.tasks):
-            ending, _, recording = await attempted(attempt_, client.tasks, threads)
+            ending, busy_s, recording = await attempted(attempt_, client.tasks, threads)
+            if attempt_.timeout_error is not None:  # tells the handler's threads to stop
+                attempt_.end(ending, busy_s)
     finally:
         threads.stop()
     if reraise and recording.exception is not None:

@@ -71,17 +71,23 @@ async def test_interruptions_are_counted_logged_and_found(client, conn, export, 
     assert [event["what"] for event in history] == ["enqueued", *cut, *cut, "claimed", "completed"]
 
 
-async def test_handler_sees_the_same_metadata_after_an_interruption(client, seen):
+async def test_jobs_inherit_no_interruptions_with_the_metadata(client, seen):
+    @client.task
+    async def notify(job: awa.Job) -> None:
+        seen.append(job.metadata)
+
     @client.task
     async def forward(job: awa.Job) -> None:
-        seen.append(job.metadata)
+        seen.append(job.interruptions)
         if not job.interruptions:
             await asyncio.Event().wait()
+        await notify.options(metadata=job.metadata).enqueue()
+        job.follow_up(notify.draft(), metadata=job.metadata)
 
     await forward.options(metadata={"tenant": "acme"}).enqueue()
     await deploy(client, seen)
     await drain(client)
-    assert seen == [{"tenant": "acme"}] * 2
+    assert seen == [0, 1, {"tenant": "acme"}, {"tenant": "acme"}]
 
 
 async def test_imported_copy_was_never_interrupted(client, conn, export, seen, *, awa, tmp_path):

@@ -223,7 +223,7 @@ class Handlers:
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind = KEY
         sent.args = tuple(call)
-        metadata = attempt.metadata()
+        metadata = job.metadata
         sent.metadata = {key: metadata[key] for key in _SHARED_KEYS if key in metadata} or None
         assert attempt.ledger.processes is not None
         in_pool: Any = InPool(attempt.runner, attempt.ledger.processes, begin)

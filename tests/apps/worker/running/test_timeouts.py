@@ -163,7 +163,8 @@ async def test_middleware_decides_about_a_sequential_job_whose_thread_goes_on(cl
     assert (ended.state, [error["kind"] for error in ended.errors]) == ("failed", ["TerminalError"])
 
 
-async def test_only_the_thread_that_an_async_handler_leaves_should_stop(client, may_end):
+@pytest.mark.parametrize("in_worker", [True, False])
+async def test_only_the_thread_that_an_async_handler_leaves_should_stop(client, may_end, in_worker):
     stops = []
 
     def call_server(job):
@@ -177,8 +178,11 @@ async def test_only_the_thread_that_an_async_handler_leaves_should_stop(client, 
         finally:
             stops.append(job.should_stop())  # a handler would snooze, as for a shutdown
 
-    await client.start(["default"], roles=["worker"])
-    await last_error(client, await fetch.enqueue())
+    if in_worker:
+        await client.start(["default"], roles=["worker"])
+        await last_error(client, await fetch.enqueue())
+    else:
+        await testing.run_job(client, fetch, reraise=False)
     may_end.set()
     await eventually(lambda: len(stops) == 2)
     assert stops == [False, True]

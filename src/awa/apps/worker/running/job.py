@@ -13,7 +13,7 @@ from uuid import UUID
 
 from awa.core.callback import TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.context import CURRENT_REPLAY
-from awa.core.job import INTERRUPTIONS_KEY, Job, interruptions_in, own_metadata, parent_in
+from awa.core.job import Job, own_metadata, parent_in
 from awa.core.options import JobOptions
 from awa.core.outcome import checked_progress
 from awa.core.states import JobState
@@ -31,13 +31,6 @@ def _from_row(column: str) -> Any:
         return getattr(job._attempt.row, column)
 
     return property(read)
-
-
-def _metadata_for_handler(attempt: Attempt) -> Any:
-    """Leave out the count of interruptions too, because handlers pass their metadata on."""
-    metadata = attempt.metadata()
-    metadata.pop(INTERRUPTIONS_KEY, None)
-    return own_metadata(metadata)
 
 
 class RunningJob(Job[A]):
@@ -67,8 +60,7 @@ class RunningJob(Job[A]):
     args = property(lambda job: job._args)
     tags = property(lambda job: tuple(job._attempt.row.tags or ()))
     errors = property(lambda job: tuple(job._attempt.row.errors or ()))
-    metadata = property(lambda job: _metadata_for_handler(job._attempt))
-    interruptions = property(lambda job: interruptions_in(job._attempt.row.metadata))
+    metadata = property(lambda job: own_metadata(job._attempt.metadata()))
     parent_id = property(lambda job: parent_in(job._attempt.row.metadata))
     runtime_id = property(lambda job: job._attempt.ledger.runtime_id)
     progress = property(lambda job: job._attempt.known_progress())
