@@ -118,7 +118,7 @@ async def preview(
     filter: Any,
     *,
     settings: Settings | None = None,
-    **options: Unpack[batch.PreviewOptions],
+    **options: "Unpack[batch.PreviewOptions]",  # quoted, so that previews load on first use
 ) -> RulePreview:
     """Count and sample the jobs of a rule. Raises ValidationError and TooSlow."""
     rule = Rule.parse(action, spec, filter)

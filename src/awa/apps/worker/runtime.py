@@ -22,7 +22,7 @@ from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.controls import Controls
 from awa.apps.worker.claiming.idle_check import check_idle_queues
 from awa.apps.worker.claiming.listening import Events, ListenerLoop
-from awa.apps.worker.claiming.other_queues import make_loops, other_queues_loop
+from awa.apps.worker.claiming.other_queues import OtherQueuesLoop, make_loops, other_queues_loop
 from awa.apps.worker.claiming.queue_loop import QueueLoop
 from awa.apps.worker.claiming.rules import NewRules
 from awa.apps.worker.crashes.suspects import Probation, Suspects
@@ -115,7 +115,7 @@ class Worker:
         )
         self._max_workers = max_workers
         self.queues: dict[str, QueueLoop] = self._make_queues(queues)
-        self.other_queues = other_queues_loop(self.queues)
+        self.other_queues: OtherQueuesLoop | None = other_queues_loop(self.queues)
         self._new_rules = NewRules(self, self.queues.values(), self.processes)
         self._controls = Controls(self, self.queues, self.processes)
         self._sleepers = {
