@@ -37,7 +37,8 @@ async def call_watched(
     job: Job[Any], call: Callable[[], Awaitable[object]], may_push_elsewhere: Callable[[], bool]
 ) -> object:
     """Call a job's middleware and handler, and warn afterwards if none has pushed a context."""
-    sys.modules[FLASK_MODULE].appcontext_pushed.connect(_note_push)
+    # The cleanup of a weak receiver can print a traceback while Python exits.
+    sys.modules[FLASK_MODULE].appcontext_pushed.connect(_note_push, weak=False)
     _sharing.add(id(job))
     try:
         return await call()
