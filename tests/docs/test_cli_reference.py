@@ -56,7 +56,8 @@ def test_commands_inside_sentences_exist(page: Path) -> None:
     for text in INLINE_COMMAND.findall(page.read_text()):
         if not re.search(r"[…|\[]|COMMAND", text):
             words = shlex.split(text)
-            check_command(["awa", "help", words[1]] if len(words) == 2 else words)
+            may_be_group = len(words) == 2 and words[1] != "help"
+            check_command(["awa", "help", words[1]] if may_be_group else words)
 
 
 def _lines_of(text: str) -> Iterator[list[str]]:
