@@ -215,7 +215,7 @@ canonical-rest: $(STAMP) ## Run the other tests of SQL on the canonical storage
 	AWA_TEST_STORAGE=canonical $(PYTEST) -m "storage and (slow or not crosschecked) and not long and not soak" $(ARGS)
 
 .PHONY: selection
-selection: $(STAMP) ## Measure all tests, and choose those of `make test` again; takes about an hour
+selection: $(STAMP) ## Measure the tests, and choose those of `make test` again; takes about half an hour
 	@# A few tests compare texts that depend on the version of Python, so failures don't stop this.
 	-@$(WITH_NEWEST_PYTHON) recording
 	$(BIN)/python -m tests.selection.choose
@@ -224,7 +224,7 @@ selection: $(STAMP) ## Measure all tests, and choose those of `make test` again;
 recording: $(STAMP) ## The first step of `make selection`; needs Python 3.12
 	site=$$($(BIN)/python -c 'import site; print(site.getsitepackages()[0])'); \
 	ln -sf "$(CURDIR)/tests/selection/tracing.py" "$$site/awa_tracing.py"; echo 'import awa_tracing' > "$$site/awa_tracing.pth"
-	$(PYTEST) -p tests.selection.recording $(ARGS)
+	$(PYTEST) -p tests.selection.recording -m "not long and not soak" $(ARGS)
 
 LOWEST_TESTS := tests/contrib/celery/test_{tasks,command,ticks}.py tests/contrib/test_oidc.py \
     tests/core/db/test_{own_pool,budget,reconnecting,listener}.py tests/core/test_{metrics,list_files}.py \

@@ -17,7 +17,7 @@ from tests.fixtures import passes
 from tests.selection import recording
 from tests.upgrades.releases import FORMATS
 
-SHARE = 0.97
+SHARE = 0.98
 MEASURES = ("lines", "lines in the tests' own process", "SQL functions")
 # The cheapest test that matches each pattern is required, and so is one test of each folder.
 REQUIRED = (
@@ -27,7 +27,7 @@ REQUIRED = (
 )
 # So are the project's rules that are cheap to check. They reach little, but often fail.
 RULES = re.compile(
-    r"tests/conventions/|tests/docs/test_(links|\w*reference)|tests/upgrades/test_surface"
+    r"tests/(conventions/|docs/test_(architecture|links|readme|\w*reference)|upgrades/test_surface)"
 )
 RULE_MAX_S = 7.0
 # While a test waits, other processes can use the core.
