@@ -10,7 +10,7 @@ from functools import reduce
 import pytest
 
 from awa.batch.previewing.preview import preview
-from awa.core.errors import Forbidden, ValidationError
+from awa.core.errors import Forbidden
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import keys_at
 from awa.core.query.prefilter import compile_prefilter
@@ -121,10 +121,25 @@ async def test_key_that_only_its_whole_name_hides_cannot_be_probed(client, conn,
             assert "hunter" not in shown
         with pytest.raises(Forbidden):
             await preview(conn, "dedupe", {"queue": "default"}, {"per": by})
-    with pytest.raises(ValidationError, match="hidden"):
-        await counts(conn, by)
-    with pytest.raises(ValidationError, match="hidden"):
-        await client.create_rule("fair", {"per": by}, {"queue": "default"})
+    assert await counts(conn, by) == {None: 1}
+
+
+async def test_count_shows_a_nested_value_that_a_hidden_key_is_spelt_like(conn, add, source):
+    for values in ({"api": {"key": "maps"}}, {"api": {"key": True}}, {"api.key": "hunter-22"}):
+        await add(values)
+    assert await counts(conn, f"{source}:api.key") == {"maps": 1, True: 1, None: 1}
+
+
+async def test_rule_takes_such_a_path_and_hides_its_values(client, new_api, world, add, source):
+    spec = {"per": f"{source}:api.key", "min_attempts": 1}
+    rule = await client.create_rule("breaker", spec, {"queue": "default"})
+    await add({"api.key": "hunter-22"})
+    await rules.fail(world, await rules.take(world))
+    await rules.serve(world)
+    admin = new_api(tokens=TOKENS, token="admin")
+    shown = (await admin.get(f"/api/rules/{rule['id']}")).json()
+    assert [row["value"] for row in shown["values"]] == [MASKED]
+    assert "hunter" not in str(shown)
 
 
 async def test_only_admins_can_filter_by_a_hidden_key_over_http(new_api, add, source):

@@ -12,7 +12,7 @@ from awa.core.django_calls import OPTION_FIELDS
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.pydantic_errors import checked_by
 from awa.core.query.redaction.masking import hidden_from_filters
-from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden
+from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden, may_name_hidden_key
 
 ALL_ARGS: Final = "args"
 
@@ -67,7 +67,8 @@ class Dedupe(Kind):
     def preview_params(self) -> dict[str, Any]:
         """Compare no hidden values, because a duplicate would confirm a guess."""
         mask = hidden_from_filters.get()
-        if is_hidden(self.per, mask) or (self.per == ALL_ARGS and mask.names):
+        names_secret = is_hidden(self.per, mask) or may_name_hidden_key(self.per, mask)
+        if names_secret or (self.per == ALL_ARGS and mask.names):
             raise Forbidden(
                 "only admins can compare hidden values",
                 hint="name an argument that isn't hidden, or use a token with the role admin",

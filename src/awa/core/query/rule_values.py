@@ -12,7 +12,11 @@ from awa.core.db.run import Connection, Row
 from awa.core.errors import invalid_field
 from awa.core.query.paths import FIELD_OF_SOURCE, INTERNAL_REFUSAL, is_internal
 from awa.core.query.redaction import copies
-from awa.core.query.redaction.hidden_paths import is_hidden_path, may_be_hidden_path
+from awa.core.query.redaction.hidden_paths import (
+    can_read_hidden_key,
+    is_hidden_path,
+    may_be_hidden_path,
+)
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, hidden_in_output
 from awa.core.query.redaction.url_secrets import without_open_password
 from awa.core.units.formatting import quantity
@@ -69,8 +73,14 @@ def is_hidden(per: object, mask: Mask) -> bool:
     return source in FIELD_OF_SOURCE and is_hidden_path(mask, source, path)
 
 
+def may_name_hidden_key(per: object, mask: Mask) -> bool:
+    """Return whether `per` names a hidden value in a job whose key has the dots of its path."""
+    source, _, path = str(per).partition(":")
+    return can_read_hidden_key(mask, source, path)
+
+
 def may_be_hidden(per: object, mask: Mask) -> bool:
-    """Return whether `per` names a hidden value, or one that may be positional."""
+    """Return whether `per` can name a hidden value, or one that may be positional."""
     source, _, path = str(per).partition(":")
     return source in FIELD_OF_SOURCE and may_be_hidden_path(mask, source, path)
 

@@ -12,7 +12,6 @@ from awa.core.query.advising import remarks
 from awa.core.query.filter import JobFilter
 from awa.core.query.paths import METADATA_FIELDS, NOUNS, is_internal
 from awa.core.query.redaction.masking import Mask
-from awa.core.query.rule_values import may_be_hidden
 from awa.jobs import fleet
 from awa.jobs.causes import groups
 from awa.jobs.context_values import leaves
@@ -38,7 +37,7 @@ async def about_groups(
         return await remarks.about(target, job_filter, without=without)
     by = counts["by"]
     if counts["values"] > 1 or counts["items"][0]["value"] is not None or by in groups.NAMED:
-        return job_filter.warnings() + ([_POSITIONAL] if may_be_hidden(by, mask) else [])
+        return job_filter.warnings() + ([_POSITIONAL] if groups.is_positional(by, mask) else [])
     source, _, path = by.partition(":")
     if source == "tag":
         missing = f"a tag that starts with {path}:"

@@ -18,7 +18,7 @@ from awa.core.query.finding.count import AT_MOST_JOBS
 from awa.core.query.finding.matches import COSTLY_SAMPLE_JOBS, Matches
 from awa.core.query.finding.sample import SAMPLE_JOBS
 from awa.core.query.finding.walk import NARROW_HINT
-from awa.core.query.paths import METADATA_FIELDS
+from awa.core.query.paths import FIELD_OF_SOURCE, METADATA_FIELDS, stored_path
 from awa.core.query.redaction import copies
 from awa.core.query.redaction.masking import MASKED, Mask
 from awa.core.query.redaction.url_secrets import without_open_password
@@ -28,7 +28,7 @@ from awa.core.query.rule_values import (
     hide_with_prefix,
     is_hidden,
     is_job_data,
-    may_be_hidden,
+    may_name_hidden_key,
     one_line,
 )
 from awa.core.units.formatting import Bound, Count, quantity
@@ -106,7 +106,7 @@ async def count_by(
 
     Raises ValidationError and TooSlow.
     """
-    matches = _matches(await operations.resolved(target, job_filter), check_by(by, mask))
+    matches = _matches(await operations.resolved(target, job_filter), check_by(by, mask), mask)
 
     async def read(_: str, conn: Connection) -> tuple[list[Row], bool]:
         rows, is_exact = (await matches.of_all(conn), True) if exact else await matches.read(conn)
@@ -123,11 +123,17 @@ async def count_by(
     return groups
 
 
-def _matches(job_filter: JobFilter, by: str) -> Matches:
+def is_positional(by: str, mask: Mask) -> bool:
+    """Return whether the values of an accepted `by` are hidden, because they have no name."""
+    source, _, path = by.partition(":")
+    return source in FIELD_OF_SOURCE and mask.may_hide(stored_path(source, path))
+
+
+def _matches(job_filter: JobFilter, by: str, mask: Mask) -> Matches:
     sort, _, name = by.partition(":")
     if sort in METADATA_FIELDS.values():
-        sort, name = "metadata", by
-    is_cheap = sort not in ("arg", "metadata", "release", "cause")
+        sort, name = "nested_value" if may_name_hidden_key(by, mask) else "metadata", by
+    is_cheap = sort not in ("arg", "metadata", "nested_value", "release", "cause")
     column = sql.Identifier("j", "tags" if sort == "tag" else sort)
     key = run.statement(f"causes/key_of_{'column' if is_cheap else sort}").format(
         column=column, text_key=run.statement("causes/text_key")
@@ -233,15 +239,15 @@ async def _hide_secrets(
         return await copies.secrets_of(conn, ids, mask)
 
     by = groups["by"]
-    is_positional = may_be_hidden(by, mask)
+    hides_all = is_positional(by, mask)
     secrets: dict[str, copies.Secrets] = {}
-    if job_ids and is_job_data(by) and not (mask.shows_positional or is_positional):
+    if job_ids and is_job_data(by) and not (mask.shows_positional or hides_all):
         databases = {name: as_databases(target)[name] for name in dict(job_ids)}
         secrets = dict.fromkeys(databases, copies.Secrets(mask))  # for one that has just gone down
         secrets |= (await gather(databases, read)).check().results
     for item, (database, job_id) in zip(groups["items"], job_ids, strict=True):
         masked = value = item["value"]
-        if value is not None and is_positional:
+        if value is not None and hides_all:
             masked = MASKED
         elif isinstance(value, str):
             hide = partial(secrets[database].hide, job_id) if secrets else mask.text

@@ -34,6 +34,16 @@ coalesce(
                            'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
 
 
+-- name: key_of_nested_value
+-- As key_of_metadata, but it reads no key with a dot, because that key would be hidden.
+-- params: name (context:PATH or meta:PATH), and the parameters of {text_key}
+coalesce(
+    (SELECT {text_key}
+       FROM (SELECT awa.list_key(j.metadata #> awa.metadata_path(%(name)s)) OFFSET 0) a(text)),
+    jsonb_path_query_first(j.metadata #> awa.metadata_path(%(name)s),
+                           'strict $ ? (@.type() == "boolean")')) AS key, NULL::text AS example
+
+
 -- name: key_of_arg
 -- params: name, large (whether to parse large arguments), and the parameters of {text_key}
 -- Unlike a rule, a count also tells booleans apart.
