@@ -54,6 +54,15 @@ async def test_unapproved_repair_with_a_hold_delays_no_earlier_move(conn, client
     assert await awaited_by(conn, runner, move) is None
 
 
+async def test_unapproved_cancellation_does_not_go_first(conn, client, runner):
+    await add_jobs(conn, 3)
+    await client.set_approval_policy(kinds=["cancel"])
+    move = await submit(conn, *MOVE)
+    cancel = await submit(conn, "cancel", QUEUE, {}, hold_jobs=True, priority=1)
+    assert await awaited_by(conn, runner, move) is None
+    assert any(text.startswith("A hold doesn't cover") for text in cancel["warnings"])
+
+
 @pytest.fixture
 async def retry_elsewhere(conn, runner):
     """A stalled retry that takes three retryable jobs out of their queue."""

@@ -10,6 +10,7 @@ from time import monotonic
 from typing import Final, Literal
 from uuid import UUID
 
+from awa.batch.gates import approval
 from awa.batch.kinds.set_priority import SetPriority
 from awa.batch.previewing import other_operations
 from awa.batch.previewing.other_operations import (
@@ -61,10 +62,12 @@ async def from_operation(conn: Connection, operation_id: UUID) -> list[str]:
         return []
     overtaken = await run.value(conn, "previewing/overtaken", {"id": operation_id})
     parsed = ParsedOperation.of(operation)
+    is_requested = approval.is_requested(operation.approval)
 
     def about(other: OtherOperation) -> str | None:
         overlap = Overlap(parsed.spec, own, operation.priority, other)
-        return None if overlap.goes_first else overlap.after_submission()
+        goes_first = other.is_paused or (overlap.goes_first and not is_requested)
+        return None if goes_first else overlap.after_submission()
 
     not_overtaken = [row for row in ahead if row["id"] not in overtaken]
     try:

@@ -154,12 +154,13 @@ class Order:
     ) -> bool:
         """Make an operation wait if its next chunk would take a job from one that has gone first.
 
-        The other operation may not have had a step yet, in which it would record that.
+        The other operation may not have had a step yet, in which it would record that. It can't go
+        first before it is approved.
         """
         own, others = await self._with_footprints(conn, operation, newer)
         chunk = run.statement("running/next_jobs")
         for other, footprint in others:
-            if not own.can_take_from(footprint):
+            if other["is_requested"] or not own.can_take_from(footprint):
                 continue
             goes_first = other["has_overtaken"] or other["priority"] < operation.priority
             if not goes_first and footprint.overtakes(own):
