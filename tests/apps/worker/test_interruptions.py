@@ -170,6 +170,16 @@ async def test_interrupted_job_does_not_expire_but_its_retry_does(client, conn, 
     assert (seen, ended.errors[-1]["kind"]) == ([0, 1], "Expired")
 
 
+async def test_late_retry_of_an_interrupted_job_removes_its_expiry(client, conn, export, seen):
+    job = await export.options(expires=3600).enqueue()
+    await deploy(client, seen)
+    await conn.execute(MAKE_OLD)
+    await client.cancel(job)
+    assert "_awa_expires" in (await client.get_job(job.id)).metadata
+    await client.retry(job)
+    assert "_awa_expires" not in (await client.get_job(job.id)).metadata
+
+
 @pytest.mark.parametrize("is_for_shutdown", [True, False])
 async def test_only_a_snooze_for_the_shutdown_keeps_a_job_from_expiring(
     client, conn, seen, is_for_shutdown

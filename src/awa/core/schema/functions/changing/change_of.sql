@@ -91,11 +91,13 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 
 -- Returns the p_expires of awa.change_of for a retry, which removes a limit that will have passed.
+-- An interruption doesn't count, because it protects only the next attempt.
 CREATE OR REPLACE FUNCTION awa.expiry_of_retry(p_metadata jsonb, p_created_at timestamptz,
                                                p_due_at timestamptz) RETURNS jsonb
 LANGUAGE sql STABLE
     RETURN CASE WHEN p_metadata ? '_awa_expires'
-                 AND awa.is_expired(p_metadata, p_created_at, p_due_at) THEN 'null'::jsonb END;
+                 AND awa.is_expired(p_metadata - '_awa_resumes', p_created_at, p_due_at)
+                THEN 'null'::jsonb END;
 
 -- Returns the results for jobs that stay as they are.
 -- params: arrays of equal length: job, outcome, holder (optional)
