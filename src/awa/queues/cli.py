@@ -114,7 +114,8 @@ def _sentences(row: Mapping[str, Any], now: Mapping[str, Any]) -> Iterator[str]:
     if now["rate_in_per_s"] is not None and now["started_per_s"] is not None:
         arrive = jobs_per_s(now["rate_in_per_s"])
         start = jobs_per_s(now["started_per_s"])
-        yield f"In the last minute, jobs arrived at {arrive} and started at {start}."
+        starts = f" and started at {start}" if now["started_per_s"] else ". No starts are recorded"
+        yield f"In the last minute, jobs arrived at {arrive}{starts}."
     shards = row["enqueue_shards"]
     yield f"It {limit_words(row)}" + (f", and has {shards} shards." if shards > 1 else ".")
 

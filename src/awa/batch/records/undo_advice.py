@@ -58,7 +58,7 @@ class UndoScope:
         if not is_whole:
             return [Advice(text)]
         scope = replace(self, also_ran=True)
-        return [Advice(text, Offer("move back the waiting jobs", spec["operation_id"], scope))]
+        return [Advice(text, Offer("move back any that wait again", spec["operation_id"], scope))]
 
 
 @dataclass(frozen=True, slots=True)
