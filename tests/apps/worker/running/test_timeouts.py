@@ -378,3 +378,17 @@ async def test_invalid_limit_from_sql_fails_the_job_until_it_is_retried(client, 
     assert (ran.job.state, "_awa_timeout" in ran.error["error"]) == ("failed", True)
     await client.retry(ran.job)
     assert [ran.job.state for ran in await testing.drain(client)] == ["completed"]
+
+
+@pytest.mark.parametrize("is_async", [True, False])
+async def test_limit_applies_in_a_deleted_folder(client, may_end, is_async, tmp_path, monkeypatch):
+    handler = hang if is_async else lambda: may_end.wait(120)
+    task = client.task(handler, kind="k", timeout=SHORT_S, max_attempts=1)
+    await client.start(["default"], roles=["worker"])
+    release = tmp_path / "release"
+    release.mkdir()
+    with monkeypatch.context() as patch:
+        patch.chdir(release)
+        release.rmdir()
+        ended = await client.wait_job(await task.enqueue(), timeout=20)
+    assert ended.errors[-1]["kind"] == "TimeoutError"

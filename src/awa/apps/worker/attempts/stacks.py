@@ -8,6 +8,7 @@ import os
 import sys
 import sysconfig
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import dropwhile
 from pathlib import Path
 from traceback import walk_tb
@@ -144,6 +145,7 @@ def _application_line(innermost_first: Iterator[FrameType]) -> str | None:
 
 def _line(frame: FrameType) -> str:
     path = Path(frame.f_code.co_filename)
-    here = Path.cwd()
-    shown = path.relative_to(here) if path.is_relative_to(here) else path
-    return f"{shown}:{frame.f_lineno} in {frame.f_code.co_name}"
+    # The file can be in another folder, and the current folder may have been deleted.
+    with suppress(ValueError, OSError):
+        path = path.relative_to(Path.cwd())
+    return f"{path}:{frame.f_lineno} in {frame.f_code.co_name}"
