@@ -17,11 +17,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from awa.apps.supervisor import http
-from awa.apps.supervisor.health import UNHEALTHY_AFTER_S, Health
+from awa.apps.supervisor.health import UNHEALTHY_AFTER_S, Health, _problem
 from awa.apps.supervisor.http import HttpServer, Response, json_response
 from awa.apps.supervisor.link import ProcessConfig
 from awa.apps.supervisor.process import WorkerProcess
 from awa.apps.supervisor.supervisor import Supervisor
+from awa.apps.worker.support.status import QueueStatus, WorkerStatus
 from awa.core.telemetry.metrics import Family
 from tests.apps.supervisor.supervised import FAST, WAIT_S
 from tests.fixtures.commands import Awa, Start
@@ -208,3 +209,30 @@ async def test_health_port_limits_requests(monkeypatch: pytest.MonkeyPatch) -> N
         _, silent = await asyncio.open_connection(*address)
         assert (await send(b"GET / HTTP/1.1\r\n\r\n")).startswith(b"HTTP/1.1 200 OK\r\n")
         silent.close()
+
+
+@pytest.mark.parametrize(
+    ("lost_in_default", "replacement_waits", "problem"),
+    [(0, None, None), (0, "waits", "all slots of queue reports"), (10, None, "all its slots")],
+)
+async def test_lost_queue_fails_readiness_only_if_its_replacement_waits(
+    lost_in_default: int, replacement_waits: str | None, problem: str | None
+) -> None:
+    queues = (QueueStatus("default", 10, 10, lost_in_default), QueueStatus("reports", 1, 1, 1))
+
+    async def status() -> WorkerStatus:
+        return WorkerStatus(None, 11, 11, lost_in_default + 1, 0.0, False, queues)
+
+    async def request(name: str, _timeout_s: float) -> bool:
+        return name == "sees_database"
+
+    process: Any = SimpleNamespace(
+        is_starting=False,
+        is_stalled=False,
+        replacement_waits=replacement_waits,
+        exited=asyncio.Future(),
+        status=status,
+        request=request,
+    )
+    found = await _problem(process)
+    assert problem in found if problem else found is None

@@ -137,7 +137,7 @@ async def _problem(process: WorkerProcess | None) -> str | None:
         return f"has had a blocked event loop for {format_span(status.loop_blocked_s)}"
     if process.is_stalled:
         return process.replacement_waits
-    if status.lost_queues:
+    if status.lost_queues and (status.lost >= status.slots or process.replacement_waits):
         return _lost_slots(status)
     if cause := await process.request("why_unwritable", REPLY_TIMEOUT_S):
         return f"can't write, because {cause}"
