@@ -95,7 +95,10 @@ async def worked_off():
     """Return the calls since the last time, once the worker has nothing to do."""
 
     async def is_idle():
-        return all(job[2] in ("completed", "failed") for job in await jobs_of("default"))
+        jobs = await jobs_of("default")
+        have_ended = all(job[2] in ("completed", "failed") for job in jobs)
+        # A list lacks the follow-up of a job that completes while it is read.
+        return have_ended and jobs == await jobs_of("default")
 
     await eventually(is_idle)
     made = sorted(calls)
