@@ -23,6 +23,12 @@ import pytest
 from tests.upgrades.releases import OLDER_COMMIT, ROOT
 
 ACCEPTED = "tests/upgrades/accepted.toml"
+FROM_TODAY = (
+    "tests/conftest.py",
+    "tests/selection/crosschecked.txt",
+    "tests/upgrades/compat.py",
+    ACCEPTED,
+)
 EXAMPLES = "tests/docs/test_code_blocks.py"
 ABOUT_THE_PROJECT = re.compile(
     r"tests/(bench|concurrency|conventions|docs|guarantees|soak|stress|upgrades)/"
@@ -40,7 +46,7 @@ def main(options: list[str]) -> int:
         follow_moves(folder, {old: new for old, new in moves.items() if old.startswith("src/")})
         follow_renames(folder)
         shutil.copytree(ROOT / "tests/fixtures", folder / "tests/fixtures", dirs_exist_ok=True)
-        for file in ("tests/conftest.py", "tests/upgrades/compat.py", ACCEPTED):
+        for file in FROM_TODAY:
             shutil.copy(ROOT / file, folder / file)
         command = [sys.executable, "-m", "pytest", "-p", "tests.upgrades.compat", "-rfEs"]
         command += [*options, f"{EXAMPLES}::test_code_blocks_run", *changed(folder, moves)]
