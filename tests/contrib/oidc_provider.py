@@ -39,12 +39,18 @@ def published_key(owner, algorithm="RS256", **fields):
     return entry | {"kid": owner} | fields
 
 
+@cache
+def signing_key(owner, algorithm):
+    if (key := private_key(owner, algorithm[:2])) is None:
+        return None
+    return jwt.PyJWK(jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True), algorithm)
+
+
 def sign(claims, signer="first", algorithm="RS256", header=None):
     """Return a token. A claim that is None is left out."""
     payload = json.dumps({name: value for name, value in claims.items() if value is not None})
     header = {"kid": signer} if header is None else header
-    key = private_key(signer, algorithm[:2])
-    return jwt.PyJWS().encode(payload.encode(), key, algorithm, header)
+    return jwt.PyJWS().encode(payload.encode(), signing_key(signer, algorithm), algorithm, header)
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -24,6 +24,8 @@ def copy(tmp_path):
     return copy
 
 
+# PyJWT 2.16 deprecates a call in the copy.
+@pytest.mark.filterwarnings("ignore:Passing a key that is not a jwt.Key")
 async def test_released_function_still_signs_users_in(database_url, copy, monkeypatch):
     with running_provider() as provider:
         monkeypatch.setenv("OIDC_ISSUER", provider.url)

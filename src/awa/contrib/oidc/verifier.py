@@ -49,7 +49,7 @@ class Verifier:
         client_id = self._settings.client_id
         claims: Claims = jwt.decode(
             token,
-            key.key,
+            key,
             algorithms=[key.algorithm_name],
             issuer=self._settings.issuer,
             audience=client_id,
