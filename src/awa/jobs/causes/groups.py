@@ -20,7 +20,7 @@ from awa.core.query.finding.sample import SAMPLE_JOBS
 from awa.core.query.finding.walk import NARROW_HINT
 from awa.core.query.paths import FIELD_OF_SOURCE, METADATA_FIELDS, stored_path
 from awa.core.query.redaction import copies
-from awa.core.query.redaction.masking import MASKED, Mask
+from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask
 from awa.core.query.redaction.url_secrets import without_open_password
 from awa.core.query.rule_values import (
     SHOWN_MAX_CHARS,
@@ -129,7 +129,7 @@ def is_positional(by: str, mask: Mask) -> bool:
     return source in FIELD_OF_SOURCE and mask.may_hide(stored_path(source, path))
 
 
-def _matches(job_filter: JobFilter, by: str, mask: Mask) -> Matches:
+def _matches(job_filter: JobFilter, by: str, mask: Mask = DEFAULT_MASK) -> Matches:
     sort, _, name = by.partition(":")
     if sort in METADATA_FIELDS.values():
         sort, name = "nested_value" if may_name_hidden_key(by, mask) else "metadata", by
