@@ -27,7 +27,13 @@ FULL_SPEED = {
 MUTATIONS = (
     Mutation(
         "jobs that a rule makes more urgent aren't passed",
-        (Rewrite(PAGES, "AND NOT awa.raises_priority(holder.rule_id, p_lane)", ""),),
+        (
+            Rewrite(
+                PAGES,
+                "AND NOT awa.raises_priority(holder.rule_id,",
+                "AND NOT awa.raises_priority(NULL,",
+            ),
+        ),
         partial(
             floods.test_claims_do_not_pass_a_flood_whose_priority_a_rule_raises,
             action="set_priority",

@@ -39,7 +39,8 @@ BEGIN
          WHERE CASE WHEN (holder.rule_id, holder.value_key) NOT IN (TABLE known)
                     THEN awa.holders_digest(ARRAY[holder.rule_id], ARRAY[holder.value_key],
                                             p_lane.queue) IS NOT NULL
-                         AND NOT awa.raises_priority(holder.rule_id, p_lane) END
+                         AND NOT awa.raises_priority(holder.rule_id, p_lane.queue, p_lane.priority)
+               END
     ), added AS MATERIALIZED (
         SELECT candidates.rule_id, candidates.value_key FROM candidates
          WHERE (SELECT sum(jobs) FROM candidates) >= flood_min_jobs
@@ -79,11 +80,12 @@ END $$;
 -- Returns whether a rule gives a lane's jobs a higher priority in their queue. The jobs behind them
 -- must not start first.
 -- index: rules primary key
-CREATE OR REPLACE FUNCTION awa.raises_priority(p_rule uuid, p_lane awa.lanes) RETURNS boolean
+CREATE OR REPLACE FUNCTION awa.raises_priority(p_rule uuid, p_queue text, p_priority int)
+RETURNS boolean
 LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM awa.rules rule
-                    WHERE rule.id = p_rule AND (rule.spec ->> 'priority')::numeric < p_lane.priority
-                      AND coalesce(rule.spec ->> 'queue', p_lane.queue) = p_lane.queue);
+                    WHERE rule.id = p_rule AND (rule.spec ->> 'priority')::numeric < p_priority
+                      AND coalesce(rule.spec ->> 'queue', p_queue) = p_queue);
 
 -- Reads the next rows of some unclaimed positions, and returns the waiting jobs in groups: a row for
 -- each holder that surely matches a group, or one without a rule. Each row also has the number of
