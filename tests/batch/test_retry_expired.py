@@ -7,6 +7,7 @@ from tests.batch.kit import WORK, add_jobs, operate, pictures, undone
 
 PAST = {"_awa_expires": "2020-01-01T00:00:00+00:00"}
 FUTURE = {"_awa_expires": 3600}
+INTERRUPTED = {"_awa_interruptions": 1, "_awa_resumes": True}
 
 
 async def limits(conn):
@@ -65,6 +66,25 @@ async def test_preview_of_a_retry_counts_the_expired_jobs(world):
     await world.finish(await world.claim(), "failed", error={"error": "down"})
     (warning,) = (await preview(world.conn, "retry", WORK, {}))["warnings"]
     assert "has passed for 1 job." in warning
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "count"),
+    [("retry", {}, 1), ("retry", {"spread_seconds": 86_400}, 2), ("rerun", {}, 1)],
+)
+async def test_preview_counts_the_interrupted_jobs_that_lose_their_limit(
+    world, runner, kind, spec, count
+):
+    for metadata in (PAST, FUTURE, {}):
+        await add_jobs(world.conn, 1, metadata=metadata | INTERRUPTED)
+    if kind == "retry":
+        await operate(world.conn, runner, "cancel", {}, WORK)
+    else:
+        await world.finish(await world.claim(), "completed")
+    seen = await preview(world.conn, kind, WORK, spec)
+    assert [each["jobs"] for each in seen["consequences"] if "`expires`" in each["text"]] == [count]
+    await operate(world.conn, runner, kind, spec, WORK)
+    assert (await limits(world.conn))[-3:-1].count(None) == count
 
 
 @pytest.mark.parametrize(("shift_s", "count"), [(60, "1 job"), (7200, "2 jobs")])

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from psycopg import sql
+from psycopg.types.json import Jsonb
 
 import awa
 from awa.batch.gates import approval
@@ -158,6 +159,14 @@ async def test_retry_of_a_workflow_announces_its_expired_descendant(
     job = await parent.enqueue(depth)
     await drain(client, now=datetime.now(UTC) + timedelta(hours=2))
     assert (await client.get_job(job.id)).state == "failed"
+    warnings = (await preview(conn, "retry", {"ids": [job.id]}, {}))["warnings"]
+    assert ("`expires` has passed for 1 descendant" in str(warnings)) is has_expired
+
+    interrupted = {"_awa_expires": expires.isoformat(), "_awa_resumes": True}
+    await conn.execute(
+        "UPDATE awa.finished_jobs SET metadata = metadata || %s WHERE kind = 'child'",
+        [Jsonb(interrupted)],
+    )
     warnings = (await preview(conn, "retry", {"ids": [job.id]}, {}))["warnings"]
     assert ("`expires` has passed for 1 descendant" in str(warnings)) is has_expired
 

@@ -103,6 +103,10 @@ _EXPIRES_IN_SPREAD: Final = (
     f"n.spread_s > 0 AND $tie AND {_NEW_EXPIRY} > greatest(now(), n.run_at)"
     f" AND {_NEW_EXPIRY} <= greatest(now(), n.run_at) + make_interval(secs => n.spread_s)"
 )
+_LOSES_EXPIRY: Final = (
+    "$tie AND awa.expiry_of_retry(j.metadata, n.created_at, greatest(now(), n.run_at)"
+    " + make_interval(secs => coalesce(n.spread_s, 0))) IS NOT NULL"
+)
 _STOPPED_BY_EXPIRY: Final = Stop(
     "jobs can expire before their new time",
     f"{TIES['expiring'].sql} AND NOT {ENDED} AND {_EXPIRY} > greatest(now(), j.run_at)",
@@ -248,6 +252,13 @@ TABLE: Final[dict[str, Row]] = {
                 "Because of the spread, {jobs} can be due after the time in `expires`. Celery then "
                 "revokes them.",
                 f"{_EXPIRES_IN_SPREAD} AND NOT {_HAS_OWN_EXPIRY}",
+            ),
+            Case(
+                "This includes {jobs} that a shutdown has stopped halfway. If they are due after "
+                "the time in `expires`, running them again removes that limit.",
+                _LOSES_EXPIRY,
+                instead_of_tie="j.metadata ?& '{_awa_expires,_awa_resumes}'",
+                has_search=False,
             ),
         ),
         RESTORES: (Case("{jobs} will have expired, and won't run.", _EXPIRES_FIRST),),

@@ -25,7 +25,7 @@ WITH RECURSIVE started AS MATERIALIZED (
     UNION
     SELECT f.* FROM revived r CROSS JOIN LATERAL awa.open_steps(ARRAY[r.id]) s
      CROSS JOIN LATERAL (
-           SELECT x.job_id, awa.is_expired(x.metadata, x.created_at, now())
+           SELECT x.job_id, awa.expiry_of_retry(x.metadata, x.created_at, now()) IS NOT NULL
                             OR x.state = 'cancelled' AND x.metadata -> '_awa_expires' = 'null'
              FROM awa.finished_jobs x
             WHERE x.parent_step = s.step_id AND x.state <> 'completed'
