@@ -147,13 +147,11 @@ class Workload:
     def finish(self):
         """Enqueue new jobs, and run all that are left. Returns the operation."""
         operator = self._operator
-        # First, because the operation would repeat a chunk that the database has lost.
+        self._stop_operation()
         until(lambda: succeeds(operator.resume_queue, "unwanted"))
         self._stop_threads()
         until(lambda: succeeds(self._enqueue, BACKLOG_JOBS // 6))
         (log.folder() / "hurry").touch()
-        with suppress(awa.Conflict):  # it has ended
-            operator.cancel_batch_operation(self._operation_id)
         operation = operator.wait_batch_operation(self._operation_id, timeout=120)
         operator.resume_batch_operation(self._retry_id)
         retry = operator.wait_batch_operation(self._retry_id, timeout=120)
@@ -173,6 +171,14 @@ class Workload:
             worker.kill()
         self.cluster.resume()
         self._stop_threads()
+
+    def _stop_operation(self):
+        """Stop the cancellation before it can repeat the chunks that the database has lost.
+
+        This takes a new client, because the operator's may wait for seconds until it reconnects.
+        """
+        with awa.Client(self.cluster.url()) as client, suppress(awa.Conflict):  # it has ended
+            client.cancel_batch_operation(self._operation_id)
 
     def _hold_flood(self):
         """Hold a flood with a cancellation that waits until the fault is over."""
