@@ -1,9 +1,13 @@
 """Jobs that a shutdown has stopped go first, in a lane that claims read only while it is needed."""
 
+import pytest
+
 from awa.core.engine.working.claim import ClaimedJob
 from tests.concurrency.stage import Actor, Stage
 
-RESUMES = {"_awa_resumes": True}
+RESUMES = {"_awa_resumes": {"goes_first": True, "continues": False}}
+GOES_LAST = {"_awa_resumes": {"goes_first": False, "continues": True}}
+RESUMES_IN_1_1 = {"_awa_resumes": True}
 READ_LANES = "SELECT count(*) FROM awa.lanes WHERE NOT is_closed"
 
 
@@ -15,17 +19,29 @@ async def with_empty_resume_lane(worker: Actor) -> ClaimedJob:
     return job
 
 
-async def test_stopped_jobs_go_first_and_unstarted_ones_last(stage: Stage) -> None:
+@pytest.mark.parametrize("resumes", [RESUMES, RESUMES_IN_1_1], ids=["today", "1.1.0"])
+async def test_stopped_jobs_go_first_and_unstarted_ones_last(stage: Stage, resumes) -> None:
     (worker,) = await stage.actors(1)
     ids = await worker.enqueue(6)
     unstarted, interrupted, at_checkpoint = await worker.claim(3)
     await worker.finish([unstarted], "returned")
-    await worker.finish([interrupted], "returned", metadata=RESUMES)
-    await worker.finish([at_checkpoint], "snoozed", delay_s=0.0, metadata=RESUMES)
+    await worker.finish([interrupted], "returned", metadata=resumes)
+    await worker.finish([at_checkpoint], "snoozed", delay_s=0.0, metadata=resumes)
     await worker.promote()
     (urgent,) = await worker.enqueue(priority=1)
     order = [job for _ in range(7) for job in await worker.claim_ids(1)]
     assert order == [urgent, *ids[1:], ids[0]]
+    await stage.audit()
+
+
+@pytest.mark.parametrize("outcome", ["returned", "snoozed"])
+async def test_job_that_goes_last_leaves_the_resume_lane(stage: Stage, outcome) -> None:
+    (worker,) = await stage.actors(1)
+    job = await with_empty_resume_lane(worker)
+    (other,) = await worker.enqueue()
+    await worker.finish([job], outcome, delay_s=0.0, metadata=GOES_LAST)
+    await worker.promote()
+    assert await worker.claim_ids(1) + await worker.claim_ids(1) == [other, job.job_id]
     await stage.audit()
 
 

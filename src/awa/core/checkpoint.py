@@ -30,6 +30,13 @@ def without_checkpoint(metadata: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in metadata.items() if key not in dropped} | replaced
 
 
+def is_changed(metadata: Mapping[str, Any], changes: Mapping[str, Any]) -> bool:
+    """Return whether an attempt's changes of the metadata give its checkpoint another value."""
+    added, replaced = _note_in({**metadata, **changes})
+    saved = changes.keys() & {*added, *replaced}
+    return any(key not in metadata or metadata[key] != changes[key] for key in saved)
+
+
 def _note_in(metadata: Mapping[str, Any]) -> tuple[list[str], dict[str, Any]]:
     match metadata.get(CHECKPOINT_KEY):
         case {"added": list(added), "replaced": dict(replaced)}:

@@ -38,9 +38,9 @@ KEEP_KEY: Final = "_awa_keep"  # the seconds of the task's option `keep`
 CHECKPOINT_KEY: Final = "_awa_checkpoint"  # see checkpoint.py
 INTERRUPTIONS_KEY: Final = "_awa_interruptions"  # how often a shutdown has cut its handler off
 INTERRUPTED_AT_KEY: Final = "_awa_interrupted_at"  # the last times of that, for its history
-RESUMES_KEY: Final = "_awa_resumes"  # its next attempt goes first, and doesn't expire
+RESUMES_KEY: Final = "_awa_resumes"  # how it starts again after a shutdown; see resume_lanes.sql
 _ADDED_KEYS: Final = frozenset(
-    {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, INTERRUPTED_AT_KEY, RESUMES_KEY}
+    {CHECKPOINT_KEY, ENQUEUED_BY_KEY, KEEP_KEY, INTERRUPTIONS_KEY, INTERRUPTED_AT_KEY, RESUMES_KEY}
 )
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -80,6 +80,9 @@ class Job(Generic[A]):
             "replaced" for a duplicate of a unique job. None if the job didn't come from an insert.
         result: The return value of a completed job, as decoded JSON. None once it has expired.
         parent_id: The ID of the job whose handler enqueued this job, or of its workflow.
+        interruptions: The number of times that a shutdown has cut the job off after its handler had
+            started. An interruption uses no attempt and adds no error. A handler that stops by
+            itself when `should_stop()` is true isn't interrupted.
     """
 
     id: int
@@ -106,6 +109,7 @@ class Job(Generic[A]):
     insertion: str | None = field(default=None, compare=False)
     result: Any = field(default=None, compare=False)
     parent_id: int | None = field(default=None, compare=False)
+    interruptions: int = field(default=0, compare=False)
 
     def is_cancelled(self) -> bool:
         """Check whether the running attempt should be abandoned.
@@ -274,15 +278,6 @@ class Job(Generic[A]):
         return idempotency_key_of(self.id, self.created_at)
 
     @property
-    def interruptions(self) -> int:
-        """The number of times that a shutdown has cut the job off after its handler had started.
-
-        An interruption uses no attempt and adds no error. A handler that stops by itself when
-        `should_stop()` is true isn't interrupted.
-        """
-        return interruptions_in(self.metadata)
-
-    @property
     def callback_result(self) -> Any:
         """The payload of the last response to a callback of this job, or None."""
         response = self.metadata.get(RESULT_KEY)
@@ -355,6 +350,8 @@ class JobFailed(AwaError):
 JobRow: TypeAlias = Job[Any]
 
 JOB_COLUMNS: Final[tuple[str, ...]] = tuple(column.name for column in fields(Job) if column.compare)
+# The fields that a copy of a running job needs, because its metadata lacks Awa's keys.
+HANDLER_FIELDS: Final = (*JOB_COLUMNS, "parent_id", "interruptions")
 
 CURRENT_JOB: Final[ContextVar[Job[Any]]] = ContextVar("awa_current_job")
 
@@ -417,7 +414,11 @@ def job_from_row(row: Mapping[str, Any]) -> JobRow:
     columns["tags"] = tuple(columns["tags"])
     columns["errors"] = tuple(columns["errors"])
     if metadata := columns["metadata"]:
-        columns |= {"metadata": own_metadata(metadata), "parent_id": parent_in(metadata)}
+        columns |= {
+            "metadata": own_metadata(metadata),
+            "parent_id": parent_in(metadata),
+            "interruptions": interruptions_in(metadata),
+        }
     return Job(**columns, result=row.get("result"))
 
 

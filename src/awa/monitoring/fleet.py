@@ -22,6 +22,7 @@ from awa.toolkit.fleet import Target, takes_target
 
 # These come from the application, which all databases have in common.
 _SHARED_CAUSES: Final = (
+    "interrupted_jobs_may_hang",
     "jobs_failed",
     "jobs_keep_being_interrupted",
     "jobs_keep_failing",

@@ -80,6 +80,7 @@ ACTIONS: Final = {
     "worker.lost": "A worker stopped sending heartbeats",
     "worker.killed_by_job": "The job {} killed its worker, and was stopped",
     "worker.kind_crashed": "Jobs of the kind {} kept crashing, and were contained",
+    "worker.interrupted_again": "A shutdown stopped jobs of the kind {} again",
     "release.deployed": "The release {} was deployed",
     "release.paused": "Paused the workers of the release {}",
     "release.resumed": "Resumed the workers of the release {}",
@@ -158,6 +159,8 @@ def _of_workers(action: str, details: Mapping[str, Any]) -> str:
     if action == "worker.killed_by_job":
         exit_words = f"; the process {details['exit']}" if details.get("exit") else ""
         return f"kind {details['kind']}{exit_words}"
+    if action == "worker.interrupted_again":
+        return f"{quantity(details['jobs'])} without a new checkpoint went behind the backlog"
     release = f" (release {details['release']})" if details.get("release") else ""
     if action == "worker.kind_crashed":
         return f"a process{release} {details.get('exit', 'was lost')}"

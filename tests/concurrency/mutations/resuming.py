@@ -26,7 +26,7 @@ MUTATIONS = (
         races.test_job_waits_for_the_claim_that_closes_its_lane,
     ),
     Mutation(
-        "every job that returns to a resume lane opens it",
+        "a job that doesn't go first leaves its resume lane, which may be closed",
         (Rewrite("ending/finish_with_outcomes", "l.copy = awa.resume_copy()", "false"),),
         races.test_job_that_has_lost_its_key_does_not_enter_a_closed_lane,
     ),

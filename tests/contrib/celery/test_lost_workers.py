@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 from celery import chord
-from celery.exceptions import WorkerLostError
+from celery.exceptions import TaskRevokedError, WorkerLostError
 
 from tests.contrib.celery import shop
 from tests.contrib.celery.conftest import WAIT_S
@@ -40,6 +40,25 @@ def test_only_a_task_with_acks_late_starts_again(idle, end):
         until(lambda: idle.job(early) == "failed", invariant=True)
     counts = [idle.job(task, "metadata -> '_awa_interruptions'") for task in (early, late)]
     assert counts == [1 if end == signal.SIGTERM else None] * 2
+
+
+def test_interrupted_task_expires_even_with_a_checkpoint(idle):
+    late = shop.hang_late.apply_async(expires=3600)
+    checkpoint = '{"_awa_checkpoint": {"added": ["row"], "replaced": {}}, "row": 1}'
+    idle.rows(f"UPDATE awa.ready_entries SET metadata = metadata || '{checkpoint}'")
+    with idle.worker(AWA_SHUTDOWN_TIMEOUT_S="0.1") as worker:
+        until(lambda: late.state == "PROGRESS")
+        worker.terminate()
+        worker.wait(WAIT_S)
+    idle.rows(
+        "UPDATE awa.ready_entries SET metadata"
+        """ = jsonb_set(metadata, '{celery,expires}', '"2020-01-01T00:00:00+00:00"')"""
+    )
+    with idle.worker():
+        with pytest.raises(TaskRevokedError):
+            late.get(timeout=WAIT_S)
+        until(lambda: idle.job(late) == "cancelled", invariant=True)
+    assert idle.job(late, "errors -> -1 ->> 'error'").startswith("interrupted by a shutdown")
 
 
 def test_tasks_that_a_killed_worker_has_only_claimed_run_later(idle):

@@ -16,7 +16,7 @@ from uuid import UUID, uuid4
 
 from awa.apps.worker.attempts.attempt import ENDED, UNWIND_S, Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.cancellation import drop, read_control
-from awa.apps.worker.attempts.interruptions import cut_off, log_interruption
+from awa.apps.worker.attempts.interruptions import cut_off
 from awa.apps.worker.attempts.results import RETURNED
 from awa.apps.worker.attempts.starts import StartPage, uptime_s
 from awa.apps.worker.claiming.controls import Controls
@@ -396,7 +396,7 @@ class Worker:
         """Stop running handlers, and hand back the jobs of those that don't end."""
         lost = self._lost()
         running = [attempt for attempt in self.running() if attempt not in lost]
-        begun = cut_off(running, self.processes.waiting)
+        cut_off(running, self.processes.waiting)
         for attempt in running:
             attempt.stop(StopReason.SHUTDOWN, 0.0)
         if running:
@@ -404,9 +404,6 @@ class Worker:
             await asyncio.gather(*joining)
         for attempt in running:
             self.finisher.end(attempt, RETURNED, 0.0)
-        for attempt in begun:
-            if attempt.state is ENDED:
-                log_interruption(attempt, attempt.ending.outcome)
 
     async def _unregister(self, runtime_id: UUID, timeout_s: float) -> None:
         """Unregister. If that fails, a rescue ends the runtime later."""

@@ -254,10 +254,10 @@ TABLE: Final[dict[str, Row]] = {
                 f"{_EXPIRES_IN_SPREAD} AND NOT {_HAS_OWN_EXPIRY}",
             ),
             Case(
-                "This includes {jobs} that a shutdown has stopped halfway. If they are due after "
-                "the time in `expires`, running them again removes that limit.",
+                "This includes {jobs} that a shutdown has stopped at a checkpoint. If they are due "
+                "after the time in `expires`, running them again removes that limit.",
                 _LOSES_EXPIRY,
-                instead_of_tie="j.metadata ?& '{_awa_expires,_awa_resumes}'",
+                instead_of_tie=f"{_HAS_OWN_EXPIRY} AND awa.continues_after_shutdown(j.metadata)",
                 has_search=False,
             ),
         ),

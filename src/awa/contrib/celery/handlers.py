@@ -20,6 +20,7 @@ import orjson
 from awa.apps.client.client import AsyncClient
 from awa.apps.worker.attempts.attempt import Attempt, StopReason
 from awa.apps.worker.attempts.crash_records import stop_culprit
+from awa.apps.worker.attempts.expiry import EXPIRED_AFTER_SHUTDOWN, continues_after_shutdown
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult
 from awa.apps.worker.running.executors import InPool
 from awa.apps.worker.running.job import RunningJob
@@ -35,7 +36,7 @@ from awa.contrib.celery.start_checks import RateLimit, RevokedAndProbes, StartRe
 from awa.contrib.celery.threads import ThreadPool
 from awa.core.db.errors import RuntimeGone
 from awa.core.errors import NotFound
-from awa.core.job import INTERRUPTIONS_KEY, JOB_COLUMNS, RESUMES_KEY, Job
+from awa.core.job import JOB_COLUMNS, Job
 from awa.core.outcome import Cancel, Snooze
 from awa.core.states import JobState
 from awa.core.tasks.prepare import Draft
@@ -56,9 +57,8 @@ _SHARED_FIELDS: Final = (
     "max_attempts",
     "created_at",
     "parent_id",
+    "interruptions",
 )
-# A task reads its schedule's tick and its interruptions from awa.current_job().
-_SHARED_KEYS: Final = ("_awa_cron", INTERRUPTIONS_KEY)
 
 
 class Handlers:
@@ -127,7 +127,7 @@ class Handlers:
         if row.errors and not limits.acks_late and await self._starts.is_interrupted(row):
             return await _ending_of(attempt, celery.lost, call, _LOST_CAUSE)
         if _is_expired(attempt, meta):
-            return await _ending_of(attempt, celery.revoked, call, "expired")
+            return await self._expire(attempt, call)
         if rate is not None and (back_s := await rate.wait()) is not None:
             return Snooze(back_s)
         await self._marks.renew(attempt)
@@ -142,6 +142,12 @@ class Handlers:
         if celery.announces:
             await asyncio.to_thread(celery.announce, call)
         return await self._run(job, call, limits)
+
+    async def _expire(self, attempt: Attempt, call: Call) -> AttemptResult:
+        ending = await _ending_of(attempt, self._celery.revoked, call, "expired")
+        if ending.error is not None and attempt.was_stopped_by_shutdown:
+            return ending._replace(error=ending.error | {"error": EXPIRED_AFTER_SHUTDOWN})
+        return ending
 
     async def _tick(self, attempt: Attempt, call: Call) -> object:
         if self._celery.beat.has(call.meta[TICK]):
@@ -223,8 +229,8 @@ class Handlers:
         vars(sent).update({name: getattr(job, name) for name in _SHARED_FIELDS})
         sent.kind = KEY
         sent.args = tuple(call)
-        metadata = job.metadata
-        sent.metadata = {key: metadata[key] for key in _SHARED_KEYS if key in metadata} or None
+        if "_awa_cron" in job.metadata:  # a periodic task reads its tick from awa.current_job()
+            sent.metadata = {"_awa_cron": job.metadata["_awa_cron"]}
         assert attempt.ledger.processes is not None
         in_pool: Any = InPool(attempt.runner, attempt.ledger.processes, begin)
         attempt.run_in(in_pool)
@@ -294,7 +300,7 @@ def _report_later(job: Job[Any]) -> Draft[Any] | None:
 
 
 def _is_expired(attempt: Attempt, meta: Mapping[str, Any]) -> bool:
-    if RESUMES_KEY in (attempt.row.metadata or ()):
+    if continues_after_shutdown(attempt.row.metadata or {}):  # only release 1.1.0 has set that
         return False
     if "expires_s" in meta:  # from a schedule of an older release
         return bool(time() > attempt.row.created_at_s + meta["expires_s"])

@@ -26,7 +26,7 @@ from awa.core.arguments.payload import (
 from awa.core.arguments.signature import SHAPE_KEY, Shape, Signature
 from awa.core.checks import ARGS_MAX_BYTES, QUEUE_DEFAULT
 from awa.core.errors import FieldProblem, ValidationError, invalid_field, suggestion
-from awa.core.job import INTERRUPTIONS_KEY, link_to_parent
+from awa.core.job import link_to_parent
 from awa.core.options import (
     EXPIRES_KEY,
     TIMEOUT_KEY,
@@ -318,12 +318,8 @@ def complete_options(
     if "timeout" in job_options:
         timeout = {TIMEOUT_KEY: job_options.pop("timeout")}
         job_options["metadata"] = job_options.get("metadata", {}) | timeout
-    link = link_to_parent()
-    if link and INTERRUPTIONS_KEY in job_options.get("metadata", ()):  # a handler passes its own on
-        job_options["metadata"] = job_options["metadata"].copy()
-        del job_options["metadata"][INTERRUPTIONS_KEY]
     # A workflow links its children itself.
-    if link and context.CURRENT_REPLAY.get() is None:
+    if (link := link_to_parent()) and context.CURRENT_REPLAY.get() is None:
         job_options["metadata"] = job_options.get("metadata", {}) | link
     if values := context.current():
         job_options["metadata"] = check_metadata(

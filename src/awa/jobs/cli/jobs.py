@@ -290,6 +290,7 @@ async def show(
     where = {"database": session.out.database} if session.out.database else {}
     if session.out.as_json:
         more = {"unique": key, "result": _result(job), "origin": situation["origin"]}
+        more["interruptions"] = job.interruptions
         more["whereabouts"] = {name: part for name, part in situation.items() if name != "origin"}
         session.out.json({**where, **job_document(job), **more})
     else:

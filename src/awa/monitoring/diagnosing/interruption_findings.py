@@ -14,11 +14,25 @@ from awa.monitoring.findings import NAMES_MAX, Finding, Severity
 # One rolling deploy can interrupt a job twice, if an old worker takes it over.
 MANY_INTERRUPTIONS: Final = 3
 FOUND_MAX_JOBS: Final = 1_000
+READ_MAX_EVENTS: Final = 20
+EVENTS_WINDOW_S: Final = 86_400
+
+_IF_HUNG: Final = "If the jobs hang, give their task a `timeout`."
+_IF_LONG: Final = (
+    "When job.should_stop() is true, save a checkpoint and return awa.Snooze(0). In a workflow, "
+    "use shorter steps. Or raise the shutdown timeout (AWA_SHUTDOWN_TIMEOUT_S), and the time that "
+    "your platform allows."
+)
 
 
 def query() -> Query[Any]:
-    """Return the query for the unfinished jobs that were interrupted often."""
-    limits = {"times": MANY_INTERRUPTIONS, "max_rows": FOUND_MAX_JOBS}
+    """Return the query for the unfinished jobs that were interrupted often, or have gone last."""
+    limits = {
+        "times": MANY_INTERRUPTIONS,
+        "max_rows": FOUND_MAX_JOBS,
+        "max_events": READ_MAX_EVENTS,
+        "window_s": EVENTS_WINDOW_S,
+    }
     return Query("diagnosing/interrupted_jobs", limits, list)
 
 
@@ -32,21 +46,37 @@ def about_interruptions(found: list[Row]) -> Iterator[Finding]:
 
 def _about_kind(kind: str, jobs: list[Row]) -> Finding:
     worst = jobs[0]
-    detail = f"Job {worst['job_id']} was interrupted {worst['interruptions']} times"
-    if len(jobs) > 1:
-        others = quantity(len(jobs) - 1, "other job")
-        detail += f", and {others} at least {MANY_INTERRUPTIONS} times"
+    if frequent := [job for job in jobs if job["interruptions"] >= MANY_INTERRUPTIONS]:
+        code = "jobs_keep_being_interrupted"
+        title = f"Shutdowns keep interrupting jobs of the kind {kind}"
+        detail = _counts(frequent)
+    else:
+        code = "interrupted_jobs_may_hang"
+        title = f"Jobs of the kind {kind} make no progress between shutdowns"
+        detail = (
+            f"A shutdown has stopped job {worst['job_id']} again without a new checkpoint, so it "
+            "went behind the waiting jobs."
+        )
+    may_hang = any(job["goes_last"] for job in jobs)
+    # A job that has only snoozed doesn't count as interrupted.
+    selected = "is:interrupted" if worst["interruptions"] else f"id:{worst['job_id']}"
     return Finding(
-        "jobs_keep_being_interrupted",
+        code,
         Severity.WARNING,
-        f"Shutdowns keep interrupting jobs of the kind {kind}",
-        f"{detail}. A job that needs longer than the time between deploys may never finish.",
-        "When job.should_stop() is true, save a checkpoint and return awa.Snooze(0). In a "
-        "workflow, use shorter steps. Or raise the shutdown timeout (AWA_SHUTDOWN_TIMEOUT_S), and "
-        "the time that your platform allows.",
-        str(Command.of("job", "list", f"{word('kind', kind)} is:interrupted")),
+        title,
+        detail,
+        f"{_IF_LONG} {_IF_HUNG}" if may_hang else _IF_LONG,
+        str(Command.of("job", "list", f"{word('kind', kind)} {selected}")),
         queues=tuple(sorted({job["queue"] for job in jobs})[:NAMES_MAX]),
         subject=kind,
         kind=kind,
         job_id=worst["job_id"],
     )
+
+
+def _counts(jobs: list[Row]) -> str:
+    counts = f"Job {jobs[0]['job_id']} was interrupted {jobs[0]['interruptions']} times"
+    if len(jobs) > 1:
+        others = quantity(len(jobs) - 1, "other job")
+        counts += f", and {others} at least {MANY_INTERRUPTIONS} times"
+    return f"{counts}. A job that needs longer than the time between deploys may never finish."

@@ -117,3 +117,13 @@ BEGIN
                 'awa', NULL)
        FROM unnest(p_jobs, p_kinds, p_queues, p_errors) u(id, kind, queue, error);
 END $$;
+
+-- Appends an event for the jobs of a kind that go last after a shutdown. The doctor finds them by
+-- the first ten IDs, because nothing else sets them apart in their lanes.
+CREATE OR REPLACE FUNCTION awa.add_interruption_event(p_kind text, p_jobs bigint[], p_queues text[])
+RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM awa.add_event('worker.interrupted_again', p_kind, p_queues, jsonb_build_object(
+                'jobs', cardinality(p_jobs), 'job_ids', p_jobs[:10]), 'awa', NULL);
+END $$;

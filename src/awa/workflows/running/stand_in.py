@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
-from awa.core.job import CURRENT_JOB, JOB_COLUMNS, Job
+from awa.core.job import CURRENT_JOB, HANDLER_FIELDS, Job
 from awa.workflows.calls.defaults import keep_arguments
 from awa.workflows.errors import WorkflowChanged
 from awa.workflows.journal import Journal
@@ -27,7 +27,7 @@ class _StandIn(Job[Any]):
 
 def stand_in(job: Job[Any], **changes: Any) -> Job[Any]:
     """Return a job with the same values, which drops what its function reports."""
-    return _StandIn(**{name: getattr(job, name) for name in (*JOB_COLUMNS, "parent_id")} | changes)
+    return _StandIn(**{name: getattr(job, name) for name in HANDLER_FIELDS} | changes)
 
 
 async def fits_original(

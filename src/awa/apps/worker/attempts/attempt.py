@@ -6,6 +6,7 @@ import asyncio
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from copy import deepcopy
 from datetime import datetime
 from enum import Enum, StrEnum, auto
 from time import monotonic
@@ -25,7 +26,7 @@ from awa.core.db.loaders import Inexact
 from awa.core.engine.working.claim import ClaimedJob
 from awa.core.engine.working.finish import AttemptOutcome
 from awa.core.interpreter.cycles import free_soon
-from awa.core.job import CHECKPOINT_KEY, Job
+from awa.core.job import CHECKPOINT_KEY, RESUMES_KEY, Job
 from awa.core.options import JobOptions, check_metadata, merge_metadata
 from awa.core.query.redaction.job_secrets import JobSecrets
 from awa.core.query.redaction.masking import DEFAULT_MASK, Mask
@@ -140,6 +141,7 @@ class Attempt:
     """
 
     __slots__ = (
+        "_resumed_from",
         "_secrets",
         "busy_s",
         "cell",
@@ -191,6 +193,7 @@ class Attempt:
         self.progress: dict[str, Any] | None = None
         self.unsaved: bool = False  # progress that isn't stored yet
         self.unsaved_changes: bool = False  # changes of the metadata that aren't stored yet
+        self._resumed_from: dict[str, Any] | None = None  # see `start`
         self.tasks: Tasks = _NO_TASKS  # the worker's tasks, once it has started
         self.followers: list[NewJob] | None = None  # inserted when the job completes
         self.if_failed: list[NewJob] | None = None  # inserted if the job fails permanently
@@ -201,6 +204,19 @@ class Attempt:
         self.tasks = tasks
         if self.state is CLAIMED:
             self.state = RUNNING
+            if self.row.metadata is not None and self.was_stopped_by_shutdown:
+                # A handler may change a list in its metadata in place, before it saves the list.
+                self._resumed_from = deepcopy(self.row.metadata)
+
+    @property
+    def was_stopped_by_shutdown(self) -> bool:
+        """True if a shutdown has stopped the job's previous attempt."""
+        return isinstance(self.row.metadata, dict) and RESUMES_KEY in self.row.metadata
+
+    def has_new_checkpoint(self) -> bool:
+        """Return whether the handler has changed its checkpoint, or its workflow's journal."""
+        before = self._resumed_from or self.row.metadata or {}
+        return bool(self.latest_keys) or checkpoint.is_changed(before, self.changes or {})
 
     def end(self, ending: AttemptResult, busy_s: float) -> bool:
         """Go to ENDED. Returns False if the attempt is over already: the first result counts."""

@@ -5,8 +5,9 @@ The limit is part of a job's metadata, so that claims, and jobs without a limit,
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 from awa.apps.worker.support.workflow_parts import AWAITS_KEY
@@ -17,8 +18,11 @@ from awa.core.options import EXPIRES_KEY, check_expires
 from awa.core.outcome import Cancel, TerminalError
 from awa.core.units.formatting import format_span
 
-# A job with one of these keys in its metadata continues its work after a wait or a shutdown.
-STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY, RESUMES_KEY})
+# A job with one of these keys in its metadata continues its work after a wait.
+STARTED_KEYS: Final = frozenset({RESULT_KEY, AWAITS_KEY})
+EXPIRED_AFTER_SHUTDOWN: Final = (
+    "interrupted by a shutdown, and not started again, because it expired"
+)
 
 
 class Expired(Cancel):
@@ -32,7 +36,9 @@ def refuse_expired(attempt: Attempt) -> None:
     """
     row = attempt.row
     metadata = attempt.row.metadata or {}
-    if metadata.get(EXPIRES_KEY) is None or not STARTED_KEYS.isdisjoint(metadata):
+    if metadata.get(EXPIRES_KEY) is None:
+        return
+    if not STARTED_KEYS.isdisjoint(metadata) or continues_after_shutdown(metadata):
         return
     try:
         limit = check_expires(metadata[EXPIRES_KEY], field=f"metadata.{EXPIRES_KEY}")
@@ -48,7 +54,17 @@ def refuse_expired(attempt: Attempt) -> None:
             if isinstance(limit, float)
             else f"at {limit.isoformat()}"
         )
+        if attempt.was_stopped_by_shutdown:
+            raise Expired(f"{EXPIRED_AFTER_SHUTDOWN} {when}")
         raise Expired(f"not started, because it expired {when}")
+
+
+def continues_after_shutdown(metadata: Mapping[str, Any]) -> bool:
+    """Return whether a shutdown has stopped the job at a checkpoint. SQL has the same function."""
+    match metadata.get(RESUMES_KEY):
+        case None | {"continues": False}:
+            return False
+    return True
 
 
 def _remove_limit(attempt: Attempt) -> None:

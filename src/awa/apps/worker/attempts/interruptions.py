@@ -1,7 +1,7 @@
 """Record that a shutdown has stopped an attempt halfway, so that its job can be found and resumed.
 
 A handler that outlasts the shutdown timeout is *interrupted*. One that stops by itself at a
-checkpoint, or between the steps of a workflow, isn't. Both jobs resume ahead of their backlog.
+checkpoint, or between the steps of a workflow, isn't. Both jobs start again in the same way.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from time import monotonic
 from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
+from awa.apps.worker.support.workflow_parts import AWAITS_KEY
 from awa.core.engine.working.finish import AttemptOutcome, Ending
 from awa.core.job import (
+    CHECKPOINT_KEY,
     INTERRUPTED_AT_KEY,
     INTERRUPTIONS_KEY,
     RESUMES_KEY,
@@ -41,12 +43,10 @@ def cut_off(running: Iterable[Attempt], waiting: Container[Attempt]) -> list[Att
 
 def shutdown_notes(attempt: Attempt, outcome: AttemptOutcome) -> dict[str, Any]:
     """Return the metadata to store with an attempt that ends during a shutdown."""
-    if _is_interrupted(attempt, outcome):
-        resumes = {RESUMES_KEY: True} if outcome == "returned" else {}
-        return _counted(attempt) | resumes
-    is_at_checkpoint = outcome == "snoozed" and attempt.saw_stop
-    is_between_steps = outcome == "returned" and bool(attempt.latest_keys)
-    return {RESUMES_KEY: True} if is_at_checkpoint or is_between_steps else {}
+    notes = _counted(attempt) if _is_interrupted(attempt, outcome) else {}
+    if _starts_again(attempt, outcome):
+        notes[RESUMES_KEY] = {"goes_first": _goes_first(attempt), "continues": _continues(attempt)}
+    return notes
 
 
 def returned(attempt: Attempt) -> Ending:
@@ -57,15 +57,46 @@ def returned(attempt: Attempt) -> Ending:
 
 
 def log_interruption(attempt: Attempt, outcome: AttemptOutcome) -> None:
-    """Name the job, unless its handler has finished after all."""
+    """Name a job that ends during a shutdown, if it is interrupted or goes last."""
+    row = attempt.row
     if _is_interrupted(attempt, outcome):
         log.warning(
             "job %d (%s) was interrupted by the shutdown and %s; it had run for %s",
-            attempt.row.job_id,
-            attempt.row.kind,
+            row.job_id,
+            row.kind,
             "will start again" if outcome == "returned" else "has failed",
             format_span(_ran_s(attempt)),
         )
+    if _starts_again(attempt, outcome) and not _goes_first(attempt):
+        log.warning(
+            "job %d (%s) goes behind the waiting jobs, because a shutdown has stopped it again "
+            "without a new checkpoint; if it hangs, give its task a `timeout`",
+            row.job_id,
+            row.kind,
+        )
+
+
+def _starts_again(attempt: Attempt, outcome: AttemptOutcome) -> bool:
+    """Return whether the shutdown has stopped the job halfway, and it will run again."""
+    if outcome == "returned":
+        return attempt in attempt.ledger.cut_off_s or bool(attempt.latest_keys)
+    return outcome == "snoozed" and attempt.saw_stop
+
+
+def _goes_first(attempt: Attempt) -> bool:
+    """Return False for a job that may hang, so that a restart frees its queue."""
+    if attempt.has_new_checkpoint():
+        return True
+    if attempt.was_stopped_by_shutdown:
+        return False
+    # A job with a checkpoint may have made progress in the attempts since its last interruption.
+    return _continues(attempt) or interruptions_in(attempt.row.metadata) == 0
+
+
+def _continues(attempt: Attempt) -> bool:
+    """Return whether the job goes on where it has stopped. A Celery task always starts over."""
+    metadata = attempt.metadata()
+    return (CHECKPOINT_KEY in metadata or AWAITS_KEY in metadata) and "celery" not in metadata
 
 
 def _is_interrupted(attempt: Attempt, outcome: AttemptOutcome) -> bool:

@@ -29,7 +29,7 @@ from awa.apps.worker.processes.permits import Permit, Permits
 from awa.apps.worker.processes.replies import Reply, reply_of, unpack
 from awa.apps.worker.running.timeouts import timeout_in_process
 from awa.apps.worker.support.exceptions import ProcessDied
-from awa.core.job import JOB_COLUMNS, Job
+from awa.core.job import HANDLER_FIELDS, Job
 from awa.core.tasks.task import Task, Tasks
 
 EXIT_MAX_S: Final = 1.0
@@ -173,7 +173,7 @@ class _Process(Child):
 
     async def run(self, attempt: Attempt, task: Task[Any], job: Job[Any], permit: Permit) -> Reply:
         """Run the handler, and the methods that it calls on its job."""
-        fields = {name: getattr(job, name) for name in (*JOB_COLUMNS, "parent_id")}
+        fields = {name: getattr(job, name) for name in HANDLER_FIELDS}
         self.send("run", fields, attempt.secrets())
         self.attempt = attempt
         self._pass_on_stop(job, (False, False))

@@ -22,6 +22,7 @@ from uuid import UUID
 
 from awa.apps.worker.attempts.attempt import Attempt, HeldAttempts, StopReason
 from awa.apps.worker.attempts.follow_ups import insert_follow_ups
+from awa.apps.worker.attempts.interruptions import log_interruption
 from awa.apps.worker.attempts.results import RETURNED, AttemptResult, Writes
 from awa.apps.worker.reporting.endings import (
     UNSTORABLE,
@@ -105,6 +106,8 @@ class Finisher:
             self._note_stopped(attempt)
         if not attempt.end(ending, busy_s):
             return
+        if attempt.ledger.stopping:
+            log_interruption(attempt, ending.outcome)
         if ending is RETURNED:
             self.returned += 1
         elif ending.value is not None:

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from awa.core.callback import TIMEOUT_DEFAULT_S, CallbackToken
 from awa.core.context import CURRENT_REPLAY
-from awa.core.job import Job, own_metadata, parent_in
+from awa.core.job import Job, interruptions_in, own_metadata, parent_in
 from awa.core.options import JobOptions
 from awa.core.outcome import checked_progress
 from awa.core.states import JobState
@@ -62,6 +62,7 @@ class RunningJob(Job[A]):
     errors = property(lambda job: tuple(job._attempt.row.errors or ()))
     metadata = property(lambda job: own_metadata(job._attempt.metadata()))
     parent_id = property(lambda job: parent_in(job._attempt.row.metadata))
+    interruptions = property(lambda job: interruptions_in(job._attempt.row.metadata))
     runtime_id = property(lambda job: job._attempt.ledger.runtime_id)
     progress = property(lambda job: job._attempt.known_progress())
     finalized_at = property(lambda job: None)

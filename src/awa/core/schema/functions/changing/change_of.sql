@@ -91,7 +91,7 @@ LANGUAGE sql STABLE BEGIN ATOMIC
 END;
 
 -- Returns the p_expires of awa.change_of for a retry, which removes a limit that will have passed.
--- An interruption doesn't count, because it protects only the next attempt.
+-- A checkpoint doesn't count, because it protects only the attempt after a shutdown.
 CREATE OR REPLACE FUNCTION awa.expiry_of_retry(p_metadata jsonb, p_created_at timestamptz,
                                                p_due_at timestamptz) RETURNS jsonb
 LANGUAGE sql STABLE

@@ -25,6 +25,7 @@ DECLARE
     has_unique_keys boolean;
     has_concurrency_keys boolean;
     has_children boolean;
+    has_last_jobs boolean;
 BEGIN
     -- 2. Keep the attempts that still belong to the caller, and decide their final outcomes.
     WITH reports AS MATERIALIZED (
@@ -42,13 +43,15 @@ BEGIN
            array_agg(report.error ->> 'kind'),
            bool_or(job.unique_key IS NOT NULL),
            bool_or(job.concurrency_key IS NOT NULL),
-           bool_or(job.parent_step IS NOT NULL)
+           bool_or(job.parent_step IS NOT NULL),
+           bool_or(awa.goes_last(report.new_metadata))
       INTO ended,
            outcomes,
            error_kinds,
            has_unique_keys,
            has_concurrency_keys,
-           has_children
+           has_children,
+           has_last_jobs
       FROM awa.own_positions(p_runtime, p_lanes, p_claim_nos, p_seqs, p_slot) claim
       JOIN reports report
         ON report.lane_id = claim.lane_id
@@ -125,6 +128,11 @@ BEGIN
            FROM unnest(ended) j WHERE j.error ->> 'kind' = 'WorkerKilled' AND j.error ? 'exit'
          HAVING count(*) > 0;
     END IF;
+    IF has_last_jobs THEN
+        PERFORM awa.add_interruption_event(j.kind, array_agg(j.job_id ORDER BY j.job_id),
+                                           array_agg(DISTINCT j.queue))
+           FROM unnest(ended) j WHERE awa.goes_last(j.new_metadata) GROUP BY j.kind;
+    END IF;
     RETURN QUERY SELECT j.lane_seq, awa.state_after(j.outcome) FROM unnest(ended) j;
 END $$;
 
@@ -156,8 +164,8 @@ BEGIN
      WHERE j.outcome IN ('retried', 'snoozed', 'waiting');
 END $$;
 
--- Puts the jobs that their worker has handed back at the end of their lanes, or of their resume
--- lanes, and wakes workers.
+-- Puts the jobs that their worker has handed back at the end of their resume lanes if they go
+-- first, and otherwise of their ordinary lanes. Then it wakes workers.
 -- index: as awa.store_deferred
 -- bound: the given rows
 CREATE OR REPLACE FUNCTION awa.store_returned(
@@ -166,26 +174,29 @@ LANGUAGE plpgsql VOLATILE AS $$
 BEGIN
     WITH returned AS MATERIALIZED (
         SELECT r.*, j.attempt - 1 AS counted, m.metadata AS merged,
-               -- The resume lane from which a job came may have been closed since.
-               m.metadata ? '_awa_resumes' OR (SELECT l.copy = awa.resume_copy() FROM awa.lanes l
-                                                WHERE l.lane_id = j.lane_id) AS resumes
+               awa.goes_first(m.metadata) AS goes_first
           FROM unnest(p_ended) j, awa.claimed_row(j.slot, j.lane_id, j.lane_seq, p_slot) r,
                awa.metadata_after(j.lane_seq, j.claim_no, r.metadata, j.new_metadata) m
          WHERE j.outcome = 'returned'
-    ), resume_lanes AS MATERIALIZED (
-        SELECT l.lane_id, awa.open_resume_lane(l.queue, l.priority, l.enqueue_shard) AS resume_lane
-          FROM awa.lanes l
-         WHERE l.lane_id = ANY (ARRAY(SELECT r.lane_id FROM returned r WHERE r.resumes))
+    ), new_lanes AS MATERIALIZED (
+        SELECT l.lane_id, old.goes_first,
+               CASE WHEN old.goes_first
+                    THEN awa.open_resume_lane(l.queue, l.priority, l.enqueue_shard)
+                    WHEN l.copy = awa.resume_copy()
+                    THEN awa.lane_for(l.queue, l.priority, l.enqueue_shard)
+                    ELSE l.lane_id END AS new_lane
+          FROM (SELECT DISTINCT r.lane_id, r.goes_first FROM returned r) old
+         CROSS JOIN LATERAL (SELECT * FROM awa.lanes l WHERE l.lane_id = old.lane_id OFFSET 0) l
          ORDER BY l.queue, l.priority, l.enqueue_shard
     )
     INSERT INTO awa.ready_entries
            (lane_seq, job_id, txid, ready_at, created_at, run_at, lane_id, slot, attempt,
             max_attempts, route_shard, kind, args, tags, metadata, errors, kept_columns)
     SELECT nextval('awa.job_positions'), k.job_id, p_txid, k.ready_at, k.created_at, k.run_at,
-           coalesce(k.resume_lane, k.lane_id), (SELECT g.current_slot FROM awa.ring g), k.counted,
+           k.new_lane, (SELECT g.current_slot FROM awa.ring g), k.counted,
            k.max_attempts, k.route_shard, k.kind, k.args, k.tags, k.merged, k.errors, k.kept_columns
-      FROM (SELECT r.*, l.resume_lane
-              FROM returned r LEFT JOIN resume_lanes l ON l.lane_id = r.lane_id AND r.resumes
+      FROM (SELECT r.*, l.new_lane
+              FROM returned r JOIN new_lanes l USING (lane_id, goes_first)
              ORDER BY r.lane_seq OFFSET 0) k;
     PERFORM awa.announce_jobs(j.queue) FROM unnest(p_ended) j WHERE j.outcome = 'returned'
       GROUP BY j.queue;

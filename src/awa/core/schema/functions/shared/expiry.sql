@@ -10,7 +10,7 @@ LANGUAGE sql IMMUTABLE
 -- Returns whether a job's next attempt goes on with work that has begun, so that it can't expire.
 CREATE OR REPLACE FUNCTION awa.outlives_expiry(p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
-    RETURN awa.continues_work(p_metadata) OR (p_metadata ? '_awa_resumes') IS TRUE;
+    RETURN awa.continues_work(p_metadata) OR awa.continues_after_shutdown(p_metadata);
 
 -- Returns the time that a text names, or null unless it is in ISO 8601 with a UTC offset.
 CREATE OR REPLACE FUNCTION awa.iso_time(p_text text) RETURNS timestamptz

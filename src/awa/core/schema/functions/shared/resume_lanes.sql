@@ -1,5 +1,8 @@
 -- A job that a shutdown has stopped halfway has the metadata key _awa_resumes, until its next
--- attempt ends. It waits in a *resume lane*, a copy of its lane that claims take first.
+-- attempt ends. The worker decides both of its fields (apps/worker/attempts/interruptions.py):
+--   goes_first  The job waits in a *resume lane*, a copy of its lane that claims take first.
+--   continues   The job goes on from a checkpoint, so it doesn't expire.
+-- Release 1.1.0 stores the value true instead, which means both.
 --
 -- A second lane would make every later claim of the queue slower, and lanes are never deleted. So a
 -- claim closes a resume lane that it finds empty, and the next ones don't read it. The lock on the
@@ -7,6 +10,20 @@
 
 -- Returns the number of the lane copy that is the resume lane. awa.make_lane uses lower ones.
 CREATE OR REPLACE FUNCTION awa.resume_copy() RETURNS int LANGUAGE sql IMMUTABLE RETURN 101;
+
+CREATE OR REPLACE FUNCTION awa.goes_first(p_metadata jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN (p_metadata ? '_awa_resumes') IS TRUE
+       AND p_metadata #> '{_awa_resumes,goes_first}' IS DISTINCT FROM 'false';
+
+CREATE OR REPLACE FUNCTION awa.goes_last(p_metadata jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN (p_metadata #> '{_awa_resumes,goes_first}' = 'false') IS TRUE;
+
+CREATE OR REPLACE FUNCTION awa.continues_after_shutdown(p_metadata jsonb) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+    RETURN (p_metadata ? '_awa_resumes') IS TRUE
+       AND p_metadata #> '{_awa_resumes,continues}' IS DISTINCT FROM 'false';
 
 -- Returns a job's metadata after an attempt that wasn't handed back. A worker that doesn't know the
 -- kind hasn't resumed the job.

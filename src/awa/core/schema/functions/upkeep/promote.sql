@@ -8,7 +8,7 @@ DECLARE
     own_txid constant xid8 := pg_current_xact_id();
     due constant timestamptz := coalesce(p_now, clock_timestamp());
     ids bigint[];
-    resuming bigint[];  -- stopped at a checkpoint for a shutdown
+    resuming bigint[];  -- snoozed for a shutdown
     queues text[];
 BEGIN
     PERFORM awa.require_read_committed();
@@ -16,7 +16,7 @@ BEGIN
            array_agg(DISTINCT k.queue)
       INTO ids, resuming, queues
       FROM (SELECT d.job_id, d.queue,
-                   d.concurrency_key IS NULL AND d.metadata ? '_awa_resumes' AS resumes
+                   d.concurrency_key IS NULL AND awa.goes_first(d.metadata) AS resumes
               FROM awa.deferred_jobs d
              WHERE d.run_at <= due AND d.state IN ('scheduled', 'retryable')
              ORDER BY d.run_at, d.job_id LIMIT p_limit FOR UPDATE SKIP LOCKED) k;
