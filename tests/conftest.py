@@ -64,6 +64,7 @@ PATIENCE = {
     "awa.toolkit.http.context.STATEMENT_MAX_MS": 60_000,
     "awa.toolkit.http.context.IDLE_IN_TRANSACTION_MAX_MS": 60_000,
     "awa.toolkit.http.shares.WAIT_MAX_S": 60.0,
+    "awa.bridge.shielding.DELAY_MAX_S": 60.0,
     "awa.core.engine.maintaining.leases.STATEMENT_MAX_MS": 60_000,
     "awa.core.engine.maintaining.leases.LOCK_WAIT_MAX_MS": 60_000,
     "awa.core.engine.maintaining.leases.IDLE_IN_TRANSACTION_MAX_MS": 60_000,

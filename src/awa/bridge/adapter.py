@@ -5,10 +5,12 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 import psycopg
 from psycopg import errors, sql
+
+from awa.bridge.shielding import shielded
 
 Statement: TypeAlias = "str | sql.Composable"
 Params: TypeAlias = "Mapping[str, Any] | None"
@@ -19,18 +21,6 @@ class Result(NamedTuple):
 
     columns: Sequence[str]
     rows: Sequence[Sequence[Any]]
-
-
-class _Block(NamedTuple):
-    """The statements that begin, keep and undo a block of statements."""
-
-    begin: str
-    keep: str
-    undo: tuple[str, ...]
-
-
-_TRANSACTION: Final = _Block("BEGIN ISOLATION LEVEL READ COMMITTED", "COMMIT", ("ROLLBACK",))
-_SAVEPOINT: Final = _Block("SAVEPOINT awa", "RELEASE awa", ("ROLLBACK TO awa", "RELEASE awa"))
 
 
 class DriverAdapter(ABC):
@@ -63,16 +53,37 @@ class DriverAdapter(ABC):
 
         The libraries' own savepoints do more: SQLAlchemy's, for example, flushes the session.
         """
-        block = _SAVEPOINT if await self.in_transaction() else _TRANSACTION
-        await self.run(block.begin, None, binary=False)
+        block = self._savepoint() if await self.in_transaction() else self._transaction()
+        async with block if self.blocking else shielded(block):
+            yield
+
+    @asynccontextmanager
+    async def _savepoint(self) -> AsyncIterator[None]:
+        # Rolling back to a savepoint that doesn't exist would abort the caller's transaction.
+        await self.run("SAVEPOINT awa", None, binary=False)
+        async with self._undoing("ROLLBACK TO awa", "RELEASE awa"):
+            yield
+        await self.run("RELEASE awa", None, binary=False)
+
+    @asynccontextmanager
+    async def _transaction(self) -> AsyncIterator[None]:
+        async with self._undoing("ROLLBACK"):
+            await self.run("BEGIN ISOLATION LEVEL READ COMMITTED", None, binary=False)
+            yield
+            await self.run("COMMIT", None, binary=False)
+
+    @asynccontextmanager
+    async def _undoing(self, *statements: str) -> AsyncIterator[None]:
+        """Run statements if the block raises or is interrupted."""
         try:
             yield
         except BaseException:
-            with suppress(psycopg.Error):  # the first error explains a lost connection
-                for statement in block.undo:
+            # They fail if the connection is lost, or if its library has closed it because of the
+            # interruption. The server then rolls back, and the first error names the cause.
+            with suppress(Exception):
+                for statement in statements:
                     await self.run(statement, None, binary=False)
             raise
-        await self.run(block.keep, None, binary=False)
 
 
 def fetched(cursor: Any) -> Result:
@@ -89,16 +100,22 @@ def as_psycopg(*kinds: type[BaseException]) -> Iterator[None]:
     except psycopg.Error:
         raise
     except kinds as error:
-        raise _of_psycopg(error) from error
+        inner = _driver_error(error)
+        if isinstance(inner, psycopg.Error):
+            raise inner from inner.__cause__  # it is the cause of `error`, which would be a cycle
+        raise _of_psycopg(inner) from error
 
 
-def _of_psycopg(error: BaseException) -> psycopg.Error:
-    """Return the psycopg error for the driver's error, which may be wrapped by libraries."""
+def _driver_error(error: BaseException) -> BaseException:
+    """Return the driver's error, which may be wrapped by libraries."""
     inner = error
     while isinstance(inner.__cause__, psycopg.Error) or _sqlstate(inner.__cause__) is not None:
         inner = inner.__cause__  # type: ignore[assignment]
-    if isinstance(inner, psycopg.Error):
-        return inner
+    return inner
+
+
+def _of_psycopg(inner: BaseException) -> psycopg.Error:
+    """Return the psycopg error for the error of another driver."""
     state = _sqlstate(inner)
     try:
         return errors.lookup(state)(str(inner)) if state else psycopg.DatabaseError(str(inner))

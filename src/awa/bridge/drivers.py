@@ -13,6 +13,7 @@ import psycopg
 from psycopg.rows import tuple_row
 
 from awa.bridge.adapter import DriverAdapter, Params, Result, Statement, as_psycopg, fetched
+from awa.bridge.shielding import shielded
 from awa.bridge.statements import named, numbered
 from awa.core.db import catalog
 from awa.core.db.arrays import register_dumpers
@@ -43,8 +44,11 @@ class Psycopg(DriverAdapter):
     async def atomic(self) -> AsyncIterator[None]:
         # Tasks may share this connection. The end of one block would release another's locks, and
         # in autocommit mode only psycopg can tell another task's statement from a transaction.
-        block = self._connection.transaction if self._connection.autocommit else super().atomic
-        async with _turns.setdefault(self._connection, asyncio.Lock()), block():
+        conn = self._connection
+        async with (
+            _turns.setdefault(conn, asyncio.Lock()),
+            shielded(conn.transaction()) if conn.autocommit else super().atomic(),
+        ):
             yield
 
 
