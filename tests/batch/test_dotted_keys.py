@@ -17,6 +17,7 @@ from awa.core.query.prefilter import compile_prefilter
 from awa.core.query.redaction.masking import DEFAULT_MASK, MASKED, Mask, masking
 from awa.core.query.redaction.stored_filters import masked_filter
 from awa.core.query.rule_values import is_hidden
+from awa.core.query.sql import compile_filter
 from tests.batch.context_terms import counts, ids_of, where
 from tests.batch.kit import value
 from tests.fixtures.api import TOKENS
@@ -112,15 +113,17 @@ async def test_key_that_only_its_whole_name_hides_cannot_be_probed(client, conn,
     await add({"api.key": "hunter-22", "headers": {"x.api.key": {"live": "hunter-22"}}})
     by = f"{source}:{path}"
     assert len(await ids_of(client, f"{by}=hunter-22")) == 1
+    searches = (f"{by}=hunter", f"-{by}=hunter", f"{source}:tenant=a {by}=hunter")
+    stored = {search: where(search) for search in searches}
     with masking(DEFAULT_MASK, searchable=False):
-        for search in (f"{by}=hunter", f"-{by}=hunter", f"{source}:tenant=a {by}=hunter"):
-            with pytest.raises(Forbidden):
-                await preview(conn, "cancel", where(search), {})
-            shown = str(masked_filter(where(search), DEFAULT_MASK))
+        for search in searches:
+            with pytest.raises(Forbidden):  # as when the filter of an admin's operation is read
+                compile_filter(JobFilter.parse(stored[search]))
+            shown = str(masked_filter(stored[search], DEFAULT_MASK))
             assert MASKED in shown
             assert "hunter" not in shown
-        with pytest.raises(Forbidden):
-            await preview(conn, "dedupe", {"queue": "default"}, {"per": by})
+        for search, jobs in {f"{by}=hunter-22": 0, f"-{by}=hunter-22": 1}.items():
+            assert (await preview(conn, "cancel", where(search), {}))["total_matched"] == jobs
     assert await counts(conn, by) == {None: 1}
 
 
@@ -150,9 +153,106 @@ async def test_only_admins_can_filter_by_a_hidden_key_over_http(new_api, add, so
     seen = await viewer.get("/api/jobs", params={"q": visible})
     assert [job["id"] for job in seen.json()["items"]] == [job_id]
     assert "hunter" not in seen.text
-    assert (await viewer.get("/api/jobs", params={"filter": both})).status_code == 403
+    assert (await viewer.get("/api/jobs", params={"filter": both})).json()["items"] == []
     seen = await admin.get("/api/jobs", params={"filter": both})
     assert [job["id"] for job in seen.json()["items"]] == [job_id]
+
+
+@pytest.fixture
+async def keys(add, source):
+    """A search, with the jobs that have its value nested, in a hidden key, and not at all."""
+    documents = {"api": {"key_id": "k17"}}, {"api.key_id": "k17"}, {"api": {"key_id": "k18"}}
+    ids = [job_id for values in documents for job_id in await add(values)]
+    return f"{source}:api.key_id=k17", *ids
+
+
+@pytest.fixture
+def operator(new_api):
+    return new_api(tokens=TOKENS, token="operator")
+
+
+async def test_operator_searches_the_nested_value_alone(operator, keys):
+    term, nested, flat, other = keys
+    for search, expected in {term: [nested], f"-{term}": [other, flat]}.items():
+        for params in {"q": search}, {"filter": json.dumps(where(search))}:
+            listed = await operator.get("/api/jobs", params=params)
+            assert [job["id"] for job in listed.json()["items"]] == expected
+        body = {"filter": where(search), "spec": {}}
+        operation = await operator.post("/api/batch-ops/preview", json=body | {"op_kind": "cancel"})
+        assert operation.json()["total_matched"] == len(expected)
+        rule = await operator.post("/api/rules/preview", json=body | {"action": "hold"})
+        assert sorted(job["id"] for job in rule.json()["sample"]) == sorted(expected)
+
+
+async def test_operator_searches_and_cancels_in_the_console(client, visit, keys):
+    term, nested, flat, _ = keys
+    console = visit(tokens=TOKENS)
+    await console.log_in("operator")
+    page = await console.get("/jobs", q=term)
+    links = {link.attributes.get("href", "").partition("?")[0] for link in page.all("a")}
+    assert (f"/jobs/{nested}" in links, f"/jobs/{flat}" in links) == (True, False)
+    form = await console.get("/operations/new", q=term, op_kind="cancel", check="1")
+    assert form.says("--filter")  # the search would select more on the command line
+    await console.submit(form, "/operations/new")
+    await client.start([], roles=["maintenance"])
+    (operation,) = await client.list_batch_operations()
+    await client.bulk.wait(operation["id"], timeout=60)
+    assert await ids_of(client, "state:cancelled") == [nested]
+
+
+async def test_hidden_field_stays_unsearchable_as_a_nested_value(operator, source):
+    (field,) = where(f"{source}:a=1")
+    condition = {"path": "api.token", "values": ["hunter"], "_awa_nested": True}
+    refused = await operator.get("/api/jobs", params={"filter": json.dumps({field: condition})})
+    assert refused.status_code == 403
+
+
+@pytest.mark.parametrize("hold_jobs", [False, True])
+async def test_operation_of_an_operator_leaves_the_hidden_key_alone(
+    client, operator, keys, hold_jobs
+):
+    term, nested, *_ = keys
+    body = {"op_kind": "cancel", "filter": where(term), "spec": {}, "hold_jobs": hold_jobs}
+    submitted = (await operator.post("/api/batch-ops", json=body)).json()
+    assert "k17" in str(submitted["filter"])
+    await client.start([], roles=["maintenance"])
+    await client.bulk.wait(submitted["id"], timeout=60)
+    assert await ids_of(client, "state:cancelled") == [nested]
+
+
+@pytest.mark.parametrize("sign", ["", "-"])
+async def test_rule_of_an_operator_leaves_the_hidden_key_alone(world, operator, keys, sign):
+    term, nested, *others = keys
+    body = {"action": "hold", "filter": where(f"queue:default {sign}{term}"), "spec": {}}
+    assert (await operator.post("/api/rules", json=body)).status_code == 201
+    assert sorted(job.job_id for job in await rules.take(world)) == ([nested] if sign else others)
+
+
+async def test_operator_deduplicates_by_the_nested_value_alone(client, operator, add, source):
+    documents = [{"api": {"key_id": "k17"}}, {"api.key_id": "k17"}] * 2
+    ids = [job_id for values in documents for job_id in await add(values)]
+    spec = {"per": f"{source}:api.key_id"}
+    body = {"op_kind": "dedupe", "filter": {"queue": "default"}, "spec": spec}
+    token = (await operator.post("/api/batch-ops/preview", json=body)).json()["plan_token"]
+    submitted = (await operator.post("/api/batch-ops", json=body | {"plan_token": token})).json()
+    await client.start([], roles=["maintenance"])
+    await client.bulk.wait(submitted["id"], timeout=60)
+    assert await ids_of(client, "state:cancelled") == [ids[2]]
+
+
+async def test_operator_cannot_probe_the_operation_of_an_admin(client, operator, keys):
+    term, *_ = keys
+    operation = await client.bulk.cancel(term, max_jobs=1)
+    body = {"op_kind": "move_queue", "filter": where(term), "spec": {"queue": "slow"}}
+    seen = await operator.post("/api/batch-ops/preview", json=body)
+    body["filter"] = where(term.replace("k17", "k18"))
+    other = await operator.post("/api/batch-ops/preview", json=body)
+    short_id = str(operation["id"])[:8]
+    assert (short_id in seen.text) == (short_id in other.text)
+    await client.start([], roles=["maintenance"])
+    await client.bulk.wait(operation, timeout=60)
+    shown = await operator.get(f"/api/batch-ops/{operation['id']}")
+    assert (shown.status_code, "k17" in shown.text) == (200, False)
 
 
 def test_names_are_only_joined_where_a_key_can_join_them():

@@ -6,6 +6,7 @@ from fastapi import Query, Request, Response
 from pydantic import AliasChoices, BaseModel, Field, StrictBool, StrictStr
 
 from awa.core.checks import PAGE_DEFAULT_ROWS
+from awa.core.query.access import as_permitted
 from awa.core.query.filter import JobFilter
 from awa.rules import service
 from awa.rules.defining.actions import ACTIONS
@@ -96,7 +97,7 @@ class RuleChange(BaseModel):
 @needs(Right.PREVIEW)
 async def preview_rule(request: Request, body: RulePreviewRequest) -> service.RulePreview:
     """Count and sample the waiting jobs that a rule would apply to, and count the running ones."""
-    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: as_permitted(JobFilter.parse(body.filter)))
     databases = target_of(request, Use.SEARCH)
     settings = served(request).settings
     return await service.preview(databases, body.action, body.spec, job_filter, settings=settings)
@@ -114,7 +115,7 @@ async def create_rule(request: Request, body: RuleRequest) -> StoredRule:
     """Create a rule. After the response, no matching job starts against it, except on the workers
     in `unconfirmed`. Returns 409 if 50 rules are active.
     """
-    job_filter = await off_loop(request, lambda: JobFilter.parse(body.filter))
+    job_filter = await off_loop(request, lambda: as_permitted(JobFilter.parse(body.filter)))
     return await service.create(
         target_of(request, Use.URGENT),
         body.action,

@@ -11,14 +11,20 @@ from awa.batch.kinds.sources import DUPLICATES
 from awa.core.django_calls import OPTION_FIELDS
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.pydantic_errors import checked_by
+from awa.core.query.paths import NESTED
 from awa.core.query.redaction.masking import hidden_from_filters
 from awa.core.query.rule_values import PER_EXAMPLES, check_per, is_hidden, may_name_hidden_key
 
 ALL_ARGS: Final = "args"
+_NESTED: Final = f"{NESTED}:"
 
 
 def _check_per(per: str) -> str:
-    return per if per == ALL_ARGS else check_per(per, examples=f"{ALL_ARGS}, {PER_EXAMPLES}")
+    """Check `per`. As in a search, only an admin compares a key such as api.key."""
+    if per == ALL_ARGS:
+        return per
+    path = check_per(per.removeprefix(_NESTED), examples=f"{ALL_ARGS}, {PER_EXAMPLES}")
+    return _NESTED + path if may_name_hidden_key(path, hidden_from_filters.get()) else per
 
 
 @register
@@ -61,13 +67,17 @@ class Dedupe(Kind):
         },
     )
 
+    @property
+    def _path(self) -> str:
+        return self.per.removeprefix(_NESTED)
+
     def params(self) -> dict[str, Any]:
         return {"per": self.per, "keeps_newest": self.keep == "newest"}
 
     def preview_params(self) -> dict[str, Any]:
         """Compare no hidden values, because a duplicate would confirm a guess."""
         mask = hidden_from_filters.get()
-        names_secret = is_hidden(self.per, mask) or may_name_hidden_key(self.per, mask)
+        names_secret = is_hidden(self._path, mask) or may_name_hidden_key(self.per, mask)
         if names_secret or (self.per == ALL_ARGS and mask.names):
             raise Forbidden(
                 "only admins can compare hidden values",
@@ -78,7 +88,7 @@ class Dedupe(Kind):
         return self.params() | {"compares_args": not mask.names}
 
     def target(self) -> str:
-        same = "arguments" if self.per == ALL_ARGS else self.per
+        same = "arguments" if self.per == ALL_ARGS else self._path
         return f"in favour of the {self.keep or 'oldest'} job with the same {same}"
 
     async def findings(self, read: Read) -> list[str]:
@@ -90,7 +100,7 @@ class Dedupe(Kind):
             "lacking": "This leaves out {jobs} without a value for {per}.",
         }
         warnings = [
-            text.format(jobs=number_of_jobs(counts[name]), per=self.per)
+            text.format(jobs=number_of_jobs(counts[name]), per=self._path)
             for name, text in sentences.items()
             if counts[name]
         ]

@@ -17,6 +17,7 @@ from awa.core.formats.tables import CSV
 from awa.core.query.access import refuse_hidden_fields, shown_value
 from awa.core.query.advising import listed_jobs, near_matches, remarks
 from awa.core.query.filter import JobFilter
+from awa.core.query.paths import METADATA_FIELDS
 from awa.core.query.redaction.masking import MASKED, hidden_from_filters
 from awa.core.query.sql import compile_filter
 from awa.core.units.formatting import quantity
@@ -78,7 +79,7 @@ async def filter_to_submit(
 
 def _has_terms_to_resolve(filter: Any) -> bool:
     fields = filter.given() if isinstance(filter, JobFilter) else filter
-    names = {"args_in", "near_matches", "operation_id", "exclude"}
+    names = {"args_in", "near_matches", "operation_id", "exclude", *METADATA_FIELDS}
     return isinstance(fields, Mapping) and not names.isdisjoint(fields)
 
 

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from awa.core.errors import ValidationError
+from awa.core.query.redaction.masking import NO_MASK, hiding_from_filters
 from awa.core.query.searching import search, search_text
 
 
@@ -21,7 +22,8 @@ def search_words(selection: Mapping[str, Any] | str) -> list[str]:
 
 def search_for(job_filter: Mapping[str, Any]) -> str | None:
     """Return the search that means exactly this filter, or None if there is none."""
-    with suppress(ValidationError):
+    # The search is for a command or a program, which may read more than the caller.
+    with suppress(ValidationError), hiding_from_filters(NO_MASK):
         text = search_text.write(job_filter)
         if search.parse(text, now=datetime.now(UTC)).filter.to_json() == job_filter:
             return text

@@ -19,7 +19,7 @@ from awa.batch.kinds.reschedule import Reschedule
 from awa.batch.selecting.plan import ParsedOperation
 from awa.core.query.fields import FIELDS
 from awa.core.query.filter import JobFilter
-from awa.core.query.paths import METADATA_FIELDS, each_path
+from awa.core.query.paths import METADATA_FIELDS, NESTED, each_path
 from awa.core.states import TERMINAL_STATES, WAITING_STATES, JobState
 
 Values = frozenset[Hashable]
@@ -79,7 +79,9 @@ class Footprint:
         # A job has one value at a path, and no operation edits it. So each path acts as a column.
         for name, source in METADATA_FIELDS.items():
             for at_path in each_path(filter_fields.get(name)):
-                wants[f"{source}:{at_path['path']}"] = frozenset(at_path.listed)
+                # A search for a nested value must not be compared with one for a hidden key.
+                path = at_path["path"] + (f".{NESTED}" if NESTED in at_path else "")
+                wants[f"{source}:{path}"] = frozenset(at_path.listed)
         listing = {name for names in LISTING_FIELDS.values() for name in names}
         columns = (_columns(name, filter_fields[name]) for name in filter_fields.keys() - listing)
         # A kind that compares jobs with each other may read any column.

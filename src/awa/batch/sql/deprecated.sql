@@ -60,12 +60,6 @@ LANGUAGE sql STABLE SET enable_seqscan = off SET jit = off AS $$
      WHERE r.job_id >= p_from AND r.job_id < p_below AND awa.json_mentions(r.value, ARRAY[p_value]);
 $$;
 
--- Release 1.0.0 counts jobs by this value. It reads no key with a dot, because that release would
--- show the values of a hidden key such as api.key.
-CREATE OR REPLACE FUNCTION awa.metadata_value(p_metadata jsonb, p_per text) RETURNS text
-LANGUAGE sql IMMUTABLE
-    RETURN awa.list_key(p_metadata #> awa.metadata_path(p_per));
-
 -- A leader of an older release must refuse the operations that it doesn't understand. It rejects
 -- unknown kinds, fields and values itself, and `explain_older_leader` adds the advice. Whatever it
 -- would misread needs a trigger with awa.refuse_older_leader.

@@ -21,13 +21,16 @@ BEGIN
 END $$;
 
 -- Returns the value by which a job is compared, or null if it has none.
--- params: `per`: kind, args, tag:NAME, arg:PATH, context:PATH or meta:PATH; the job's columns
+-- params: `per`: kind, args, tag:NAME, arg:PATH, context:PATH or meta:PATH, where the last two read
+--         no key with a dot after the prefix _awa_nested:; the job's columns
 DROP FUNCTION IF EXISTS awa.compared_value(text, text[], json);
 CREATE OR REPLACE FUNCTION awa.compared_value(p_per text, p_tags text[], p_args json,
                                               p_metadata jsonb DEFAULT NULL) RETURNS text
 LANGUAGE sql STABLE
     RETURN CASE WHEN p_per = 'kind' THEN ''
                 WHEN starts_with(p_per, 'tag:') THEN awa.tag_values(p_tags, substr(p_per, 5))
+                WHEN starts_with(p_per, '_awa_nested:')
+                     THEN nullif(awa.metadata_value(p_metadata, substr(p_per, 13)), '')
                 WHEN awa.metadata_path(p_per) IS NOT NULL
                      THEN nullif(awa.metadata_text(p_metadata, p_per), '')
                 WHEN NOT awa.args_are_small(p_args) THEN NULL

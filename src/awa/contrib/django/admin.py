@@ -305,7 +305,8 @@ def _try_submit(request: Any, *operation: Any) -> bool:
 
 
 def _search(request: Any) -> search.Search:
-    query = search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
+    with masking(_mask(), searchable=False):
+        query = search.parse(request.GET.get("q", ""), now=datetime.now(UTC))
     if request.method == "GET":
         for warning in query.warnings(get_current_timezone()):
             messages.warning(request, warning)

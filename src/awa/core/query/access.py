@@ -4,10 +4,16 @@ The caller's rights are in the context variables that `masking` sets. `may_searc
 for an admin, and outside of such a block.
 """
 
+from typing import Any
+
 from awa.core.errors import FieldProblem, Forbidden
 from awa.core.query.filter import JobFilter
-from awa.core.query.paths import METADATA_FIELDS, each_path
-from awa.core.query.redaction.hidden_paths import is_hidden_path, may_be_hidden_path
+from awa.core.query.paths import METADATA_FIELDS, NESTED, each_path
+from awa.core.query.redaction.hidden_paths import (
+    can_read_hidden_key,
+    is_hidden_path,
+    may_test_hidden_value,
+)
 from awa.core.query.redaction.masking import (
     Mask,
     hidden_from_filters,
@@ -15,6 +21,34 @@ from awa.core.query.redaction.masking import (
     may_search_anywhere,
 )
 from awa.core.query.redaction.stored_filters import names_hidden_key
+
+
+def as_permitted(job_filter: JobFilter) -> JobFilter:
+    """Return the caller's filter so that a path such as api.key reads only its nested value.
+
+    The key "api.key" is hidden, although neither of its words is. The mark stays in the filter,
+    because leaders and claims evaluate it without the caller. Never pass somebody else's filter,
+    whose matches would confirm a guess of its values.
+    """
+    given = job_filter.given()
+    fields = _with_nested_paths(given)
+    if job_filter.exclude:
+        fields["exclude"] = [_with_nested_paths(part) for part in job_filter.exclude]
+    return job_filter if fields == given else JobFilter.parse(fields)
+
+
+def _with_nested_paths(fields: dict[str, Any]) -> dict[str, Any]:
+    mask = hidden_from_filters.get()
+    marked = dict(fields)
+    for name in fields.keys() & METADATA_FIELDS.keys():
+        conditions = [
+            listed | {NESTED: True}
+            if can_read_hidden_key(mask, METADATA_FIELDS[name], listed["path"])
+            else listed
+            for listed in each_path(fields[name])
+        ]
+        marked[name] = conditions if len(conditions) > 1 else conditions[0]
+    return marked
 
 
 def refuse_hidden_fields(job_filter: JobFilter) -> None:
@@ -65,7 +99,7 @@ def shown_value(value: str) -> str:
 
 def _hidden_metadata_field(mask: Mask, job_filter: JobFilter) -> str | None:
     for name, source in METADATA_FIELDS.items():
-        paths = [listed["path"] for listed in each_path(getattr(job_filter, name))]
-        if any(may_be_hidden_path(mask, source, path) for path in paths):
+        conditions = each_path(getattr(job_filter, name))
+        if any(may_test_hidden_value(mask, source, listed) for listed in conditions):
             return name
     return None

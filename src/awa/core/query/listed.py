@@ -15,7 +15,7 @@ from uuid import UUID
 import orjson
 
 from awa.core.pydantic_errors import refused
-from awa.core.query.paths import INTERNAL_REFUSAL, is_internal
+from awa.core.query.paths import INTERNAL_REFUSAL, NESTED, is_internal
 from awa.core.query.redaction.masking import is_placeholder
 
 LIST_MAX_COUNT: Final = 100_000
@@ -170,12 +170,13 @@ def check_metadata_in(source: str, given: object) -> ArgsIn | list[ArgsIn]:
 
 
 def _one_path(source: str, given: object) -> ArgsIn:
-    if not isinstance(given, Mapping) or set(given) != {"path", "values"}:
+    if not isinstance(given, Mapping) or set(given) - {NESTED} != {"path", "values"}:
         raise refused('expected an object such as {"path": "tenant", "values": ["acme"]}')
     path = _path(given["path"], "a name, such as tenant or user.id")
     if is_internal(source, path):
         raise refused(INTERNAL_REFUSAL)
-    return ArgsIn(path=path, values=_values(given["values"], METADATA_MAX_VALUES))
+    listed = ArgsIn(path=path, values=_values(given["values"], METADATA_MAX_VALUES))
+    return ArgsIn(listed | {NESTED: True}) if NESTED in given else listed
 
 
 def _path(given: object, expected: str) -> str:

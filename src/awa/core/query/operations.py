@@ -11,13 +11,14 @@ from awa.core.db import run
 from awa.core.db.run import Connection, Row
 from awa.core.errors import ValidationError, invalid_field
 from awa.core.fleet.gather import Target, gather
+from awa.core.query.access import as_permitted
 from awa.core.query.filter import JobFilter, operation_ids
 
 _FIELD: Final = "operation_id"
 
 
 async def resolved(target: Target, job_filter: JobFilter) -> JobFilter:
-    """Return the filter with the whole id of each operation.
+    """Return the caller's filter with the whole id of each operation, and `as_permitted`.
 
     Raises ValidationError for an unknown, ambiguous or purged id, and DatabaseError if the
     operation may be in an unreachable database.
@@ -27,6 +28,7 @@ async def resolved(target: Target, job_filter: JobFilter) -> JobFilter:
 
 async def resolve(target: Target, job_filter: JobFilter) -> tuple[JobFilter, list[str]]:
     """As `resolved`, and also return a remark for each operation that hasn't ended."""
+    job_filter = as_permitted(job_filter)
     if not operation_ids(job_filter):
         return job_filter, []
     operations = {name: await _find(target, name) for name in operation_ids(job_filter)}

@@ -13,6 +13,8 @@ NOUNS: Final = {"arg": "argument", "context": "context value", "meta": "metadata
 INTERNAL_REFUSAL: Final = (
     "Awa's own metadata can't be searched or grouped; for a job's context, write context:NAME"
 )
+NESTED: Final = "_awa_nested"
+"""Marks a condition or a `per` whose dots always mean nesting. See `access.as_permitted`."""
 # These keys can repeat hidden values, and their layout isn't public. As `awa.is_internal_path`.
 _INTERNAL: Final = re.compile(r"_awa_|celery\._call(\.|$)")
 

@@ -25,7 +25,7 @@ from awa.core.query.fields import (
     fields_with,
 )
 from awa.core.query.filter import COMPARING_FIELDS, JobFilter
-from awa.core.query.paths import METADATA_FIELDS, each_path, stored_path
+from awa.core.query.paths import METADATA_FIELDS, NESTED, each_path, stored_path
 from awa.core.query.ties import TIES
 from awa.core.states import JobState
 
@@ -88,6 +88,8 @@ _KEY_OF_MANY: Final = (
 _KEY_OF_FEW: Final = "(SELECT {0} FROM awa.stored_keys(j.id) j) IS TRUE"
 _DEFERRED: Final = frozenset({JobState.SCHEDULED, JobState.RETRYABLE})
 
+# A nested value comes before a key with a dot, so only the jobs without one have to be left out.
+_NESTED_VALUE: Final = f"(j.metadata #>> $path::text[] IS NOT NULL AND {FIELDS['metadata_in'].sql})"
 _AS_KEYS: Final = "jsonb_object(awa.list_keys({0}), awa.list_keys({0}))"
 # Values that may be secret, and how a statement reads them from the operation %(id)s instead.
 _STORED: Final = {
@@ -210,8 +212,8 @@ def _path_conditions(name: str, value: Any, source: str | None) -> tuple[str, di
             # For a JSON path, a single object is also a list of one.
             stored = f"jsonb_path_query_first(o.filter -> '{name}', '$[{at}].values')"
             values = _from_operation(_AS_KEYS.format(stored), source)
-        text = FIELDS[name].sql.replace("$path", f"%({parameter}_path)s")
-        texts.append(text.replace("$value", values))
+        text = _NESTED_VALUE if NESTED in listed else FIELDS[name].sql
+        texts.append(text.replace("$path", f"%({parameter}_path)s").replace("$value", values))
     return " AND ".join(texts), params
 
 

@@ -72,7 +72,7 @@ BEGIN
         WHEN p_field = 'metadata_in' AND awa.is_internal_path('meta:' || (operand ->> 'path'))
             THEN false
         WHEN p_field IN ('args_in', 'context_in', 'metadata_in')
-            THEN operand - '{path,values}'::text[] = '{}'
+            THEN operand - '{path,values,_awa_nested}'::text[] = '{}'
             AND jsonb_typeof(operand -> 'path') = 'string' AND length(operand ->> 'path') <= 200
             AND operand ->> 'path' ~ E'^(?!\\$\\.)[^].=[*[:cntrl:]]+(\\.[^].=[*[:cntrl:]]+)*$'
             AND CASE jsonb_typeof(operand -> 'values') WHEN 'array' THEN (

@@ -19,7 +19,7 @@ from awa.toolkit.console.sign_in import note_accepted, note_refused
 from awa.toolkit.http import errors
 from awa.toolkit.http.access import right_of
 from awa.toolkit.http.admission import admit
-from awa.toolkit.http.context import NeedsDatabase, served
+from awa.toolkit.http.context import NeedsDatabase, filtering_as_caller, served
 from awa.toolkit.http.fleet import unreachable
 from awa.toolkit.http.forms import Form
 from awa.toolkit.http.paths import site_path
@@ -62,7 +62,8 @@ class PageRoute(APIRoute):
         async def guarded(request: Request) -> Response:
             try:
                 await admit(request, right, page=True)
-                return note_accepted(request, await handle(request))
+                with filtering_as_caller(request):
+                    return note_accepted(request, await handle(request))
             except Unauthorized:
                 return note_refused(request, _to_log_in(request))
             except ClientDisconnect:

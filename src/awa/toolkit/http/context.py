@@ -7,7 +7,7 @@ informed about their start.
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Iterable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Self, TypeVar
@@ -23,7 +23,7 @@ from awa.core.db.run import Connection
 from awa.core.errors import ValidationError
 from awa.core.json import to_json
 from awa.core.query.advising.remarks import KNOWN_MAX_ROWS, NewNames
-from awa.core.query.redaction.masking import NO_MASK, Mask, masking
+from awa.core.query.redaction.masking import NO_MASK, Mask, hiding_from_filters, masking
 from awa.core.query.redaction.shown import shown
 from awa.core.settings import Settings
 from awa.core.support.waiting import wait
@@ -152,6 +152,14 @@ def caller_of(request: Request) -> Caller:
 def actor_of(request: Request) -> Actor:
     """Return the actor that was admitted."""
     return caller_of(request).actor
+
+
+def filtering_as_caller(request: Request) -> AbstractContextManager[None]:
+    """Return a context in which filters are read with the rights of the admitted caller."""
+    caller = getattr(request.state, "caller", None)
+    is_admin = caller is not None and caller.actor.role is Role.ADMIN
+    mask = Mask.of(served(request).settings.masked_keys)
+    return hiding_from_filters(NO_MASK if is_admin else mask)
 
 
 def shown_to(request: Request, document: T) -> T:

@@ -25,7 +25,7 @@ from awa.core.query.redaction.marks import refuse_marks
 from awa.core.query.redaction.masking import Mask
 from awa.toolkit.http.access import Right, right_of
 from awa.toolkit.http.admission import admit
-from awa.toolkit.http.context import served, shown_to
+from awa.toolkit.http.context import filtering_as_caller, served, shown_to
 from awa.toolkit.http.fleet import select_job
 from awa.toolkit.http.forms import media_type, parsed, read_bounded
 from awa.toolkit.http.openapi import AUTHORIZED
@@ -51,6 +51,10 @@ class GuardedRoute(APIRoute):
 
         async def guarded(request: Request) -> Response:
             await admit(request, right)
+            with filtering_as_caller(request):
+                return await admitted(request)
+
+        async def admitted(request: Request) -> Response:
             _refuse_unknown_query(request, accepted)
             if is_of_job and served(request).members:
                 await select_job(request, job_number(request.path_params["id"]))

@@ -1,6 +1,9 @@
 """Tell whether a path of `arg:`, `context:` or `meta:` can read a hidden value."""
 
-from awa.core.query.paths import METADATA_FIELDS, stored_path
+from collections.abc import Mapping
+from typing import Any
+
+from awa.core.query.paths import METADATA_FIELDS, NESTED, stored_path
 from awa.core.query.redaction.masking import Mask
 
 
@@ -17,3 +20,10 @@ def can_read_hidden_key(mask: Mask, source: str, path: object) -> bool:
 def may_be_hidden_path(mask: Mask, source: str, path: object) -> bool:
     """Return whether a path can read a hidden value, or one that may be positional."""
     return can_read_hidden_key(mask, source, path) or mask.may_hide(stored_path(source, path))
+
+
+def may_test_hidden_value(mask: Mask, source: str, condition: Mapping[str, Any]) -> bool:
+    """As `may_be_hidden_path`, for a filter's `path` and `values`, which may read no flat key."""
+    if NESTED in condition:
+        return mask.may_hide(stored_path(source, condition.get("path")))
+    return may_be_hidden_path(mask, source, condition.get("path"))

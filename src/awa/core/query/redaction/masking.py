@@ -414,13 +414,20 @@ def masking(mask: Mask, *, searchable: bool) -> Iterator[None]:
     Unless they are `searchable`, filters that test them are refused. See `awa.core.query.access`.
     """
     output = hidden_in_output.set(mask)
-    filters = hidden_from_filters.set(
-        NO_MASK if searchable else replace(mask, is_by_name_only=True)
-    )
     anywhere = may_search_anywhere.set(searchable)
+    try:
+        with hiding_from_filters(NO_MASK if searchable else mask):
+            yield
+    finally:
+        may_search_anywhere.reset(anywhere)
+        hidden_in_output.reset(output)
+
+
+@contextmanager
+def hiding_from_filters(mask: Mask) -> Iterator[None]:
+    """Keep the filters that the block parses or compiles from testing hidden values."""
+    filters = hidden_from_filters.set(replace(mask, is_by_name_only=True))
     try:
         yield
     finally:
-        may_search_anywhere.reset(anywhere)
         hidden_from_filters.reset(filters)
-        hidden_in_output.reset(output)

@@ -6,7 +6,7 @@ from awa.core.db.run import Row
 from awa.core.errors import ValidationError
 from awa.core.query.json_path import keys_named
 from awa.core.query.paths import PATH_FIELDS
-from awa.core.query.redaction.hidden_paths import may_be_hidden_path
+from awa.core.query.redaction.hidden_paths import may_test_hidden_value
 from awa.core.query.redaction.masking import (
     MASKED,
     Mask,
@@ -57,7 +57,7 @@ def masked_filter(stored: Any, mask: Mask) -> Any:
 
 
 def _masked_values(listed: Any, source: str, mask: Mask) -> Any:
-    if isinstance(listed, dict) and may_be_hidden_path(mask, source, listed.get("path")):
+    if isinstance(listed, dict) and may_test_hidden_value(mask, source, listed):
         return {"path": listed.get("path"), "values": [MASKED]}
     return listed
 

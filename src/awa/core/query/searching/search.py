@@ -22,6 +22,7 @@ from pydantic_core import ErrorDetails
 
 from awa.core.errors import FieldProblem, ValidationError, nearest, shortened
 from awa.core.pydantic_errors import field_problems
+from awa.core.query.access import as_permitted
 from awa.core.query.field import Word
 from awa.core.query.filter import REVERSED_BOUNDS, TIMES, JobFilter
 from awa.core.query.listed import doubt_about
@@ -141,7 +142,8 @@ def parse(text: str, *, now: datetime) -> Search:
     if job_filter is None:
         raise _refused(text, meaning.problems)
     bare_words = tuple(term.text for term in meaning.taken if term.is_bare)
-    return Search(text, job_filter, tuple(map(meaning.chip, meaning.taken)), bare_words)
+    chips = tuple(map(meaning.chip, meaning.taken))
+    return Search(text, as_permitted(job_filter), chips, bare_words)
 
 
 class _InvalidValue(Exception):

@@ -91,6 +91,11 @@ BEGIN
     RETURN awa.list_key(part);
 END $$;
 
+-- As awa.metadata_text, but it reads no key with a dot, because a key such as api.key is hidden.
+CREATE OR REPLACE FUNCTION awa.metadata_value(p_metadata jsonb, p_per text) RETURNS text
+LANGUAGE sql IMMUTABLE
+    RETURN awa.list_key(p_metadata #> awa.metadata_path(p_per));
+
 -- As awa.listed_key, for a value of the metadata. The leader of release 1.0.0 calls it too, so a
 -- negated term spares the same jobs under that leader.
 CREATE OR REPLACE FUNCTION awa.metadata_key(p_metadata jsonb, p_path text[]) RETURNS text
@@ -120,7 +125,9 @@ LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
     per constant text := p_source || ':' || (p_listed ->> 'path');
     path constant text[] := awa.metadata_path(per);
-    part constant jsonb := awa.metadata_part(p_metadata, path);
+    -- See as_permitted in core/query/access.py.
+    part constant jsonb := CASE WHEN p_listed ? '_awa_nested' THEN p_metadata #> path
+                                ELSE awa.metadata_part(p_metadata, path) END;
     -- As awa.metadata_key, whose call would slow down claims.
     wanted constant text :=
         CASE jsonb_typeof(part) WHEN 'boolean' THEN part::text ELSE awa.list_key(part) END;
