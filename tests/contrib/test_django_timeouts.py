@@ -1,6 +1,7 @@
 """Django's tasks end at their time limit, also while the ORM's thread is busy."""
 
 import asyncio
+import math
 from importlib import import_module
 
 import pytest
@@ -11,7 +12,8 @@ from django.test import override_settings
 
 import awa
 from awa.bridge import insert_job_sync
-from awa.contrib.django.backend import AwaBackend, draft
+from awa.contrib.django.backend import AwaBackend, draft, retries
+from awa.contrib.django.calls import task_at
 from awa.contrib.django.clients import make_client
 from awa.contrib.django.library import signals
 from awa.contrib.django.tasks import DjangoTasks
@@ -65,6 +67,12 @@ def test_backend_limits_function_tasks(slow):
 def test_job_overrides_the_limit_of_its_task(slow):
     with with_options(task_timeout=3600), pytest.raises(TimeoutError, match=r"0\.05 s"):
         run_job_sync(make_client(), draft(slow.poll), timeout=0.05)
+
+
+def test_task_can_be_exempt_from_the_limit_of_its_backend(slow, monkeypatch):
+    monkeypatch.setattr(slow, "poll", retries(timeout=math.inf)(slow.poll))
+    with with_options(task_timeout=0.05):
+        assert task_at(slow.poll.module_path).timeout_s == math.inf
 
 
 def test_invalid_limit_is_refused():

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -302,9 +303,11 @@ def check_time_limit(timeout: object, *, field: str = "timeout") -> float:
     return float(seconds)
 
 
-def check_task_timeout(timeout: object) -> float | None:
-    """Return the option `task_timeout` in seconds, or None if it isn't set."""
-    return None if timeout is None else check_time_limit(timeout, field="task_timeout")
+def check_task_timeout(timeout: object, *, field: str = "task_timeout") -> float | None:
+    """Return a limit of tasks in seconds, or None if it isn't set. It may be `math.inf`."""
+    if timeout == math.inf:
+        return math.inf
+    return None if timeout is None else check_time_limit(timeout, field=field)
 
 
 def check_sequential(value: object) -> Sequential:

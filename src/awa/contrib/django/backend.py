@@ -44,7 +44,7 @@ from awa.core.checks import JOB_ID_MAX, MAX_ATTEMPTS_DEFAULT, check_max_attempts
 from awa.core.engine.change import get_job
 from awa.core.errors import AwaError, NotFound, invalid_field
 from awa.core.job import Job
-from awa.core.options import check_task_timeout, check_time_limit
+from awa.core.options import check_task_timeout
 from awa.core.outcome import Backoff, DelayOf, check_backoff
 from awa.core.tasks.prepare import Draft
 
@@ -69,8 +69,7 @@ class AwaTask(Task):
         check_backoff(self.backoff)
         if self.max_attempts is not None:
             check_max_attempts(self.max_attempts)
-        if self.timeout is not None:
-            check_time_limit(self.timeout)
+        check_task_timeout(self.timeout, field="timeout")
 
 
 def retries(
@@ -88,7 +87,8 @@ def retries(
         max_attempts: How often the task may run, including its first attempt.
         backoff: The delay before a retry, in seconds or as a timedelta. It can also be a list of
             delays, or a function that receives the attempt's number and its exception.
-        timeout: How long each attempt may run, in seconds or as a timedelta.
+        timeout: How long each attempt may run, in seconds or as a timedelta. `math.inf` exempts
+            the task from `task_timeout`.
 
     Returns:
         A decorator that returns a copy of the task with these options.

@@ -36,7 +36,7 @@ from awa.core.engine.working.results import encode_result
 from awa.core.errors import text_of
 from awa.core.job import Job
 from awa.core.json import refuse_not_finite
-from awa.core.options import check_time_limit
+from awa.core.options import check_task_timeout
 from awa.core.outcome import Cancel, RetryAfter, Snooze, TerminalError
 from awa.core.tasks.task import Handler, Task
 
@@ -133,7 +133,7 @@ def _async_handler(task: Any) -> Callable[[Job[Any]], Any]:
 def _timeout_of(task: Any) -> float | None:
     """Return the time limit of a task or its backend, in seconds."""
     if isinstance(task, AwaTask) and task.timeout is not None:
-        return check_time_limit(task.timeout)
+        return check_task_timeout(task.timeout)
     backend = task.get_backend()
     return backend.task_timeout if isinstance(backend, AwaBackend) else None
 
