@@ -98,7 +98,7 @@ SELECT j.id, j.kind, j.queue, j.state, j.priority, j.attempt, j.max_attempts, j.
 -- bound: the admitted jobs of one key
 -- params: id, limit
 SELECT a.job_id
-  FROM awa.deferred_jobs d JOIN awa.concurrency_admissions a ON a.key = d.concurrency_key
+  FROM awa.deferred_jobs d, awa.used_permits(d.concurrency_key) a
  WHERE d.job_id = %(id)s
 UNION
 SELECT c.job_id FROM awa.deferred_jobs d, awa.current_of_key(d.concurrency_key) c(job_id)

@@ -136,8 +136,8 @@ async def drain(
 
 
 async def _outlast(client: AsyncClient, attempt: Attempt, handler: asyncio.Task[object]) -> None:
-    """Wait for a handler that has outlived its timeout, if its key or its workflow would."""
-    if attempt.row.sequential or is_in_workflow(attempt):
+    """Wait for a handler that has outlived its timeout, if a worker would wait too."""
+    if attempt.row.sequential or attempt.awaits_thread or is_in_workflow(attempt):
         await asyncio.wait([handler], timeout=LATE_HANDLER_MAX_S)
         if not handler.done():
             log.warning("job %d still runs after its timeout; drain goes on", attempt.row.job_id)

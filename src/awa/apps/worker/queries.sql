@@ -98,7 +98,7 @@ SELECT ARRAY(SELECT awa.queues_to_wake(%(queues)s::text[], %(runtime)s))
 
 
 -- name: stopping_handlers
--- Returns the positions of a runtime's attempts whose handlers a sequential key waits for.
+-- Returns the positions of a runtime's attempts whose handlers a key or a retry waits for.
 -- bound: the handlers that are stopping
 -- params: runtime
 SELECT h.lane_seq FROM awa.stopping_handlers h WHERE h.runtime_id = %(runtime)s

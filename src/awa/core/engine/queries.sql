@@ -122,10 +122,10 @@ WITH job AS (
     (SELECT r.concurrency_key, r.concurrency_limit FROM awa.ready_entries r WHERE r.job_id = %(id)s
       ORDER BY r.lane_seq DESC LIMIT 1)
 )
-SELECT j.key, j.places AS limit, count(a.key) AS used,
-       coalesce(bool_or(a.job_id = %(id)s), false) AS admitted
+SELECT j.key, j.places AS limit, count(a.place) AS used,
+       coalesce(bool_or(a.job_id = %(id)s AND NOT a.is_kept), false) AS admitted
   FROM (SELECT * FROM job WHERE key IS NOT NULL LIMIT 1) j
-  LEFT JOIN awa.concurrency_admissions a ON a.key = j.key
+  LEFT JOIN awa.used_permits(j.key) a ON true
  GROUP BY j.key, j.places
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import math
 import threading
 from datetime import timedelta
 
@@ -60,6 +61,36 @@ async def test_thread_fails_on_time_and_keeps_its_slot(client, may_end, worker_o
     await client.result(follow_up)
     assert stops == [True]
     assert (await client.get_job(job.id)).state == "failed"
+
+
+async def test_log_says_when_the_thread_has_ended(client, may_end, caplog):
+    @client.task(timeout=SHORT_S, max_attempts=1)
+    def call_server() -> None:
+        may_end.wait(120)
+
+    job = await call_server.enqueue()
+    await client.start(["default"], roles=["worker"])
+    await last_error(client, job)
+    ended = f"the thread of job {job.id} of kind call_server has ended"
+    assert ended not in caplog.text
+    may_end.set()
+    await eventually(lambda: ended in caplog.text)
+
+
+async def test_infinite_limit_exempts_a_task():
+    async def sleep() -> None:
+        await asyncio.sleep(2 * SHORT_S)
+
+    def block() -> None:
+        threading.Event().wait(2 * SHORT_S)
+
+    for client, options in (
+        (awa.AsyncClient(task_timeout=SHORT_S), {"timeout": math.inf}),
+        (awa.AsyncClient(task_timeout=math.inf), {}),
+    ):
+        for handler in (sleep, block):
+            ran = await testing.run_job(client, client.task(**options)(handler).draft())
+            assert ran.outcome == "completed"
 
 
 async def test_retry_runs_beside_the_thread(client, may_end):

@@ -143,6 +143,7 @@ class Attempt:
     __slots__ = (
         "_resumed_from",
         "_secrets",
+        "awaits_thread",
         "busy_s",
         "cell",
         "changes",
@@ -183,6 +184,7 @@ class Attempt:
         self.state: State = CLAIMED
         self.why: StopReason | None = None  # it was asked to stop
         self.timeout_error: str | None = None  # its handler has reached its timeout
+        self.awaits_thread: bool = False  # its retry and its key wait for its handler's own thread
         self.saw_stop: bool = False  # should_stop() or is_cancelled() has returned True
         self.is_unwanted: bool = False  # its workflow is cancelled
         self.stopped_s: float = 0.0  # monotonic clock, when `why` was set
@@ -281,6 +283,10 @@ class Attempt:
         """Record that an async handler's calls share one thread. `wait` returns once it is free."""
         self.wait_for_own_thread = wait
 
+    def await_own_thread(self) -> None:
+        """Make the job's retry and its concurrency key wait until the handler has ended."""
+        self.awaits_thread = True
+
     def note_timeout(self, message: str | None) -> None:
         """Record that the handler has reached its timeout, or with None that it starts again."""
         self.timeout_error = message
@@ -298,6 +304,11 @@ class Attempt:
             self._note_stop(StopReason.DEADLINE)
             ending = ending._replace(error=ending.error | {"still_running": True})
             self.ledger.report_end(self, ending, busy_s)
+
+    @property
+    def has_left_thread(self) -> bool:
+        """True if the attempt has failed at its timeout while a thread went on."""
+        return self.state is ENDED and "still_running" in (self.ending.error or ())
 
     def refuse_start(self) -> NoReturn:
         """Give up before the handler or a step. The job is handed back, unless it was stopped."""
@@ -503,6 +514,7 @@ class HeldAttempts(Ledger[Attempt]):
         "steps_until_s",
         "stopping",
         "thread_calls",
+        "threads_until_s",
     )
 
     def __init__(
@@ -525,6 +537,7 @@ class HeldAttempts(Ledger[Attempt]):
         self.stopping: bool = False  # the worker is shutting down
         self.cut_off_s: dict[Attempt, float] = {}  # monotonic clock; see interruptions.py
         self.steps_until_s: float = math.inf  # monotonic clock; workflows start no step after it
+        self.threads_until_s: float = math.inf  # monotonic clock; the end of the shutdown timeout
         # The kinds whose tasks have an `on_failed` hook, as registered.
         self.on_failed: list[str] = []
         # Reports an attempt whose handler outlives its timeout, with the error and the seconds.

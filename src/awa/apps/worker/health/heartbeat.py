@@ -5,7 +5,7 @@ Attempts older than a few seconds get a row in awa.attempts, so that `open_since
 the database declared this runtime dead, its attempts belong to others. Older attempts that a
 heartbeat leaves out are stranded, and the leader rescues them.
 
-Heartbeats also release the sequential keys that wait for a handler which has stopped.
+Heartbeats also release the keys and retries that wait for a handler which has stopped.
 """
 
 from __future__ import annotations
@@ -191,12 +191,12 @@ class Heartbeat:
             await self._report_stacks(ledger.runtime_id)
 
     async def _release_keys(self, ledger: HeldAttempts) -> None:
-        """Release the sequential keys that wait for a handler which doesn't run here.
+        """Release the keys and retries that wait for a handler which doesn't run here.
 
         Once a key may have waited, each heartbeat checks, so a failed call stops no key for long.
         """
         has_unknown_jobs = ledger.unanswered_since is not None or bool(ledger.forgotten)
-        self._may_block_keys |= self._worker.finisher.has_stopped_sequential or has_unknown_jobs
+        self._may_block_keys |= self._worker.finisher.has_stopped_awaited or has_unknown_jobs
         if not self._may_block_keys:
             return
         params = {"runtime": ledger.runtime_id}

@@ -54,7 +54,7 @@ class TroubleWatch:
                 row.kind,
                 f" at {line}" if line else "",
                 row.queue,
-                "; later jobs of its key wait until it returns" if row.sequential else "",
+                _who_waits(attempt),
             )
         self._lost = lost
 
@@ -92,3 +92,9 @@ class TroubleWatch:
             places[place] += seconds  # type: ignore[assignment]
         longest = max(places, key=places.__getitem__, default=None)
         return round(float(places.total()), 1), longest
+
+
+def _who_waits(attempt: Attempt) -> str:
+    if attempt.row.sequential:
+        return "; later jobs of its key wait until it returns"
+    return "; its retry and any concurrency key wait for it" if attempt.awaits_thread else ""

@@ -87,6 +87,9 @@ def ending_of(attempt: Attempt) -> Ending:
     still_runs = (
         ending is RETURNED and row.sequential and (attempt.executor or attempt.calling_thread())
     )
+    error = _STILL_RUNS if still_runs else ending.error
+    if error is not None and attempt.awaits_thread:
+        error = error | {"awaits_thread": True}
     metadata = attempt.carried(ending.outcome)
     if attempt.ledger.stopping and (notes := shutdown_notes(attempt, ending.outcome)):
         metadata = (metadata or {}) | notes
@@ -96,7 +99,7 @@ def ending_of(attempt: Attempt) -> Ending:
         row.lane_seq,
         ending.outcome,
         ending.delay_s,
-        _STILL_RUNS if still_runs else ending.error,
+        error,
         metadata,
         ending.callback_id,
         RecordedSteps(row.job_id, list(attempt.latest_keys)) if attempt.latest_keys else None,

@@ -98,7 +98,7 @@ class Finisher:
         self._failures = FailureLog(pool)
         self.saturated_interval_s = SATURATED_INTERVAL_S
         self.returned: int = 0  # attempts handed back so far
-        self.has_stopped_sequential: bool = False
+        self.has_stopped_awaited: bool = False  # a key or a retry may wait for an ended handler
 
     def end(self, attempt: Attempt, ending: AttemptResult, busy_s: float) -> None:
         """Add an ended attempt. If it is added twice, the first outcome counts."""
@@ -129,8 +129,8 @@ class Finisher:
             attempt for attempt in stopped if attempt.is_open() and not attempt.ledger.dead
         ]
         ended = [attempt for attempt in stopped if not attempt.is_open()]
-        if any(attempt.row.sequential for attempt in ended):
-            self.has_stopped_sequential = True
+        if any(attempt.row.sequential or attempt.awaits_thread for attempt in ended):
+            self.has_stopped_awaited = True
             self._on_not_owned()  # the heartbeat releases their keys
         await release_workflows(self._pool, list(filter(is_in_workflow, ended)))
 
@@ -358,8 +358,8 @@ def _at_positions(attempts: list[Attempt], positions: set[int]) -> list[Attempt]
 
 
 def _is_awaited(attempt: Attempt) -> bool:
-    """Return whether a workflow or a key waits for the handler, if the attempt ends first."""
-    return is_in_workflow(attempt) or bool(attempt.row.sequential)
+    """Return whether a workflow, key or retry waits for the handler, if the attempt ends first."""
+    return is_in_workflow(attempt) or bool(attempt.row.sequential) or attempt.awaits_thread
 
 
 async def _send_with_results(

@@ -320,6 +320,7 @@ def past_deadline(attempt: Attempt, tasks: Tasks) -> AttemptResult:
 
 def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
     """Return how an attempt ends at its timeout, while its handler still runs."""
+    task: Task[Any] | None = None
     try:
         with only_exceptions():
             task = attempt.tasks.get(attempt.row.kind) or attempt.tasks.need(attempt.row.kind)
@@ -328,6 +329,8 @@ def past_timeout(attempt: Attempt, message: str) -> AttemptResult:
         ending = _ended(attempt, None, None, TimeoutError(message))
     else:
         ending = _ended(attempt, task, job, TimeoutError(message))
+    if task is not None and task.is_async:  # only its own thread makes it outlive the timeout
+        attempt.await_own_thread()
     # The database makes a sequential key or a workflow wait for such a handler.
     error = AttemptError(error=message, kind="TimeoutError", still_running=True)
     return without_secrets(attempt, ending._replace(error=error))

@@ -14,6 +14,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Collection, Container
 from itertools import islice
+from time import monotonic
 from typing import Final, TypeAlias
 
 from awa.apps.worker.attempts.attempt import CLAIMED, Attempt
@@ -174,8 +175,10 @@ class Runners:
                 ending, busy_s = await run_attempt(
                     attempt, self._tasks, self._threads, on_loop, self._on_start
                 )
-                if attempt.ledger.thread_calls:
+                if attempt.ledger.thread_calls or attempt.timeout_error:
                     await _wait_for_threads(attempt, ending, busy_s)
+                    if attempt.has_left_thread:
+                        _log_late_end(attempt)
             except (Exception, asyncio.CancelledError) as problem:
                 if not attempt.ended:
                     log.exception("running job %d failed unexpectedly", attempt.row.job_id)
@@ -221,3 +224,13 @@ async def _wait_for_threads(attempt: Attempt, ending: AttemptResult, busy_s: flo
     is_stopped = attempt.ended or (is_awaited and ending.error is not None)
     while is_stopped and attempt.calling_thread() is not None:  # noqa: ASYNC110
         await asyncio.sleep(THREAD_CHECK_S)
+
+
+def _log_late_end(attempt: Attempt) -> None:
+    log.warning(
+        "the thread of job %d of kind %s has ended, %.1f s after its attempt had timed out; its "
+        "result is ignored",
+        attempt.row.job_id,
+        attempt.row.kind,
+        monotonic() - attempt.stopped_s,
+    )

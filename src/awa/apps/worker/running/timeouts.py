@@ -1,13 +1,15 @@
 """The `timeout` of an attempt: which limit applies, and what happens when it has passed.
 
 An async handler is cancelled, and raises TimeoutError through its middleware. A handler that goes
-on, because it runs in a thread or waits for its own, loses its attempt as at a deadline.
+on, because it runs in a thread or waits for its own, loses its attempt as at a deadline. If it
+waits for its own thread, as with Django's ORM, its retry and its concurrency key wait too.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import replace
 from typing import Any, Final, TypeVar
@@ -79,7 +81,7 @@ class TimeLimit:
         self._began_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
         self._message: str | None = None
-        self._thread_check: asyncio.Task[None] | None = None
+        self._thread_freed: asyncio.Future[object] | None = None
         attempt.note_timeout(None)  # a middleware may call the handler again
 
     async def wait_for_thread(self, call: asyncio.Future[T]) -> T:
@@ -99,14 +101,16 @@ class TimeLimit:
                 task = asyncio.current_task()
                 self._start_timer(self._cancel, scope, task, is_workflow)
                 return await call
-        except TimeoutError as problem:
-            if scope.expired():
+        except (Exception, asyncio.CancelledError) as problem:
+            if isinstance(problem, TimeoutError) and scope.expired():
                 problem.args = (self._message,)
+            # The cleanup waits for the handler's own thread, unless the cleanup was cancelled.
+            while self._thread_freed is not None and not self._thread_freed.done():
+                with suppress(asyncio.CancelledError):
+                    await asyncio.wait([self._thread_freed])
             raise
         finally:
             self._stop_timer()
-            if self._thread_check is not None:
-                self._thread_check.cancel()
 
     def _abandon_thread(self, call: asyncio.Future[Any]) -> None:
         if not call.done():  # its result may have arrived in this turn of the event loop
@@ -119,14 +123,14 @@ class TimeLimit:
         if not is_workflow:  # which waits for its steps, so that none runs twice at once
             self._attempt.note_timeout(self._message)
             if (wait := getattr(self._attempt, "wait_for_own_thread", None)) is not None:
-                self._thread_check = asyncio.create_task(self._end_if_stuck(wait, self._message))
+                self._end_if_stuck(asyncio.ensure_future(wait()), self._message)
 
-    async def _end_if_stuck(self, wait: Callable[[], Awaitable[object]], message: str) -> None:
-        try:
-            async with asyncio.timeout(OWN_THREAD_MAX_S):
-                await wait()
-        except TimeoutError:
-            self._end_attempt(message)
+    def _end_if_stuck(self, thread_freed: asyncio.Future[object], message: str) -> None:
+        self._thread_freed = thread_freed
+        self._timer = self._loop.call_later(
+            OWN_THREAD_MAX_S, self._end_attempt, message, context=Context()
+        )
+        thread_freed.add_done_callback(lambda _: self._stop_timer())
 
     def _end_attempt(self, message: str) -> None:
         self._attempt.end_at_timeout(message, self._loop.time() - self._began_s)

@@ -44,9 +44,10 @@ SELECT 'retried', (SELECT e.concurrency_key FROM awa.ready_entries e
 UNION ALL
 SELECT 'handler', j.concurrency_key, h.job_id, j.kind, j.queue, j.attempt, h.ended_at, NULL
   FROM awa.awaited_handlers h CROSS JOIN LATERAL (
-       SELECT d.concurrency_key, d.kind, d.queue, d.attempt FROM awa.deferred_jobs d
+       SELECT d.concurrency_key, d.kind, d.queue, d.attempt, d.metadata FROM awa.deferred_jobs d
         WHERE d.job_id = h.job_id
        UNION ALL
-       SELECT f.concurrency_key, f.kind, f.queue, f.attempt FROM awa.finished_jobs f
+       SELECT f.concurrency_key, f.kind, f.queue, f.attempt, f.metadata FROM awa.finished_jobs f
         WHERE f.job_id = h.job_id OFFSET 0) j
- WHERE h.ended_at < now() - interval '1 minute';
+ WHERE h.ended_at < now() - interval '1 minute'
+   AND (h.delays_job IS NULL OR awa.is_sequential(j.concurrency_key, j.metadata));

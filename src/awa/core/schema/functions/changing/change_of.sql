@@ -41,6 +41,7 @@ END;
 --         p_is_retry and p_children_at are for a workflow that has ended: see awa.resume_workflows.
 --         p_before has the old values of p_attempt, p_queue, p_priority and p_errors.
 -- A job that will wait has at least one attempt left. One that has a concurrency key is parked.
+-- One whose last handler still runs is scheduled instead of available: see awa.make_ready.
 CREATE OR REPLACE FUNCTION awa.change_of(
     j awa.locked_job, p_state text, p_run_at timestamptz, p_max_attempts int DEFAULT NULL,
     p_attempt int DEFAULT NULL, p_queue text DEFAULT NULL, p_priority int DEFAULT NULL,
@@ -52,7 +53,7 @@ CREATE OR REPLACE FUNCTION awa.change_of(
 RETURNS SETOF awa.job_change
 LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT j.job_id, j.source, j.slot, j.address, j.lane_id, j.lane_seq, j.state, j.queue,
-           j.unique_key, j.concurrency_key, j.parent_step, n.target, p_state,
+           j.unique_key, j.concurrency_key, j.parent_step, n.target, n.state,
            coalesce(p_queue, j.queue), coalesce(p_priority::smallint, j.priority),
            coalesce(p_shard::smallint, j.route_shard), coalesce(p_attempt::smallint, j.attempt),
            n.max_attempts, p_run_at, coalesce(p_attempted_at, j.attempted_at),
@@ -82,12 +83,15 @@ LANGUAGE sql STABLE BEGIN ATOMIC
                    THEN jsonb_build_object('expires', j.metadata -> '_awa_expires') ELSE '{}' END
            || coalesce(p_before, '{}')
       FROM (SELECT CASE WHEN p_state IN ('failed', 'cancelled') THEN 'finished'
-                        WHEN p_state = 'available' AND j.concurrency_key IS NULL THEN 'lane'
-                        ELSE 'deferred' END AS target,
+                        WHEN s.state = 'available' AND j.concurrency_key IS NULL THEN 'lane'
+                        ELSE 'deferred' END AS target, s.state,
                    greatest(coalesce(p_max_attempts, j.max_attempts),
                             CASE WHEN p_state IN ('available', 'scheduled', 'retryable')
                                  THEN coalesce(p_attempt, j.attempt) + 1 END)::smallint
-                       AS max_attempts) n;
+                       AS max_attempts
+              FROM (SELECT CASE WHEN p_state = 'available'
+                                     AND j.job_id = ANY ((SELECT awa.delayed_jobs())::bigint[])
+                                THEN 'scheduled' ELSE p_state END) s(state)) n;
 END;
 
 -- Returns the p_expires of awa.change_of for a retry, which removes a limit that will have passed.

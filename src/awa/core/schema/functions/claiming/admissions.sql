@@ -13,6 +13,18 @@ SELECT d.job_id, d.priority, d.concurrency_key, d.concurrency_limit,
   FROM awa.deferred_jobs d
  WHERE d.state = 'available' AND d.held_by IS NULL;
 
+-- Returns the permits of a key that are in use, by admitted jobs or by handlers that outlive their
+-- attempts (see awa.await_own_thread). It is inlined.
+-- index: concurrency_admissions and stopping_handlers primary keys
+CREATE OR REPLACE FUNCTION awa.used_permits(p_key text)
+RETURNS TABLE (place smallint, job_id bigint, is_kept boolean)
+LANGUAGE sql STABLE BEGIN ATOMIC
+    SELECT a.place, a.job_id, false FROM awa.concurrency_admissions a WHERE a.key = p_key
+    UNION ALL
+    SELECT h.place, h.job_id, true FROM awa.awaited_handlers h
+     WHERE h.key_hash = awa.hash_of_key(p_key) AND h.place IS NOT NULL;
+END;
+
 -- Puts parked jobs of these keys into their lanes while there are free permits, and returns how
 -- many.
 -- moves: available (parked) -> available
@@ -60,8 +72,7 @@ BEGIN
        OR awa.has_parked(o.concurrency_key) THEN
         RETURN false;
     END IF;
-    IF o.concurrency_limit <= (SELECT count(*) FROM awa.concurrency_admissions a
-                                WHERE a.key = o.concurrency_key)
+    IF o.concurrency_limit <= (SELECT count(*) FROM awa.used_permits(o.concurrency_key))
        OR awa.first_in_line(o.concurrency_key) IS NOT NULL THEN
         RETURN false;
     END IF;
@@ -95,7 +106,7 @@ CREATE OR REPLACE FUNCTION awa.admissions_max() RETURNS int LANGUAGE sql IMMUTAB
 CREATE OR REPLACE FUNCTION awa.take_places(p_key text, p_limit int) RETURNS bigint[]
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
-    used constant int := (SELECT count(*) FROM awa.concurrency_admissions a WHERE a.key = p_key);
+    used constant int := (SELECT count(*) FROM awa.used_permits(p_key));
     first_ bigint;
     free int;
     parked record;
@@ -133,8 +144,8 @@ DECLARE
     free int;
 BEGIN
     FOR free IN SELECT g FROM generate_series(1, p_places) g
-                 WHERE NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = p_key
-                                      AND a.place = g) ORDER BY g LOOP
+                 WHERE NOT EXISTS (SELECT FROM awa.used_permits(p_key) a WHERE a.place = g)
+                 ORDER BY g LOOP
         PERFORM awa.pause_point('admit.before_lock');
         CONTINUE WHEN NOT pg_try_advisory_xact_lock(awa.key_place_lock(),
                                                     hashtext(format('%s %s', free, p_key)));
@@ -142,8 +153,7 @@ BEGIN
         -- permit.
         INSERT INTO awa.concurrency_admissions (key, place, job_id)
         SELECT p_key, free, p_job
-         WHERE NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key = p_key
-                              AND a.place = free);
+         WHERE NOT EXISTS (SELECT FROM awa.used_permits(p_key) a WHERE a.place = free);
         IF FOUND THEN RETURN true; END IF;
     END LOOP;
     RETURN false;
@@ -208,12 +218,14 @@ CREATE OR REPLACE FUNCTION awa.next_parked(p_key text, p_places smallint[]) RETU
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     -- The permits of other jobs. The passed permits are counted one by one.
-    used constant int := (SELECT count(*) FROM awa.concurrency_admissions a
-                           WHERE a.key = p_key) - cardinality(p_places);
+    used int;
+    kept smallint[];  -- by handlers, so they can't be passed
     parked record;
     first_ constant bigint := awa.first_in_line(p_key);
     next_ids bigint[] := '{}';
 BEGIN
+    SELECT count(*) - cardinality(p_places), array_agg(a.place) FILTER (WHERE a.is_kept)
+      INTO used, kept FROM awa.used_permits(p_key) a;
     IF first_ IS NOT NULL THEN
         RETURN CASE WHEN used > 0 OR p_places[1] > 1 THEN next_ids
                     WHEN awa.lock_parked(p_key, first_) THEN ARRAY[first_] ELSE next_ids END;
@@ -225,6 +237,7 @@ BEGIN
     PERFORM awa.pause_point('release.after_parked');
     FOR n IN 1 .. coalesce(cardinality(parked.ids), 0) LOOP
         EXIT WHEN used + n > parked.limits[n] OR p_places[n] > parked.limits[n];
+        EXIT WHEN p_places[n] = ANY (kept);
         next_ids := next_ids || parked.ids[n];
     END LOOP;
     RETURN next_ids;

@@ -4,7 +4,7 @@
 -- while the key has no other admitted job. The line is derived from the jobs' rows, so a job's new
 -- row must be written before its permit is released. A deadline, a cancellation or a shutdown ends
 -- an attempt while its handler may go on. Then the line waits until the worker has seen the handler
--- stop.
+-- stop. The same wait serves any job whose worker asks for it: see awa.await_own_thread.
 
 CREATE OR REPLACE FUNCTION awa.is_sequential(p_key text, p_metadata jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -88,6 +88,30 @@ BEGIN
      WHERE r.id = p_runtime AND r.releases_turns
     ON CONFLICT (key_hash, lane_seq) DO UPDATE SET runtime_id = excluded.runtime_id;
     RETURN FOUND;
+END $$;
+
+-- As awa.await_handler, for a handler that has timed out while the thread of Django's ORM is busy.
+-- It keeps its permit, and delays its own job, which may have no key.
+-- index: concurrency_admissions and stopping_handlers primary keys
+CREATE OR REPLACE FUNCTION awa.await_own_thread(p_key text, p_seq bigint, p_job bigint,
+                                                p_runtime uuid) RETURNS void
+LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    key_ constant text := coalesce(p_key, '');
+BEGIN
+    PERFORM awa.await_handler(key_, p_seq, p_job, p_runtime);
+    UPDATE awa.stopping_handlers h
+       SET delays_job = true, place = (SELECT min(a.place) FROM awa.concurrency_admissions a
+                                        WHERE a.key = p_key AND a.job_id = p_job)
+     WHERE h.key_hash = awa.hash_of_key(key_) AND h.lane_seq = p_seq;
+END $$;
+
+-- Returns the jobs that must not become available, because their last handler still runs.
+-- bound: the handlers that are stopping
+CREATE OR REPLACE FUNCTION awa.delayed_jobs() RETURNS bigint[]
+LANGUAGE plpgsql STABLE SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(SELECT h.job_id FROM awa.awaited_handlers h WHERE h.delays_job);
 END $$;
 
 -- Records that the handlers of these attempts have stopped, and admits the next job of their keys.

@@ -93,6 +93,10 @@ BEGIN
           WHERE (j.error ->> 'kind' = ANY (awa.interrupting_errors()) OR j.error ? 'still_running')
             AND awa.is_sequential(j.concurrency_key, r.metadata);
     END IF;
+    IF 'TimeoutError' = ANY (error_kinds) THEN
+        PERFORM awa.await_own_thread(j.concurrency_key, j.lane_seq, j.job_id, p_runtime)
+           FROM unnest(ended) j WHERE j.error ? 'awaits_thread';
+    END IF;
 
     -- 4. Insert each job where its outcome sends it.
     IF outcomes && '{retried,snoozed,waiting}' THEN
@@ -389,5 +393,5 @@ LANGUAGE sql STABLE BEGIN ATOMIC
     SELECT awa.with_error(p_errors, n.error, p_attempt, p_ended_at, p_keep => 25)
       FROM (SELECT jsonb_strip_nulls(jsonb_build_object(
                 'duration_s', round(extract(epoch FROM p_ended_at - p_claimed_at), 3),
-                'runtime_id', p_runtime)) || p_error OFFSET 0) n(error);
+                'runtime_id', p_runtime)) || (p_error - 'awaits_thread') OFFSET 0) n(error);
 END;

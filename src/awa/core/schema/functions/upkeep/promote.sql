@@ -33,7 +33,8 @@ BEGIN
 END $$;
 
 -- Puts deferred jobs, locked by the caller, at the end of their lanes. Jobs with a concurrency key
--- wait until the key has a free permit.
+-- wait until the key has a free permit. A job whose last handler still runs is postponed by a
+-- second. If it stayed due, the leader would never rest, and would seem to be stuck.
 -- moves: scheduled | retryable -> available
 -- index: deferred_jobs primary key, then the indexes of awa.admit
 -- bound: the given rows
@@ -44,8 +45,16 @@ CREATE OR REPLACE FUNCTION awa.make_ready(p_txid xid8, p_ids bigint[],
                                           p_ahead boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
+    delayed constant bigint[] := awa.delayed_jobs();
     parked record;
 BEGIN
+    IF p_ids && delayed THEN
+        WITH postponed AS (
+            UPDATE awa.deferred_jobs d SET run_at = clock_timestamp() + interval '1 s'
+             WHERE d.job_id = ANY (p_ids) AND d.job_id = ANY (delayed) AND d.state <> 'available'
+            RETURNING d.job_id
+        ) SELECT ARRAY(SELECT unnest(p_ids) EXCEPT SELECT p.job_id FROM postponed p) INTO p_ids;
+    END IF;
     WITH old AS MATERIALIZED (
         SELECT d.job_id, d.state, d.queue, d.unique_key, d.concurrency_key FROM awa.deferred_jobs d
          WHERE d.job_id = ANY (p_ids) AND d.concurrency_key IS NOT NULL
