@@ -7,6 +7,7 @@ import os
 import sys
 import threading
 from contextlib import suppress
+from time import monotonic
 from typing import Final
 
 from awa.apps.worker.running.thread_calls import abandoned_calls
@@ -14,12 +15,20 @@ from awa.core.interpreter.process import run_exit_handlers
 
 # A call that was abandoned more recently, such as by the shutdown itself, may still return.
 HUNG_AFTER_S: Final = 5.0
+# Time for the last messages, if the shutdown timeout has passed already.
+EXIT_MIN_S: Final = 0.5
 
 
 def limit_exit(wait_s: float) -> None:
-    """End the process after this time if abandoned calls keep it alive. They may only be slow."""
+    """End the process at its shutdown timeout, `wait_s`, if abandoned calls keep it alive.
+
+    They may only be slow. The time that the shutdown has taken counts.
+    """
     if _pool_thread_hangs():
-        timer = threading.Timer(wait_s, _exit_if_hung)
+        until_s = min(
+            (call.attempt.ledger.threads_until_s for call in abandoned_calls(0.0)), default=0.0
+        )
+        timer = threading.Timer(max(min(wait_s, until_s - monotonic()), EXIT_MIN_S), _exit_if_hung)
         timer.daemon = True
         timer.start()
 

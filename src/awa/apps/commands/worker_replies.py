@@ -49,8 +49,13 @@ def replies(client: RunMethods) -> Mapping[str, Callable[..., Any]]:
     def workers() -> Mapping[str, Worker]:
         return running.workers if isinstance(running, FleetNode) else {"": running}
 
+    # The supervisor replaces a process that stops, unless it has asked for that itself.
+    for worker in workers().values():
+        worker.is_replaced = True
+
     def stopping() -> None:
         for worker in workers().values():
+            worker.is_replaced = worker.watchdog.is_retiring
             worker.announce_shutdown(client.settings.shutdown_timeout_s)
 
     def metrics() -> list[Family]:

@@ -36,6 +36,8 @@ from awa.apps.worker.running.callbacks import CallbackClient
 from awa.apps.worker.running.execution import past_deadline, past_timeout
 from awa.apps.worker.running.hooks import Hooks
 from awa.apps.worker.running.lifespans import Lifespans
+from awa.apps.worker.running.runners import THREAD_CHECK_S
+from awa.apps.worker.running.thread_calls import HUNG_AFTER_S, has_young_calls
 from awa.apps.worker.running.workflows import Journals
 from awa.apps.worker.support.connections import Connections
 from awa.apps.worker.support.frameworks import prepare_frameworks
@@ -57,7 +59,7 @@ from awa.core.errors import AwaError
 from awa.core.logs import Log, enable_loggers
 from awa.core.query.redaction.masking import Mask
 from awa.core.settings import Settings
-from awa.core.support.waiting import end_tasks
+from awa.core.support.waiting import end_tasks, wait
 from awa.core.tasks.task import Event, Hook, Tasks
 
 # How long a shutdown waits for the last results to be sent. Kubernetes ends a process 5 seconds
@@ -124,6 +126,7 @@ class Worker:
         }
         self.ledger: HeldAttempts
         self.stopping: bool = False
+        self.is_replaced: bool = False  # if it shuts down, its supervisor starts another process
         self.end_s: float = math.inf  # monotonic clock, when a shutdown must be over
         self.relay: Relay = Relay(
             self.reserved, lambda: self.runtime_id, self._sleepers, has_handlers=bool(queues)
@@ -234,6 +237,7 @@ class Worker:
             loop.hand_back()
             loop.runners.close()
         await self._join(until_s - monotonic())
+        await self._join_threads(until_s)
         await self._take_from_handlers()
         self.finisher.stop()
         await end_tasks(self._finishing, self.end_s - monotonic())
@@ -386,6 +390,30 @@ class Worker:
         await asyncio.wait((joined, hurry), return_when=asyncio.FIRST_COMPLETED)
         hurry.cancel()
         joined.cancel()
+
+    async def _join_threads(self, until_s: float) -> None:
+        """Wait for threads that outlive their attempts, unless `hurry` is called."""
+        self.ledger.threads_until_s = until_s
+        had_threads = False
+        while monotonic() < until_s and not self._hurry.is_set():
+            has_threads = self._has_threads_to_join()
+            # Check twice, because a call that has ended may have made room for a queued one.
+            if not (has_threads or had_threads):
+                return
+            had_threads = has_threads
+            await wait(self._hurry, min(THREAD_CHECK_S, until_s - monotonic()))
+
+    def _has_threads_to_join(self) -> bool:
+        """Return whether a retry waits for a thread, or a replacement would end a slow one.
+
+        A retry waits only while this worker is registered.
+        """
+        timed_out = [attempt for attempt in self.running() if attempt.has_left_thread]
+        if any(attempt.awaits_thread for attempt in timed_out):
+            return True
+        earliest_s = monotonic() - HUNG_AFTER_S
+        has_young_handlers = any(attempt.stopped_s > earliest_s for attempt in timed_out)
+        return self.is_replaced and (has_young_handlers or has_young_calls())
 
     def _lost(self) -> list[Attempt]:
         """Return the attempts that have ended although their handlers are still running."""

@@ -77,7 +77,8 @@ class Watchdog:
         self._threads = AbandonedThreads()
         self.abandoned: Abandoned = Abandoned()
         """The latest state of the threads that outlive their attempts."""
-        self._is_retiring = False
+        self.is_retiring = False
+        """The supervisor has stopped this worker's claims."""
         self._replacement_waits: str | None = None
 
     @property
@@ -104,7 +105,7 @@ class Watchdog:
 
     def note_retirement(self) -> None:
         """Report that the supervisor has stopped this worker's claims. Any thread may call it."""
-        self._is_retiring = True
+        self.is_retiring = True
         self.wake()
 
     def note_replacement_wait(self, reason: str | None) -> None:
@@ -192,7 +193,7 @@ class Watchdog:
         self.trouble = new = self._troubles.check(running, grace_s)._replace(
             abandoned_threads=self.abandoned.threads,
             abandoned_by=self.abandoned.examples,
-            is_retiring=self._is_retiring,
+            is_retiring=self.is_retiring,
             replacement_waits=self._replacement_waits,
         )
         if _outline(old) != _outline(new):

@@ -15,6 +15,9 @@ from typing import Any, Final
 
 from awa.apps.worker.attempts.attempt import Attempt
 
+# A call that has gone on by itself for this long counts as hung. A younger one may only be slow.
+HUNG_AFTER_S: Final = 60.0
+
 # The running calls of this process, by thread.
 _running: Final[dict[int, ThreadCall]] = {}
 
@@ -25,6 +28,7 @@ class ThreadCall:
     __slots__ = (
         "abandoned_s",
         "attempt",
+        "began_s",
         "blocks_pool",
         "function",
         "is_reported",
@@ -39,6 +43,7 @@ class ThreadCall:
         self.function = function
         self.pool = pool
         self.thread_id: int | None = None  # once it has started
+        self.began_s = 0.0  # monotonic clock, once it has started
         self.abandoned_s: float | None = None  # monotonic clock
         self.blocks_pool = False  # another job has waited in vain for its thread
         self.is_reported = False
@@ -46,6 +51,7 @@ class ThreadCall:
     def run(self) -> Any:
         """Call the function in the current thread."""
         self.thread_id = thread_id = get_ident()
+        self.began_s = monotonic()
         _running[thread_id] = self
         try:
             return self.function()
@@ -69,6 +75,12 @@ class ThreadCall:
         if all(call.abandoned_s is not None for call in ahead):
             for call in ahead:
                 call.blocks_pool |= call.attempt is not self.attempt
+
+
+def has_young_calls() -> bool:
+    """Return whether a call is running that doesn't count as hung yet, abandoned or not."""
+    earliest_s = monotonic() - HUNG_AFTER_S
+    return any((call.abandoned_s or call.began_s) > earliest_s for call in _running.copy().values())
 
 
 def abandoned_calls(min_s: float) -> list[ThreadCall]:
