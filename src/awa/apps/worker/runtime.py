@@ -394,7 +394,8 @@ class Worker:
     async def _join_threads(self, until_s: float) -> None:
         """Wait for threads that outlive their attempts, unless `hurry` is called."""
         self.ledger.threads_until_s = until_s
-        had_threads = False
+        if had_threads := self._has_threads_to_join():
+            log.info("waiting up to the shutdown timeout for threads that have outlived their jobs")
         while monotonic() < until_s and not self._hurry.is_set():
             has_threads = self._has_threads_to_join()
             # Check twice, because a call that has ended may have made room for a queued one.
