@@ -2,6 +2,7 @@
 
 from psycopg.errors import LockNotAvailable
 
+from tests.concurrency import test_awaited_threads as threads
 from tests.concurrency import test_concurrency_keys as races
 from tests.concurrency import test_sequential as order
 from tests.concurrency.mutations.base import Mutation
@@ -32,6 +33,11 @@ MUTATIONS = (
         "a line waits only for workers that release it",
         (Rewrite("claiming/sequential", " AND r.releases_turns", ""),),
         order.test_key_does_not_wait_for_a_worker_that_would_never_release_it,
+    ),
+    Mutation(
+        "the permit that a thread keeps isn't passed on",
+        (Rewrite(FILE, "EXIT WHEN p_places[n] = ANY (kept);", ""),),
+        threads.test_overlapping_admissions_do_not_take_the_permit_of_the_thread,
     ),
     Mutation(
         "a sequential job that has started stays first",
@@ -66,8 +72,7 @@ MUTATIONS = (
         (
             Rewrite(
                 FILE,
-                "         WHERE NOT EXISTS (SELECT FROM awa.concurrency_admissions a WHERE a.key "
-                "= p_key AND a.place = free);",
+                "WHERE NOT EXISTS (SELECT FROM awa.used_permits(p_key) a WHERE a.place = free);",
                 "        ON CONFLICT (key, place) DO UPDATE SET job_id = excluded.job_id;",
             ),
         ),
