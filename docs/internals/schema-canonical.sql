@@ -1012,6 +1012,27 @@ UNION ALL
     p.started_at,
     p.ended_at
    FROM awa.past_runtimes p;
+CREATE TABLE awa.stopping_handlers (
+    key_hash bigint NOT NULL,
+    lane_seq bigint NOT NULL,
+    job_id bigint NOT NULL,
+    runtime_id uuid NOT NULL,
+    ended_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    delays_job boolean,
+    place smallint
+);
+CREATE VIEW awa.awaited_handlers AS
+ SELECT key_hash,
+    lane_seq,
+    job_id,
+    runtime_id,
+    ended_at,
+    delays_job,
+    place
+   FROM awa.stopping_handlers h
+  WHERE ( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
+           FROM awa.runtimes r
+          WHERE (r.id = h.runtime_id));
 CREATE TABLE awa.workflow_values (
     workflow_id bigint NOT NULL,
     step_id bigint NOT NULL,
@@ -1112,23 +1133,6 @@ ALTER TABLE awa.approval_policies ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTI
     NO MAXVALUE
     CACHE 1
 );
-CREATE TABLE awa.stopping_handlers (
-    key_hash bigint NOT NULL,
-    lane_seq bigint NOT NULL,
-    job_id bigint NOT NULL,
-    runtime_id uuid NOT NULL,
-    ended_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
-);
-CREATE VIEW awa.awaited_handlers AS
- SELECT key_hash,
-    lane_seq,
-    job_id,
-    runtime_id,
-    ended_at
-   FROM awa.stopping_handlers h
-  WHERE ( SELECT ((r.state = 'alive'::text) OR ((r.state = 'stopped'::text) AND (r.ended_at > (now() - '00:00:10'::interval))))
-           FROM awa.runtimes r
-          WHERE (r.id = h.runtime_id));
 CREATE TABLE awa.backlog_history (
     at timestamp with time zone NOT NULL,
     waiting bigint NOT NULL,
@@ -1687,18 +1691,20 @@ UNION ALL
      CROSS JOIN LATERAL ( SELECT d.concurrency_key,
             d.kind,
             d.queue,
-            d.attempt
+            d.attempt,
+            d.metadata
            FROM awa.deferred_jobs d
           WHERE (d.job_id = h.job_id)
         UNION ALL
          SELECT f.concurrency_key,
             f.kind,
             f.queue,
-            f.attempt
+            f.attempt,
+            f.metadata
            FROM awa.finished_jobs f
           WHERE (f.job_id = h.job_id)
  OFFSET 0) j)
-  WHERE (h.ended_at < (now() - '00:01:00'::interval));
+  WHERE ((h.ended_at < (now() - '00:01:00'::interval)) AND ((h.delays_job IS NULL) OR awa.is_sequential(j.concurrency_key, j.metadata)));
 CREATE TABLE awa.kind_paces (
     kind text NOT NULL,
     ended_at timestamp with time zone NOT NULL,
